@@ -4,7 +4,7 @@
 # Lines that begin with "# " and a key show a default. All keys: docs/CONFIGURATION.md.
 
 node:
-  # Identity: it never changes, and the node's certificate carries it.
+  # The name is permanent and must match the node's certificate.
   name: n1
   data: /var/lib/stockade
   # log:
@@ -12,19 +12,19 @@ node:
   #   format: auto
 
 http:
-  # What clients connect to. The default listens on loopback only.
+  # The address for clients. The default is loopback only.
   listen: 0.0.0.0:4001
   advertise: n1.db.example:4001
   certificate: /etc/stockade/tls/https.crt
   key: /etc/stockade/tls/https.key
-  # Client certificates as an identity beside passwords.
+  # Accept client certificates from this CA, in addition to passwords.
   clientCa: /etc/stockade/tls/client-ca.crt
   # allowOrigins: ''
   # allowHosts: ''
   # proxyProtocolFrom: ''
 
 peer:
-  # What the other nodes connect to: mutual TLS, always.
+  # The address for other nodes. Mutual TLS is always required.
   listen: 0.0.0.0:4002
   advertise: n1.db.example:4002
   certificate: /etc/stockade/tls/node.crt
@@ -35,7 +35,7 @@ auth:
   file: /etc/stockade/auth.json
 
 cluster:
-  # The same list on every node; the cluster forms when three have met.
+  # Use the same list on every node. The cluster forms when all three are connected.
   join: n1.db.example:4002,n2.db.example:4002,n3.db.example:4002
   bootstrapExpect: 3
 
@@ -47,6 +47,6 @@ cluster:
 #   maxBytes: 16777216
 
 audit:
-  # Without this file nothing is administered and nobody logs in.
+  # The users and their permissions. A node cannot start without this file.
   file: /var/lib/stockade/audit.log
   onFailure: refuse

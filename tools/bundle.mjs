@@ -1,7 +1,6 @@
-// Makes programs to be shipped: each of the project's programs, with all of its own sources, as one
-// script, and load-program.cjs in the place of its source. A process that reads one large file
-// starts with less CPU than one that reads two hundred. The packages that it depends on stay
-// outside, so that whoever installs it can replace one that has a hole.
+// Bundles each program into one script, with a copy of load-program.cjs as its entry point. One
+// large file starts faster than hundreds of modules. Dependencies stay external, so that users can
+// update a vulnerable one.
 import {
   existsSync,
   mkdirSync,
@@ -26,12 +25,12 @@ const programs = directories.flatMap((directory) =>
     .filter(isProgram),
 );
 
-/** The pages of the console are sent as they are. */
+/** The console's files are served unmodified. */
 const pages = join('src', 'http', 'console');
 
 /**
- * A source names other files from its own place (the programs of children, the pages of the
- * console); in a bundle that place is the bundle's, and a program's name ends with `.js`.
+ * Rewrites paths that are relative to a source file (child programs, console files) to be relative
+ * to the bundle, with `.js` as the extension of programs.
  */
 const keepPlaces = (program) => ({
   name: 'keep-places',
@@ -47,7 +46,7 @@ const keepPlaces = (program) => ({
   },
 });
 
-/** Modules that take milliseconds to load: their functions load them when they are first called. */
+/** Slow modules, loaded on the first call of one of their functions. */
 const heavy = new Set(
   ['crypto', 'dns/promises', 'fs/promises', 'http', 'https', 'stream/promises'].map(
     (name) => `node:${name}`,
@@ -58,8 +57,8 @@ const later =
   'const later = (name) => { let call; return (...words) => (call ??= part(name))(...words); };';
 
 /**
- * `import` of a module of Node.js reads all that it exports, and so loads what Node would have
- * loaded when needed: WebCrypto with node:crypto, readline with node:fs. Here only what is used is.
+ * Importing a built-in module evaluates all its lazy exports, such as WebCrypto in node:crypto.
+ * This loads only the exports that are used.
  */
 const leanBuiltins = {
   name: 'lean-builtins',
@@ -79,7 +78,7 @@ const leanBuiltins = {
   },
 };
 
-/** What is there already stays untouched: somebody may be reading it. */
+/** Leaves an identical file untouched, because another process may be reading it. */
 const write = ({ path, contents }) => {
   if (existsSync(path) && readFileSync(path).equals(contents)) return;
   mkdirSync(dirname(path), { recursive: true });
@@ -117,12 +116,11 @@ const bundle = async (program, target) => {
   write({ path, contents: Buffer.from(loader.replace("'ROOT'", toRoot)) });
 };
 
-/** Writes all programs below `target`, and what they need beside them. */
+/** Writes all programs and their assets below `target`. */
 export const bundlePrograms = async (target) => {
   await Promise.all(programs.map((program) => bundle(program, target)));
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  // Whatever directories lie around them: as scripts they spare each process Node's loader of
-  // modules.
+  // Force CommonJS regardless of the enclosing package, to avoid the cost of the ESM loader.
   const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
   for (const name of directories)
     write({ path: join(target, name, 'package.json'), contents: manifest });

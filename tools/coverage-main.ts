@@ -1,11 +1,9 @@
-// Which branches of src/raft and src/log no test and no seed reaches: runs their tests and seeds of
-// the simulator, and prints every piece of code that was never run. Ends with 1 unless each is in
-// docs/CONSENSUS.md with its reason, and each that is there is needed.
+// Reports the branches of src/raft and src/log that neither tests nor simulator seeds reach. Exits
+// with 1 unless they match the justified exceptions in docs/CONSENSUS.md exactly.
 //
 //   npm run coverage [-- --seeds N] [--no-tests]
 //
-// A branch is what V8 counts as one: the arms of if, ?:, &&, ||, ?? and switch, and what follows an
-// arm that leaves. That an if without else was always true it does not tell.
+// It uses V8's block coverage, which cannot detect that an `if` without `else` was always true.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,7 +22,7 @@ const root = join(import.meta.dirname, '..');
 const directories = ['src/raft/', 'src/log/'];
 const tests = ['test/raft', 'test/log', 'test/conformance/raft'];
 
-/** Runs a program of the project while V8 counts. */
+/** Runs a program with V8 coverage enabled. */
 const runCounted = (directory: string, parameters: readonly string[]): void => {
   const result = spawnSync(process.execPath, parameters, {
     cwd: root,
@@ -34,7 +32,7 @@ const runCounted = (directory: string, parameters: readonly string[]): void => {
   if (result.status !== 0) throw new Error(`${parameters.join(' ')} failed: nothing was counted`);
 };
 
-/** What V8 wrote about the files that are looked at, by path. */
+/** V8's coverage of the selected files, by path. */
 const textsFrom = (directory: string): ReadonlyMap<string, CoveredText> => {
   const texts = new Map<string, CoveredText>();
   for (const name of readdirSync(directory)) {
@@ -54,7 +52,7 @@ const textsFrom = (directory: string): ReadonlyMap<string, CoveredText> => {
   return texts;
 };
 
-/** Rows of the page: file, the line in which the piece begins, reason. */
+/** The documented exceptions: file, first line of the range, and reason. */
 const exceptions = (): ReadonlySet<string> => {
   const page = readFileSync(join(root, 'docs', 'CONSENSUS.md'), 'utf8');
   const rows = page.matchAll(/^\| (src\/\S+\.ts) \| `+(.+?)`+ \| [^|]+ \|$/gm);

@@ -1,7 +1,7 @@
-// One source file and which of its characters were run, as V8 counted in any number of processes.
-// Types are stripped by blanking them, so offsets in what ran are offsets in the source.
+// Merges V8 coverage of one source file across processes. Type stripping replaces types with
+// spaces, so V8's offsets match the source.
 
-/** What V8 writes of one script; the first range of a function is all of it. */
+/** V8's coverage of one script. A function's first range spans the whole function. */
 export interface ScriptCoverage {
   readonly url: string;
   readonly functions: readonly {
@@ -13,23 +13,23 @@ export interface ScriptCoverage {
   }[];
 }
 
-/** A piece of code that never ran. */
+/** A range of code that never ran. */
 export interface NeverRun {
   readonly line: number;
-  /** The piece on one line, its end cut off. */
+  /** The code on one line, possibly truncated. */
   readonly code: string;
-  /** The whole line in which it begins, without its indent: names the piece in a list. */
+  /** Its first line without indentation, which identifies it in the list of exceptions. */
   readonly within: string;
 }
 
-/** Longest piece that is shown whole. */
+/** Longer ranges are truncated for display. */
 const codeMax = 70;
 
-/** Nothing but comments, brackets and what types left behind. */
+/** Matches text with only comments, brackets and stripped types. */
 const isEmpty = (code: string): boolean =>
   code.replaceAll(/\/\*[\s\S]*?\*\/|\/\/[^\n]*/g, '').replaceAll(/[\s{}();,]/g, '') === '';
 
-/** The file; `add` takes what one process did. */
+/** Call `add` once for each process. */
 export class CoveredText {
   readonly #text: string;
   readonly #wasRun: Uint8Array;
@@ -41,7 +41,7 @@ export class CoveredText {
 
   add({ functions }: ScriptCoverage): void {
     const run = new Uint8Array(this.#text.length);
-    // Outer ranges first: the innermost one has the last word.
+    // Outer ranges come first, so the innermost one wins.
     const ranges = functions
       .flatMap((one) => one.ranges)
       .sort((a, b) => a.startOffset - b.startOffset || b.endOffset - a.endOffset);
@@ -51,7 +51,7 @@ export class CoveredText {
     for (const [at, was] of run.entries()) if (was === 1) this.#wasRun[at] = 1;
   }
 
-  /** Every piece that no process ran, in order. What cannot be reached by its type is left out. */
+  /** The uncovered ranges in order, except those that the types make unreachable. */
   neverRun(): readonly NeverRun[] {
     const pieces: NeverRun[] = [];
     for (let start = 0; start < this.#text.length; ) {

@@ -14,7 +14,7 @@ export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
 const majorOf = (version) => Number.parseInt(version.replace(/^v/, ''), 10);
 
-/** In our own node_modules, or, where this project is itself a dependency, in that one's. */
+/** Searches our node_modules and, when installed as a dependency, the enclosing one. */
 const pinnedNode = () => {
   const platform = process.platform === 'win32' ? 'win' : process.platform;
   const name = `node-${platform}-${process.arch}`;

@@ -22,8 +22,7 @@ const template = {
 };
 
 const names = readdirSync(source).filter((name) => name.endsWith('.proto'));
-// What was made from a .proto that is gone must go too; a directory that was named is not ours to
-// empty.
+// Remove the output of deleted .proto files, but never empty a directory given as an argument.
 if (process.argv[2] === undefined) rmSync(output, { recursive: true, force: true });
 const result = spawnSync(bin('buf'), ['generate', source, '--template', JSON.stringify(template)], {
   cwd: root,

@@ -1,5 +1,5 @@
-// Guesses passwords at a server as fast as it is told to, while one user who is known goes on with
-// its work and another logs in again: how slow the guesser gets, and whether the others notice.
+// Guesses passwords at a given rate, and measures the throttling of the attacker and the effect on
+// legitimate requests and logins.
 //
 //   node tools/guess.ts --url https://127.0.0.1:4001 --ca https-ca.crt --user admin \
 //     --password-file admin.password --rate 1000 --seconds 60
@@ -29,7 +29,7 @@ const { user } = values;
 const rate = Number(values.rate);
 const seconds = Number(values.seconds);
 
-/** On Linux all of 127/8 is this machine: the guesser and the others come from different ones. */
+/** On Linux all of 127/8 is local, so the attacker can use its own source address. */
 const agentFrom = (localAddress: string, maxSockets: number): Agent =>
   new Agent({ keepAlive: true, ca, maxSockets, localAddress });
 const guesser = agentFrom('127.0.0.2', 32);
@@ -83,7 +83,7 @@ const shown = (times: readonly number[]): { readonly p50: number; readonly p99: 
   return { p50: of(0.5), p99: of(0.99) };
 };
 
-/** The known user asks one thing after the other until told to stop. */
+/** Sends legitimate requests one at a time until stopped. */
 const work = async (until: () => boolean): Promise<{ times: number[]; refused: number }> => {
   const times: number[] = [];
   let refused = 0;
@@ -108,11 +108,11 @@ const started = performance.now();
 const over = (): boolean => performance.now() - started > seconds * 1000;
 const guessing = setInterval(() => {
   const due = Math.min(rate * seconds, ((performance.now() - started) / 1000) * rate);
-  // No more under way than a guesser's machine could hold; what it cannot send counts as slowed.
+  // Limit the guesses in flight. Those that cannot be sent count as throttled.
   while (sent < due && open < 128) {
     sent += 1;
     open += 1;
-    // Half of them at one known user, half at names that may exist.
+    // Half target a real user, and half use invented names.
     const name = sent % 2 === 0 ? user : `user-${sent}`;
     ask(guesser, '/whoami', name, `guess ${sent}`)
       .then(
@@ -130,7 +130,7 @@ const guessing = setInterval(() => {
 const joiningNode = agentFrom('127.0.0.3', 1);
 const login = new Promise<Answered>((resolve, reject) => {
   setTimeout(() => {
-    // Written otherwise it is not the remembered header: it has to be proved again.
+    // A differently spelled header misses the login cache and is verified again.
     ask(joiningNode, '/whoami', user, password, 'BASIC').then(resolve, reject);
   }, 1000);
 });
@@ -145,7 +145,7 @@ const report = {
   seconds,
   guesses: sent,
   perSecond: Math.round(sent / seconds),
-  // Guesses at the real user's password that got a verdict.
+  // Guesses at the real user's password that the server actually checked.
   compared,
   unknownNames: statuses.get(401) ?? 0,
   toldToWait: statuses.get(429) ?? 0,

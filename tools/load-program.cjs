@@ -1,23 +1,22 @@
-// Runs the bundle that lies beside this file, with its compiled code from the last time; bundle.mjs
-// puts a copy in the place of each program. Node's own cache has only what is compiled before the
-// first line runs, and a start compiled each function that it calls again; this one is made when a
-// start is over, and has them all.
+// Runs the adjacent bundle with a V8 code cache; bundle.mjs installs a copy for each program.
+// Unlike Node's own cache, this one is written after startup and so includes lazily compiled
+// functions.
 //
-// Whoever writes compiled code runs it in the next process, so it lies where src/io/code-cache.ts
-// says, beside the program. V8 checks neither its bytes nor those of its source: checksums do.
+// Write access to the cache allows code execution, so it is stored next to the program (see
+// src/io/code-cache.ts). V8 validates neither the cache nor its source, hence the checksum.
 'use strict';
 const { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } = require('node:fs');
 const paths = require('node:path');
 const { Script } = require('node:vm');
 const { crc32 } = require('node:zlib');
 
-/** A file is [checksum of source and code u32][1: made behind a start, u32][V8's bytes]. */
+/** File format: [checksum of source and code, u32][1 if written after startup, u32][V8 data]. */
 const headBytes = 8;
 
 const bundle = __filename.replace(/\.js$/, '.bundle.js');
 const source = readFileSync(bundle);
 const sourceSum = crc32(source);
-// V8 refuses what another version or other options made; one user cannot read another's.
+// The cache is specific to the V8 version, its options and the user.
 const name = `${crc32(bundle).toString(16)}-${process.version}-${process.getuid?.() ?? 0}`;
 const directory = paths.join(__dirname, 'ROOT', 'build', 'code-cache');
 const path = paths.join(directory, name);
@@ -37,7 +36,7 @@ const kept = read();
 const script = new Script(source.toString(), { filename: bundle, cachedData: kept?.code });
 const isTaken = kept !== undefined && !script.cachedDataRejected;
 
-/** Where the program's directory cannot be written there is no cache, which is no error. */
+/** Caching is skipped if the program's directory is read-only. */
 const write = (isWhole) => {
   const unfinished = `${path}.${process.pid}.tmp`;
   let isBegun = false;

@@ -1,5 +1,5 @@
-// Loads a file of SQL into a running server, in bulks through /db/execute. Transaction control and
-// pragmas of the file are left out and counted: a request is the server's own transaction.
+// Loads a SQL file into a running server in batches through /db/execute. Transaction control and
+// PRAGMA statements are skipped and reported.
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
@@ -21,7 +21,7 @@ example: node tools/run.mjs tools/load-sql.ts test/data/chinook/Chinook_Sqlite.s
 exit codes: 0 loaded, 1 a statement failed, 2 wrong usage, 4 no server
 `;
 
-/** Left out: each request is a transaction or is not, and pragmas are the server's business. */
+/** Skipped, because transactions and connection settings do not span requests. */
 const leftOut = new Set(['BEGIN', 'COMMIT', 'END', 'PRAGMA']);
 
 /** A request stays well under the server's limit on bodies. */
@@ -52,7 +52,7 @@ interface ExecuteReply {
 const triesMax = 10;
 const pauseMs = 500;
 
-/** The server took nothing, or applies what carries the same key once: it can be sent again. */
+/** Safe to retry: nothing was applied, or the idempotency key prevents a duplicate. */
 const mayBeSentAgain = ({ status, body }: Answer): boolean => {
   if (status !== 503 && status !== 504 && status !== 429) return false;
   try {
@@ -72,7 +72,11 @@ const sent = async (target: ServerTarget, path: string, body: string): Promise<A
   }
 };
 
-/** Loads one bulk and returns the rows it changed. @throws Error that names the statement */
+/**
+ * Loads one batch and returns the number of changed rows.
+ *
+ * @throws Error naming the failed statement
+ */
 const load = async (
   target: ServerTarget,
   bulk: readonly SqlStatement[],
@@ -88,7 +92,7 @@ const load = async (
     if (result.error !== undefined) {
       throw new Error(`line ${bulk[index]?.line ?? 0}: ${result.error}`);
     }
-    // Only of statements that change rows; after others SQLite repeats the count before.
+    // For statements that change no rows, SQLite repeats the previous count.
     const changes = /^(?:INSERT|UPDATE|DELETE|REPLACE|WITH)$/.test(bulk[index]?.verb ?? '');
     if (changes) rows += result.rows_affected ?? 0;
   }

@@ -1,8 +1,8 @@
-// Makes the npm package: each program as one file of JavaScript, because Node does not run
-// TypeScript inside node_modules and starts faster so, and nothing that only a developer needs.
+// Builds the npm package. Programs are bundled as JavaScript, because Node.js does not run
+// TypeScript inside node_modules.
 //
-//   npm run package                 writes build/stockadedb-VERSION.tgz
-//   npm run package -- --directory DIR writes the package's directory only
+//   npm run package                     writes build/stockadedb-VERSION.tgz
+//   npm run package -- --directory DIR  writes only the package directory
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -15,8 +15,8 @@ const copied = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'LICENSE', 'docs', '
 const manifestOf = ({ name, version, description, license, type, engines, bin, ...rest }) => {
   const { dependencies, optionalDependencies } = rest;
   return {
-    ...{ name, version, description, license, type, engines, bin },
-    ...{ dependencies, optionalDependencies },
+name, version, description, license, type, engines, bin,
+dependencies, optionalDependencies,
   };
 };
 

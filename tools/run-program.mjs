@@ -1,14 +1,14 @@
-// Runs one of the project's programs in the place of the present process's work: same terminal,
-// same signals, same exit code. Plain JavaScript: Node 20 must be able to run it.
+// Runs a program as a child process with the same terminal, signals and exit code. This file must
+// run on Node.js 20.
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { findNode, nodeMajorMin, root } from './find-node.mjs';
 
-/** The same as in src/ipc/child.ts: no announcement of node:sqlite, no debugger by signal. */
+/** As in src/ipc/child.ts: suppress the node:sqlite warning and the SIGUSR1 debugger. */
 export const runtimeOptions = ['--disable-warning=ExperimentalWarning', '--disable-sigusr1'];
 
-/** A Node.js that is new enough; without one the process ends with a sentence. */
+/** Returns a supported Node.js, or exits with an error. */
 export const requireNode = () => {
   const node = findNode();
   if (node !== undefined) return node;
@@ -19,7 +19,7 @@ export const requireNode = () => {
   return process.exit(1);
 };
 
-/** Starts `command` with that Node.js first on the path and ends as it ends. */
+/** Runs `command` with that Node.js first in PATH, and exits with its status. */
 export const runInPlace = (node, command, parameters) => {
   const path = `${dirname(node)}${delimiter}${process.env.PATH ?? ''}`;
   const env = { ...process.env, PATH: path };

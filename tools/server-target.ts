@@ -1,5 +1,5 @@
-// Which server a tool talks to, and as whom: a URL of anything that speaks rqlite's API, or the
-// cluster.json that `stockade up` writes. Asks over one connection a request; not for measuring.
+// Resolves the server and credentials of a tool from a URL or a cluster.json, and sends simple
+// requests. Not suitable for measurements.
 import { readFileSync } from 'node:fs';
 import * as http from 'node:http';
 import * as https from 'node:https';
@@ -8,7 +8,7 @@ import { dirname, resolve } from 'node:path';
 /** A server and the credentials for it. */
 export interface ServerTarget {
   readonly url: URL;
-  /** PEM of the authority of an HTTPS server; undefined for the machine's own authorities. */
+  /** The trusted CA in PEM format; undefined selects the default CAs. */
   readonly ca: string | undefined;
   /** Value of the Authorization header. */
   readonly authorization: string | undefined;
@@ -18,13 +18,12 @@ export interface ServerTarget {
   readonly agent?: http.Agent;
 }
 
-/** A server's answer. */
 export interface Answer {
   readonly status: number;
   readonly body: Buffer;
 }
 
-/** What a person gave on the command line to name a server. */
+/** The command-line options that select a server. */
 export interface TargetWish {
   /** A URL, or the path of a cluster.json. */
   readonly place: string;
@@ -33,7 +32,6 @@ export interface TargetWish {
   readonly passwordFile?: string | undefined;
 }
 
-/** How long a single question may take. */
 const answerTimeoutMs = 30_000;
 
 const basic = (user: string, passwordFile: string): string => {
@@ -41,7 +39,7 @@ const basic = (user: string, passwordFile: string): string => {
   return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 };
 
-/** Asks one question and waits for the whole answer. */
+/** Sends one request and reads the complete response. */
 export const ask = (
   target: ServerTarget,
   method: 'GET' | 'POST',
@@ -113,9 +111,9 @@ const fromCluster = async (path: string): Promise<ServerTarget> => {
 };
 
 /**
- * The server that was asked for; of a cluster its leader, with the processes of all its nodes.
+ * Resolves the options. For a cluster it returns the leader, with the process IDs of all nodes.
  *
- * @throws Error when a file cannot be read or the wish is half said
+ * @throws Error if a file cannot be read or the options are incomplete
  */
 export const targetFrom = async (wish: TargetWish): Promise<ServerTarget> => {
   if (!/^https?:\/\//.test(wish.place)) return await fromCluster(wish.place);

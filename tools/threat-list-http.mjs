@@ -1,4 +1,4 @@
-// The rows of the API's part of docs/THREATS.md: id or range of ids, what comes in, what holds.
+// The API threats in docs/THREATS.md: ID or range of IDs, attack, and control.
 const t = (id, what, control) => ({ id, what, control });
 
 /** In the order of the page. */

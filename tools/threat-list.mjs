@@ -1,5 +1,5 @@
-// The threats that docs/THREATS.md lists: id, what an attacker or a mistake does, and what holds.
-// `instead` says why a row has no test. Ids are never reused.
+// The threats in docs/THREATS.md: ID, attack or mistake, and control. `instead` explains why a row
+// has no test. IDs are never reused.
 const t = (id, what, control, instead) => ({
   id,
   what,

@@ -1,5 +1,5 @@
-// Writes docs/THREATS.md: every threat that a test names at the start of its name, with the rule
-// that holds against it and the tests that show it. A test fails when the page is stale.
+// Generates docs/THREATS.md by linking each threat to the tests whose names contain its ID. A test
+// fails when the page is stale.
 //
 //   node tools/threats.mjs            write docs/THREATS.md
 //   node tools/threats.mjs --print    print it instead
@@ -12,7 +12,7 @@ import { httpThreats } from './threat-list-http.mjs';
 const root = fileURLToPath(new URL('..', import.meta.url));
 
 const id = /\b[A-Z]{2,5}-\d{2}\b/g;
-/** A name in the source: of a test, or of a case, which has it first or in brackets at its end. */
+/** Matches a string that starts with a threat ID or ends with one in parentheses. */
 const named =
   /(['"`])((?:LST-01 )?[A-Z]{2,5}-\d{2}\b(?:(?!\1)[^\\\n]|\\.)*|[^'"`\n]*\([A-Z]{2,5}-\d{2}\))\1/g;
 
@@ -21,7 +21,7 @@ const testFiles = readdirSync(join(root, 'test'), { recursive: true })
   .filter((path) => path.endsWith('.ts'))
   .sort();
 
-/** File by file the names that begin with a threat. */
+/** The test names in a file that refer to a threat. */
 const namesIn = (path) => {
   const text = readFileSync(join(root, 'test', path), 'utf8');
   return [...text.matchAll(named)].map(([, , name]) => name.replaceAll(/\\(.)/g, '$1'));

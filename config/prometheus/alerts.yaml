@@ -1,5 +1,5 @@
-# What wakes somebody up (severity: page) and what waits for the morning (severity: ticket). Each
-# says what it means and where to read on. Checked with promtool: alerts.test.yaml.
+# Alert rules. Severity `page` needs immediate attention; `ticket` can wait for working hours. They
+# are tested with promtool and alerts.test.yaml.
 groups:
   - name: stockade
     rules:

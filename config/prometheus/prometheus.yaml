@@ -1,4 +1,4 @@
-# How Prometheus scrapes a cluster: over HTTPS, as a user with the permission `metrics` alone.
+# Scrapes a cluster over HTTPS, as a user with only the `metrics` permission.
 #
 #   stockade user add prometheus --perms metrics
 scrape_configs:
@@ -6,7 +6,7 @@ scrape_configs:
     scheme: https
     metrics_path: /metrics
     tls_config:
-      # The authority that signed the certificates of the API: certs/client-ca.crt of any node.
+      # The CA of the API certificates, which is certs/client-ca.crt on any node.
       ca_file: /etc/prometheus/stockade-ca.crt
     basic_auth:
       username: prometheus

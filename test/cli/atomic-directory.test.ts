@@ -1,5 +1,4 @@
-// A directory that is made as a whole: what fails or is killed leaves no keys behind, and what
-// others are making, or only looks like a leftover, stays.
+// Atomic directory creation leaves no keys behind and never removes what it does not own.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -29,7 +28,7 @@ const parentFor = (t: TestContext): string => {
   return parent;
 };
 
-/** Makes the directory as a command does. */
+/** Creates the directory as a command would. */
 const make = (root: string): void =>
   createDirectoryAtomically(root, effects, (directory) =>
     textWriter(effects)(join(directory, 'ca.key'), 'secret'),
@@ -39,8 +38,8 @@ const moduleUrl = (path: string): string =>
   JSON.stringify(new URL(`../../src/${path}`, import.meta.url).href);
 
 /**
- * A process that has written a key into the directory it makes, and is held there. As commands do,
- * it has waited for something before.
+ * Starts a process that blocks after writing a key into its temporary directory. Like a real
+ * command, it has already yielded to the event loop.
  */
 const makerInside = async (t: TestContext, root: string) => {
   const text = `
@@ -74,7 +73,7 @@ const makerInside = async (t: TestContext, root: string) => {
 const leftIn = (parent: string): readonly string[] =>
   readdirSync(parent).filter((name) => name.endsWith('.tmp'));
 
-test('what fails while a directory is made removes what it had begun, and says why it failed', (t) => {
+test('a failure removes the temporary directory and reports its cause', (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const failing = (): void =>
@@ -87,7 +86,7 @@ test('what fails while a directory is made removes what it had begun, and says w
   assert.deepEqual(readdirSync(parent), []);
 });
 
-test('of two runs that make the same directory the second is refused, and the first one keeps its directory', (t) => {
+test('of two runs that create the same directory, the first wins and the second is refused', (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const second = (): void =>
@@ -100,7 +99,7 @@ test('of two runs that make the same directory the second is refused, and the fi
   assert.equal(readFileSync(join(root, 'ca.key'), 'utf8'), 'secret');
 });
 
-test('what a run that was killed left behind, the next run for the same directory removes', async (t) => {
+test('the next run removes the temporary directory of a killed run', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const { kill } = await makerInside(t, root);
@@ -113,7 +112,7 @@ test('what a run that was killed left behind, the next run for the same director
   assert.deepEqual(readdirSync(parent), ['n', 'n1', 'n10']);
 });
 
-test('what a living run is making stays, though another makes the same directory', async (t) => {
+test('the temporary directory of a live process is kept', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   await makerInside(t, root);
@@ -123,7 +122,7 @@ test('what a living run is making stays, though another makes the same directory
   assert.ok(existsSync(join(parent, making, 'ca.key')));
 });
 
-test('Ctrl-C while a directory is made acts when it is there as a whole', async (t) => {
+test('Ctrl-C takes effect after the directory is complete', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const { child, ended } = await makerInside(t, root);
@@ -134,7 +133,7 @@ test('Ctrl-C while a directory is made acts when it is there as a whole', async 
   assert.deepEqual(readdirSync(root), ['ca.key']);
 });
 
-test('what is not surely left by a killed run of this program on this machine stays', async (t) => {
+test('a directory of uncertain origin is kept', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const { kill } = await makerInside(t, root);
@@ -159,7 +158,7 @@ test('what is not surely left by a killed run of this program on this machine st
   assert.deepEqual(readdirSync(elsewhere), ['kept']);
 });
 
-test('where others may put a link in its place, a leftover is named and not removed', async (t) => {
+test('a leftover is only reported if other users could replace it with a link', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const { kill } = await makerInside(t, root);

@@ -1,4 +1,4 @@
-// What every command of `stockade` does with words it does not know, and with a pipe that closes.
+// Argument parsing, help and output errors, common to all commands.
 
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
@@ -16,7 +16,7 @@ const environment = { PATH: '/usr/bin:/bin' };
 const run = (...words: readonly string[]) =>
   spawnSync(process.execPath, [...options, ...words], { encoding: 'utf8', env: environment });
 
-test('a command that takes no words refuses one: `ready n2` would tell of another node', async () => {
+test('unexpected arguments are rejected, so `ready n2` cannot report on the wrong node', async () => {
   const strict = commands.filter(({ takesNoArguments }) => takesNoArguments);
   assert.deepEqual(strict.map(({ name }) => name).toSorted(), [
     ...['backups', 'check', 'init', 'nodes', 'queries', 'ready', 'reap', 'run', 'snapshot'],
@@ -31,7 +31,7 @@ test('a command that takes no words refuses one: `ready n2` would tell of anothe
   }
 });
 
-test('a node name that cannot be one is wrong usage', async () => {
+test('an invalid node name is a usage error', async () => {
   for (const name of ['remove', 'promote', 'transfer', 'deny']) {
     await assert.rejects(
       dispatch(commands, [name, '../n2']),
@@ -71,7 +71,7 @@ test('commands receive --no-* switches, defaults, settings and arguments', async
   assert.deepEqual(await read(['join', '-', '--data', 'x'], (input) => input.args), ['-']);
 });
 
-test('help is there under every name that people try, the version too', () => {
+test('help and version are available in their common spellings', () => {
   const help = run('status', '--help').stdout;
   assert.match(help, /^show the status of the local node/m);
   assert.equal(run('status', '-h').stdout, help);
@@ -80,7 +80,7 @@ test('help is there under every name that people try, the version too', () => {
   assert.equal(run('-v').stdout, run('--version').stdout);
 });
 
-test('a reader that has seen enough is no failure, and nothing is said of it', async () => {
+test('a closed output pipe is silently ignored', async () => {
   const child = spawn(process.execPath, [...options, '--help'], {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: environment,
@@ -94,7 +94,7 @@ test('a reader that has seen enough is no failure, and nothing is said of it', a
   assert.deepEqual([code, said], [0, '']);
 });
 
-test('an output that cannot be written is told in a sentence, and is a failure', (t) => {
+test('any other output error is reported and fails the command', (t) => {
   if (!existsSync('/dev/full')) return t.skip('there is no /dev/full here');
   const { status, stderr } = spawnSync(process.execPath, [...options, '--help'], {
     stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'],

@@ -1,4 +1,4 @@
-// What systemd hears of a node, through its own command and a socket of its kind.
+// Notifications to systemd, through the real systemd-notify and a datagram socket.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
@@ -14,8 +14,8 @@ const command = '/usr/bin/systemd-notify';
 const python = '/usr/bin/python3';
 
 /**
- * Prints each datagram on a line of its own. A file descriptor may come along: it is closed. At
- * first it has no room for any, for so many seconds.
+ * Prints each datagram on one line and closes any passed file descriptor. Its queue is full for the
+ * given number of seconds at first.
  */
 const listener = `
 import os, socket, sys, time
@@ -35,7 +35,7 @@ while True:
     print(text.decode().replace('\\n', ' '), flush=True)
 `;
 
-/** A socket as systemd has it, and what it heard so far. */
+/** A notification socket and the messages received so far. */
 const listening = async (
   t: TestContext,
   busySeconds = 0,
@@ -59,7 +59,7 @@ const listening = async (
 
 const missing = !existsSync(command) || !existsSync(python);
 
-test('without NOTIFY_SOCKET nobody is told; one that is not there is no reason to end', async () => {
+test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', async () => {
   const failures: string[] = [];
   const failed = (reason: string): void => void failures.push(reason);
   await notifySystemd('READY=1', {}, failed);
@@ -78,7 +78,7 @@ test('READY=1 arrives though systemd, or this machine, is busy for a while', asy
   await eventually('it is heard', () => Promise.resolve(heard().includes('READY=1')));
 });
 
-test('the watchdog is fed at half of its time, by the process that it is for, while the loop turns', () => {
+test('the watchdog is fed at half its timeout, by the right process, while the main loop advances', () => {
   const every = (environment: Record<string, string>) => watchdogEveryMs(environment, 42);
   assert.equal(every({ WATCHDOG_USEC: '60000000' }), 30_000);
   assert.equal(every({ WATCHDOG_USEC: '60000000', WATCHDOG_PID: '42' }), 30_000);
@@ -104,7 +104,7 @@ test('the watchdog is fed at half of its time, by the process that it is for, wh
   assert.equal(fed, 2);
 });
 
-test('systemd hears READY=1 when the node serves, WATCHDOG=1 while it does, STOPPING=1 when it stops', async (t) => {
+test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown', async (t) => {
   if (missing) return t.skip('systemd-notify or python3 is not here');
   const { path, heard } = await listening(t);
   const nodes = await MeetingNodes.prepare(1);
@@ -123,11 +123,11 @@ test('systemd hears READY=1 when the node serves, WATCHDOG=1 while it does, STOP
   assert.doesNotMatch(heard(), /STOPPING/);
   assert.equal(await run.stop(), 0);
   await eventually('STOPPING=1 is heard', () => Promise.resolve(heard().includes('STOPPING=1')));
-  // One that feeds the watchdog may be given up: the next one follows.
+  // A watchdog notification may time out, since another follows.
   assert.doesNotMatch(run.stdout, /"notification":"(?!WATCHDOG)[^\n]*failed to notify systemd/);
 });
 
-test('the unit is one that systemd takes, and exposes 1.5 at most', (t) => {
+test('the unit file is valid and has an exposure score of at most 1.5', (t) => {
   const analyze = '/usr/bin/systemd-analyze';
   if (!existsSync(analyze)) return t.skip('systemd-analyze is not here');
   const unit = join(import.meta.dirname, '..', '..', 'config', 'stockade.service');

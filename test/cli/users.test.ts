@@ -1,5 +1,4 @@
-// `stockade user`: what operators type, what becomes of the auth file, and what is refused before
-// anything is written. The real program, real files.
+// The `stockade user` commands on real auth files.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -39,7 +38,7 @@ interface Ended {
   readonly stderr: string;
 }
 
-/** Runs a command in this process, which is many times faster than one of its own. */
+/** Runs a command in this process, which is much faster than spawning one. */
 const run = async (words: readonly string[]): Promise<Ended> => {
   const written = { stdout: '', stderr: '' };
   const mocks = (['stdout', 'stderr'] as const).map((stream) =>
@@ -69,7 +68,7 @@ const opened = (context: TestContext, users: readonly object[] = [root]) => {
   const file = join(directory, 'auth.json');
   writeFileSync(file, JSON.stringify(users), { mode: 0o600 });
   const secret = join(directory, 'secret');
-  /** `secret` stands in the file that `--password-file SECRET` names. */
+  /** `--password-file SECRET` refers to a file that contains `secret`. */
   const user = (words: string, password = ''): Promise<Ended> => {
     writeFileSync(secret, password, { mode: 0o600 });
     const named = words.split(' ').map((word) => (word === 'SECRET' ? secret : word));
@@ -82,7 +81,7 @@ const opened = (context: TestContext, users: readonly object[] = [root]) => {
   return { directory, file, user, text, userOf };
 };
 
-/** A process of its own, for what only that shows. */
+/** Runs a command in a separate process. */
 const spawned = (words: readonly string[], input = ''): Ended => {
   const options = { input, encoding: 'utf8', timeout: patienceMs } as const;
   const { status, stdout, stderr } = spawnSync(
@@ -108,7 +107,7 @@ test('a user is added with a hash of the password from standard input, in a file
   assert.equal(added.stdout + added.stderr, `app is added to ${file}\n`);
 });
 
-test('where the auth file is lost the first administrator makes a new one, and nobody else', async (context) => {
+test('a missing auth file is created only when adding an administrator', async (context) => {
   const { directory, file, text } = opened(context);
   rmSync(file);
   const refused = await run([
@@ -132,7 +131,7 @@ test('where the auth file is lost the first administrator makes a new one, and n
   assert.equal(authFileFrom(text(), strict).size, 1);
 });
 
-test('a new password of the administrator is said to be missing where commands look for it', async (context) => {
+test('changing the administrator\'s password warns that admin.password is outdated', async (context) => {
   const admin = { ...root, username: 'admin' };
   const { directory, user } = opened(context, [admin]);
   assert.doesNotMatch((await user('passwd admin --generate')).stderr, /old one/);
@@ -179,7 +178,7 @@ test('a password is never taken from the command line, and asked for only on a t
   assert.ok(compareSync(good, userOf('app').password));
 });
 
-test('a generated password is printed once and opens the account', async (context) => {
+test('a generated password is printed once and is valid', async (context) => {
   const { user, userOf } = opened(context);
   const { code, stdout } = await user('add app --generate');
   assert.equal(code, 0);
@@ -197,7 +196,7 @@ test('a password file that others can read is refused', async (context) => {
   assert.match(stderr, /mode 0644/);
 });
 
-test('permissions are granted and revoked by name, unknown ones with the nearest', async (context) => {
+test('permissions are granted and revoked by name, and unknown names get a suggestion', async (context) => {
   const { user, userOf } = opened(context);
   assert.equal((await user('add app --no-password')).code, 0);
   assert.equal((await user('grant app query execute')).code, 0);
@@ -227,7 +226,7 @@ test('the last administrator is neither removed nor stripped: exit code 5, nothi
   assert.doesNotMatch(text(), /root/);
 });
 
-test('rules are set, changed and taken back; what a server would refuse is refused here', async (context) => {
+test('rules can be set, changed and cleared, and invalid ones are refused', async (context) => {
   const { user, text } = opened(context);
   assert.equal((await user('add app --no-password --perms query --read orders,customers')).code, 0);
   assert.match(
@@ -285,7 +284,7 @@ test('a token is shown once, kept as a digest, listed by its id and revoked alon
   }
 });
 
-test("rqlite's auth file is taken over with its passwords hashed, and a server takes the result", async (context) => {
+test('importing rqlite\'s auth file hashes the passwords and gives a valid file', async (context) => {
   const { directory, user, text, userOf } = opened(context);
   const source = join(directory, 'rqlite.json');
   const rqlite = (users: readonly object[]): void =>
@@ -319,7 +318,7 @@ test("rqlite's auth file is taken over with its passwords hashed, and a server t
   }
 });
 
-test("an import makes the file where there is none, if rqlite's has an administrator", async (context) => {
+test('an import creates a missing auth file if it includes an administrator', async (context) => {
   const { directory, file, user, userOf } = opened(context);
   rmSync(file);
   const source = join(directory, 'rqlite.json');
@@ -332,7 +331,7 @@ test("an import makes the file where there is none, if rqlite's has an administr
   assert.equal(statSync(file).mode & 0o777, 0o600);
 });
 
-test('check reads the file as a server does and says the line', async (context) => {
+test('check validates the file like a server and reports the line', async (context) => {
   const { file, user } = opened(context);
   const fine = await user('check');
   assert.equal(fine.code, 0, fine.stderr);
@@ -344,7 +343,7 @@ test('check reads the file as a server does and says the line', async (context) 
   assert.match(wrong.stderr, /line 1: the password is no bcrypt hash/);
 });
 
-test('help is there for the group and for each command; a mistyped command has its nearest', () => {
+test('the group and each command have help, and a mistyped command gets a suggestion', () => {
   assert.match(spawned(['user', '--help']).stdout, /token +subcommands: add, list, revoke/);
   assert.match(spawned(['user', 'add', '--help']).stdout, /Usage: stockade user add NAME/);
   const group = spawned(['user', 'token']);
@@ -355,7 +354,7 @@ test('help is there for the group and for each command; a mistyped command has i
   assert.match(wrong.stderr, /unknown command 'ad' \(Did you mean add\?\)/);
 });
 
-/** Types what is asked for at a terminal of its own, and prints all that the terminal showed. */
+/** Responds to prompts in a pseudo-terminal and prints everything that was displayed. */
 const atTerminal = `
 import json, os, pty, signal, sys
 signal.alarm(${patienceMs / 1000})

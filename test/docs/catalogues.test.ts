@@ -1,4 +1,4 @@
-// The pages that list what the sources define: whoever adds a code or a bound adds its row.
+// The reference pages list every error code and limit that the sources define.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import * as limits from '#limits.ts';
 const page = (name: string): string =>
   readFileSync(join(import.meta.dirname, '..', '..', 'docs', name), 'utf8');
 
-/** Cells of the table rows whose first cell is a name in backquotes, that name bare. */
+/** The table rows that start with a name in backquotes, with the backquotes removed. */
 const rowsOf = (text: string): readonly (readonly string[])[] =>
   text
     .split('\n')

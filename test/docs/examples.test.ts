@@ -1,5 +1,4 @@
-// The examples in config/: they can be read, name what an operator must set, and open nothing by
-// being copied as they are.
+// The examples in config/ are valid, complete, and safe to copy unchanged.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -12,7 +11,7 @@ import { parseYaml } from '#io/yaml-text.ts';
 const example = (name: string): string =>
   readFileSync(join(import.meta.dirname, '..', '..', 'config', name), 'utf8');
 
-/** `a.b.c` of every setting that is no mapping. */
+/** The dotted keys of all leaf settings. */
 const keysOf = (value: unknown, path = ''): readonly string[] =>
   typeof value === 'object' && value !== null && !Array.isArray(value)
     ? Object.entries(value).flatMap(([key, inner]) =>
@@ -30,7 +29,7 @@ test('config/node.yaml sets everything that has no default', () => {
   }
 });
 
-test('config/node.yaml is what a node takes, as it is and with each default in it uncommented', () => {
+test('config/node.yaml is valid, also with its defaults uncommented', () => {
   const text = example('node.yaml');
   const uncommented = text.replaceAll(/^( *)# ( *[a-z]\w*:)/gm, '$1$2');
   const [asItIs, withDefaults] = [text, uncommented].map((one) =>
@@ -56,12 +55,12 @@ interface User {
   readonly perms: readonly string[];
 }
 
-test('nobody can log in with config/auth.json as it is: no password in it is a hash', () => {
+test('the placeholders in config/auth.json cannot be used to log in', () => {
   const users = JSON.parse(example('auth.json')) as readonly User[];
   for (const { username, password, perms } of users) {
     assert.ok(perms.length > 0);
     assert.match(password, /^REPLACE THIS: /);
-    // bcrypt and this server refuse more than 72 bytes, so the sentence is no password either.
+    // Passwords are limited to 72 bytes, so the placeholder is not a plaintext password either.
     assert.ok(Buffer.byteLength(password) > 72, username);
   }
   assert.deepEqual(
@@ -83,7 +82,7 @@ test('config/stockade.service keeps the restrictions that the threat model count
   assert.ok([...lines].some((line) => /^MemoryMax=\d+[MG]$/.test(line)));
 });
 
-/** The documents of a file of YAML. */
+/** The documents in a YAML file. */
 const documentsIn = (name: string): readonly unknown[] => loadAll(example(name));
 
 test('pods in config/kubernetes are not root, hold no capability, no token and no secret', () => {
@@ -126,7 +125,7 @@ test('the peer and the join port are open to the pods of the cluster only', () =
   assert.equal(policy?.spec.ingress.length, 2);
 });
 
-test('the script that starts a pod is one that a shell can read, and passes no token as an argument', () => {
+test('the pod\'s start script is valid shell and passes no token as an argument', () => {
   const path = join(import.meta.dirname, '..', '..', 'config/kubernetes/nodes/start.sh');
   assert.equal(spawnSync('/bin/sh', ['-n', path]).status, 0);
   assert.match(readFileSync(path, 'utf8'), /^exec stockade join - .*< "\/join\/\$POD_NAME"$/m);

@@ -1,4 +1,4 @@
-// The board and the alert rules ask for numbers that /metrics has.
+// The dashboard and the alert rules match the metrics that a node exports.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { families } from '#telemetry/families.ts';
 const config = join(import.meta.dirname, '..', '..', 'config');
 const textOf = (path: string): string => readFileSync(join(config, path), 'utf8');
 
-/** Families; a histogram is asked for by the names of its samples. */
+/** Metric names. A histogram is queried by the names of its series. */
 const namesIn = (expression: string): readonly string[] =>
   (expression.match(/\bstockade_[a-z_]+\b/g) ?? []).map((name) => {
     const family = name.replace(/_(?:bucket|sum|count)$/, '');
@@ -43,7 +43,7 @@ const rules = (parseYaml(textOf('prometheus/alerts.yaml')) as Rules).groups.flat
 const { panels } = JSON.parse(textOf('grafana/stockade.json')) as Board;
 const expressions = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
 
-test('every number that an alert or a panel asks for is one of /metrics', () => {
+test('every metric in an alert or panel is exported', () => {
   for (const expression of [...rules.map(({ expr }) => expr), ...expressions]) {
     for (const name of namesIn(expression)) assert.ok(name in families, `${name} in ${expression}`);
     for (const [, codes = ''] of expression.matchAll(/code=~"([^"]+)"/g)) {
@@ -52,7 +52,7 @@ test('every number that an alert or a panel asks for is one of /metrics', () => 
   }
 });
 
-test('every alert says what is wrong, what to do, and whether it may wake somebody', () => {
+test('every alert has a summary, advice and a severity', () => {
   assert.ok(rules.length > 10);
   for (const { alert, labels, annotations } of rules) {
     assert.match(labels.severity, /^(page|ticket)$/, alert);
@@ -60,13 +60,13 @@ test('every alert says what is wrong, what to do, and whether it may wake somebo
   }
 });
 
-test('the board answers in the order in which one asks at night', () => {
+test('the dashboard rows are in troubleshooting order', () => {
   assert.deepEqual(
     panels.filter(({ type }) => type === 'row').map(({ title }) => title),
     ['Is it healthy?', 'Is it safe?', 'Is it fast?', 'What changed?'],
   );
   const shown = new Set(expressions.flatMap(namesIn));
-  // Everything that /metrics has for people is somewhere on the board.
+  // Every metric intended for operators appears on the dashboard.
   const left = Object.keys(families).filter((name) => !shown.has(name));
   assert.deepEqual(left.sort(), [
     'stockade_audit_failing',
@@ -97,7 +97,7 @@ test('the board answers in the order in which one asks at night', () => {
 
 const promtool = '/usr/bin/promtool';
 
-test('the alerts fire when they should and rest when they should, by promtool', (t) => {
+test('the alert rules pass their promtool tests', (t) => {
   if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not here');
   const ran = spawnSync(
     promtool,

@@ -1,4 +1,4 @@
-// docs/THREATS.md is what the names of the tests say, and no threat is without a test or a reason.
+// docs/THREATS.md matches the test names, and every threat has a test or a stated reason.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';

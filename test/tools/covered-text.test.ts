@@ -1,4 +1,4 @@
-// What the coverage program calls a piece of code that never ran.
+// Detection of uncovered code ranges.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CoveredText } from '../../tools/covered-text.ts';
@@ -17,7 +17,7 @@ const rangeOf = (piece: string, count: number) => {
   return { startOffset, endOffset: startOffset + piece.length, count };
 };
 
-/** What V8 says of one process in which these pieces of the function were not run. */
+/** V8's coverage report for a process that skipped these ranges. */
 const processThatMissed = (...pieces: readonly string[]) => ({
   url: 'file:///pick.ts',
   functions: [
@@ -33,7 +33,7 @@ const processThatMissed = (...pieces: readonly string[]) => ({
 const many = "{\n    return 'many'; // more than one\n  }";
 const after = "return n === 1 ? 'one' : unreachable(n);";
 
-test('a piece that no process ran is named with its line, one that some process ran is not', () => {
+test('a range is reported with its line only if no process ran it', () => {
   const text = new CoveredText(source);
   text.add(processThatMissed(many, after));
   text.add(processThatMissed(many));
@@ -44,7 +44,7 @@ test('a piece that no process ran is named with its line, one that some process 
   assert.deepEqual(text.neverRun(), []);
 });
 
-test('what runs inside of something that did not run counts as run, and types make it unreachable', () => {
+test('a covered range inside an uncovered one counts as covered, and unreachable code is ignored', () => {
   const text = new CoveredText(source);
   const { url, functions } = processThatMissed(after, ' : unreachable(n)');
   text.add({ url, functions: [...functions, { ranges: [rangeOf("'one'", 3)] }] });
@@ -54,7 +54,7 @@ test('what runs inside of something that did not run counts as run, and types ma
   );
 });
 
-test('comments, brackets and blanks are no code', () => {
+test('comments, brackets and whitespace are ignored', () => {
   const text = new CoveredText('{ }\n// nothing\n/* still\nnothing */;');
   assert.deepEqual(text.neverRun(), []);
 });

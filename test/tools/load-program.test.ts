@@ -1,5 +1,4 @@
-// Compiled code that shipped programs keep between their starts: used when it is right, and never
-// when it is damaged or of another source.
+// The code cache of bundled programs is used when valid, and rebuilt when damaged or stale.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -9,7 +8,7 @@ import { temporaryDirectory } from '../db/support.ts';
 
 const loader = join(import.meta.dirname, '..', '..', 'tools', 'load-program.cjs');
 
-/** A program that says a word, and whether it was asked to tell the end of its start. */
+/** A program that prints a word and whether it was asked to signal the end of startup. */
 const program = (t: TestContext) => {
   const directory = temporaryDirectory(t);
   const cache = join(directory, 'build', 'code-cache');
@@ -29,20 +28,20 @@ const program = (t: TestContext) => {
   return { cache, say, run, file: () => join(cache, readdirSync(cache).join()) };
 };
 
-test('the second start runs what the first has compiled, which only its user may read', (t) => {
+test('the second start uses the cache of the first, which is private to its user', (t) => {
   const { run, file } = program(t);
   assert.deepEqual([run(), run()], ['one again', 'one kept']);
   assert.equal(statSync(file()).mode & 0o077, 0);
 });
 
-test('code of another source of the same length is not run (V8 alone would)', (t) => {
+test('the cache of another source of equal length is rejected, although V8 would accept it', (t) => {
   const { run, say } = program(t);
   run();
   say('two');
   assert.deepEqual([run(), run()], ['two again', 'two kept']);
 });
 
-test('code that is damaged, cut off or empty is made again', (t) => {
+test('a damaged, truncated or empty cache is rebuilt', (t) => {
   const { run, file } = program(t);
   run();
   const whole = readFileSync(file());
@@ -54,13 +53,13 @@ test('code that is damaged, cut off or empty is made again', (t) => {
   }
 });
 
-test('code that V8 refuses, being made with other options, is made again', (t) => {
+test('a cache created with other V8 options is rebuilt', (t) => {
   const { run } = program(t);
   run();
   assert.deepEqual([run('--no-opt'), run('--no-opt')], ['one again', 'one kept']);
 });
 
-test('where nothing can be kept the program runs all the same', (t) => {
+test('the program runs when the cache cannot be written', (t) => {
   const { run, cache } = program(t);
   mkdirSync(dirname(cache));
   writeFileSync(cache, '');

@@ -62,7 +62,7 @@ test('a statement that fails ends the load with its line and exit code 1', async
 });
 
 test('without a server it ends with exit code 4, without arguments with 2', async () => {
-  // Nobody listens there, and nobody who wants any port is given it.
+  // This port is unused and outside the ephemeral range.
   const run = await load(fileOf('SELECT 1;'), '--url', 'http://127.0.0.1:1');
   assert.equal(run.code, 4);
   assert.equal((await load()).code, 2);

@@ -1,4 +1,4 @@
-// Runs a tool of the project as a person would and collects what it prints. Holds no test itself.
+// Runs a tool as a child process and captures its output.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';

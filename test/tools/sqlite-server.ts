@@ -1,5 +1,4 @@
-// A small server of rqlite's API on a real SQLite, for the tests of the tools: enough to load and
-// to query, nothing that a product would have to match. Holds no test itself.
+// A minimal server for rqlite's API on real SQLite, used to test the tools.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type Database from 'better-sqlite3';
@@ -21,7 +20,7 @@ const run = (database: Database.Database, statement: Statement, refused: RegExp)
 /** A running server. */
 export interface SqliteServer extends AsyncDisposable {
   readonly url: string;
-  /** Paths with queries, in the order in which they were asked. */
+  /** The requested URLs, in order. */
   readonly asked: readonly string[];
 }
 
@@ -44,7 +43,7 @@ export const serveSqlite = async (
       response.end(JSON.stringify({ results }));
     });
   });
-  // A tool that stood still for a while finds its connection as it was.
+  // Keep the connection of a stalled tool open.
   server.keepAliveTimeout = 0;
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');

@@ -1,5 +1,5 @@
-// rqlite-client (npm), unchanged, against a running cluster: the argument is the URL of a follower
-// with user and password. What the client cannot do is checked too, for docs/RQLITE.md says so.
+// Runs rqlite-client (npm) unmodified. The argument is a follower's URL with credentials. Also
+// checks the limitations listed in docs/RQLITE.md.
 const assert = require('node:assert/strict');
 const { Client, QueryError } = require('rqlite-client');
 
@@ -21,7 +21,7 @@ const crud = async () => {
   assert.deepEqual(await names(), []);
 };
 
-// Its types know texts only, but `exec` sends what it is given. `query` has no such way.
+// The types allow only strings, but `exec` passes any value through. `query` does not.
 const parameters = async () => {
   await client.exec(['INSERT INTO js_two(name) VALUES(?)', "it's"]);
   await client.exec(['INSERT INTO js_two(name) VALUES(:name)', { name: 'ada' }]);
@@ -33,7 +33,7 @@ const transactions = async () => {
   await client.batch(inserts('bob', 'cy'), true, whole);
   assert.ok((await client.batch(inserts('undone', 'ada'), true, whole))[1] instanceof QueryError);
   assert.deepEqual(await names(), ["it's", 'ada', 'bob', 'cy']);
-  // By itself it asks with `atomic`, which rqlite ignores as well.
+  // The client sends `atomic`, which rqlite also ignores.
   await client.batch(inserts('stays', 'ada'), true);
   assert.equal((await names()).at(-1), 'stays');
 };
@@ -51,7 +51,7 @@ const blobs = async () => {
   assert.deepEqual([...Buffer.from(b, 'base64')], [0, 255, 39]);
 };
 
-// Its JSON has doubles only.
+// The client parses numbers as doubles.
 const integers = async () => {
   for (const n of [-(2n ** 63n), 2n ** 63n - 1n]) {
     await client.exec(`UPDATE js_two SET n = ${n} WHERE id = 1`);
@@ -60,7 +60,7 @@ const integers = async () => {
   }
 };
 
-// Its password stands in the URL, and so is not in the one that it is sent to.
+// The password is part of the URL, so it is lost on a redirect.
 const redirects = () =>
   assert.rejects(client.exec('DELETE FROM js_two', `${url}/db/execute?redirect`), /^Error: 401/);
 

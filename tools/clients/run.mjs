@@ -1,7 +1,6 @@
-// Runs published clients of rqlite, unchanged, against a cluster of three on loopback: HTTPS, Basic
-// credentials, the CA that `stockade up` made. They come from their registries into a temporary
-// directory, so this needs a network; python3, go and npm that are absent are skipped and said.
-// Each is given a follower only, and has failed if that node was not one from its start to its end.
+// Runs published rqlite clients unmodified against a follower of a local cluster. They are
+// installed into a temporary directory, which needs network access. A client is skipped if its
+// toolchain is missing, and fails if its node does not remain a follower.
 //
 //   node tools/clients/run.mjs [FIRST-PORT]
 import { spawn, spawnSync } from 'node:child_process';
@@ -49,14 +48,14 @@ const outcomes = {};
 
 const has = (command) => spawnSync(command, ['version'], { stdio: 'ignore' }).error === undefined;
 
-/** What a node says of its role and term. */
+/** A node's role and term. */
 const raftOf = async (url) => {
   const options = { ca: readFileSync(cluster.ca), auth: `admin:${password}`, agent: false };
   const [answer] = await once(get(`${url}/status`, options), 'response');
   return (await json(answer)).store.raft;
 };
 
-/** A node that follows now, with user and password in its URL. */
+/** A current follower, with credentials in its URL. */
 const findFollower = async () => {
   for (const { url } of cluster.nodes) {
     const { state, term } = await raftOf(url);
@@ -69,7 +68,7 @@ const findFollower = async () => {
 /** Installs a client, and runs the command that `check` makes of a follower's URL. */
 const attempt = async (name, installs, check) => {
   for (const [command, ...words] of installs) {
-    // What installs trusts the registries, not this cluster.
+    // Installers need the system CAs, not the cluster's.
     const { status, stderr } = spawnSync(command, words, { cwd: directory, encoding: 'utf8' });
     if (status === 0) continue;
     outcomes[name] = `failed: ${command} ${words.join(' ')}\n${stderr}`;
@@ -78,7 +77,7 @@ const attempt = async (name, installs, check) => {
   const { url, term } = await findFollower();
   const [command, ...words] = check(url);
   const { status } = spawnSync(command, words, { cwd: directory, env, stdio: 'inherit' });
-  // Whoever leads has begun a term of its own.
+  // Becoming leader would have changed the term.
   if ((await raftOf(url.origin)).term !== term) outcomes[name] = 'failed: an election came between';
   else outcomes[name] = status === 0 ? `ok (${versions[name]})` : 'failed: see above';
 };
@@ -137,7 +136,7 @@ const checkJavaScript = () => {
   return attempt(
     'rqlite-client',
     [[...install, `rqlite-client@${versions['rqlite-client']}`]],
-    // It puts a slash behind the URL itself.
+    // The client appends the slash itself.
     (url) => [process.execPath, 'check.cjs', url.href.replace(/\/$/, '')],
   );
 };

@@ -1,8 +1,8 @@
-// The Grafana board as a page: each panel of config/grafana/stockade.json at its place, drawn from
-// what a Prometheus answers to the panel's own questions. It is no Grafana, and the page says so.
+// Renders config/grafana/stockade.json as HTML from real Prometheus queries. The page states that
+// it approximates Grafana.
 import { get } from 'node:http';
 
-/** A panel, as far as it is drawn. */
+/** The panel fields needed for rendering. */
 export interface Panel {
   readonly type: string;
   readonly title: string;
@@ -16,7 +16,7 @@ export interface Panel {
   readonly fieldConfig?: { readonly defaults: { readonly unit?: string } };
 }
 
-/** Where numbers come from, and of which time. */
+/** The data source and time range. */
 export interface Source {
   readonly port: number;
   /** Seconds since 1970. */
@@ -39,7 +39,7 @@ const cellWidth = 54;
 const cellHeight = 24;
 const colors = ['#73bf69', '#f2cc0c', '#8ab8ff', '#ff780a', '#f2495c', '#5794f2', '#b877d9'];
 const stepSeconds = 2;
-/** A legend longer than this hides what it explains. */
+/** A longer legend would cover the graph. */
 const legendMax = 6;
 
 const asked = (port: number, path: string): Promise<readonly Series[]> =>
@@ -60,7 +60,7 @@ const asked = (port: number, path: string): Promise<readonly Series[]> =>
     }).on('error', reject);
   });
 
-/** Rates over minutes, as the board asks for them, have nothing to show after two: shorter ones. */
+/** Shortens rate windows, because the cluster runs for only about two minutes. */
 const shortened = (expression: string): string => expression.replaceAll(/\[\d+m\]/g, '[20s]');
 
 const escaped = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
@@ -173,7 +173,7 @@ const style = `body{margin:0;background:#111217;color:#ccccdc;font:12px sans-ser
 .legend{font-size:10px;white-space:normal}.legend span{margin-right:8px}svg text{fill:#999;font-size:10px}td{padding:2px 14px 2px 0}
 .label{position:absolute;left:4px;color:#999}`;
 
-/** The whole page, and how large it is. */
+/** The page and its dimensions. */
 export const boardPage = async (
   panels: readonly Panel[],
   source: Source,

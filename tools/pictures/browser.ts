@@ -1,18 +1,17 @@
-// A browser without a window, driven over Chromium's DevTools protocol: opens a page, answers its
-// question for a login, types, presses, looks, takes a picture. As much as the console's picture
-// and its test need.
+// A minimal driver for headless Chromium over the DevTools protocol, for the console's screenshots
+// and tests.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** Where Debian has it. */
+/** The path on Debian. */
 export const chromiumFile = '/usr/bin/chromium';
 
-/** Opening a browser and waiting for a page: long, because machines may be loaded. */
+/** Generous, to allow for overloaded machines. */
 const patienceMs = 120_000;
 const lookMs = 50;
-/** A browser that is forgotten ends by itself. */
+/** Limits the lifetime of a leaked browser. */
 const browserMsMax = 600_000;
 
 type Parameters = Readonly<Record<string, unknown>>;
@@ -31,7 +30,7 @@ interface Waiting {
   readonly reject: (error: Error) => void;
 }
 
-/** Who the browser says it is, when a server asks. */
+/** Credentials for HTTP authentication. */
 export interface Login {
   readonly username: string;
   readonly password: string;
@@ -66,9 +65,9 @@ export class Browser {
   readonly #login: Login;
   #session = '';
   #asked = 0;
-  /** Errors of scripts, and what the page's own policy refused, as the browser words them. */
+  /** Script errors and Content Security Policy violations. */
   readonly complaints: string[] = [];
-  /** Addresses of everything that the page asked for. */
+  /** The URLs that the page requested. */
   readonly requested: string[] = [];
 
   private constructor(child: ChildProcess, directory: string, socket: WebSocket, login: Login) {
@@ -81,7 +80,7 @@ export class Browser {
     });
   }
 
-  /** Starts a browser that takes any certificate: what is shown is a server of this machine. */
+  /** Starts a browser that accepts any certificate. Use it only for local servers. */
   static async open(login: Login): Promise<Browser> {
     const directory = mkdtempSync(join(tmpdir(), 'stockade-browser-'));
     const words = [
@@ -114,12 +113,11 @@ export class Browser {
     await this.#call('Emulation.setEmulatedMedia', { features });
   }
 
-  /** Goes to an address. */
   async go(url: string): Promise<void> {
     await this.#call('Page.navigate', { url });
   }
 
-  /** What an expression is in the page; promises are waited for. */
+  /** Evaluates an expression in the page and awaits its result. */
   async value(expression: string): Promise<unknown> {
     const asked = { expression, awaitPromise: true, returnByValue: true };
     const { result, exceptionDetails } = await this.#call('Runtime.evaluate', asked);
@@ -131,7 +129,7 @@ export class Browser {
   async until(expression: string): Promise<void> {
     const end = performance.now() + patienceMs;
     for (;;) {
-      // While a page is being replaced there is nowhere to look.
+      // Evaluation fails during navigation.
       const value = await this.value(`Boolean(${expression})`).catch(() => false);
       if (value === true) return;
       if (performance.now() > end) {
@@ -142,7 +140,7 @@ export class Browser {
     }
   }
 
-  /** Types a text where the page's attention is. */
+  /** Types into the focused element. */
   async type(text: string): Promise<void> {
     await this.#call('Input.insertText', { text });
   }
@@ -156,7 +154,7 @@ export class Browser {
     }
   }
 
-  /** Chooses a file where the page asks for one. */
+  /** Sets the file of a file input. */
   async choose(selector: string, file: string): Promise<void> {
     const { root } = await this.#call('DOM.getDocument', {});
     const { nodeId } = root as { readonly nodeId: number };
@@ -164,13 +162,12 @@ export class Browser {
     await this.#call('DOM.setFileInputFiles', { nodeId: found['nodeId'], files: [file] });
   }
 
-  /** What is seen, as a PNG. */
+  /** Takes a PNG screenshot. */
   async picture(): Promise<Buffer> {
     const { data } = await this.#call('Page.captureScreenshot', { format: 'png' });
     return Buffer.from(String(data), 'base64');
   }
 
-  /** Ends the browser. */
   async close(): Promise<void> {
     const ended = new Promise((resolve) => this.#child.once('exit', resolve));
     this.#socket.close();
@@ -211,7 +208,7 @@ export class Browser {
   }
 
   #answer(method: string, { requestId }: Parameters, more: Parameters): void {
-    // A page that is left takes its requests with it.
+    // Navigation cancels pending requests.
     this.#call(method, { requestId, ...more }).catch(() => {});
   }
 }

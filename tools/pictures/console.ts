@@ -1,8 +1,7 @@
-// The web console as a browser shows it, against a real cluster: a query with its result, and the
-// cluster; also narrow and dark, to look at.
+// Takes screenshots of the web console on a real cluster.
 import { Browser, type Login } from './browser.ts';
 
-/** What is typed into the editor: everything that a table of results can hold. */
+/** A query that shows every type of value. */
 const statements = `CREATE TABLE IF NOT EXISTS book (id INTEGER PRIMARY KEY, title TEXT, price REAL, cover BLOB);
 INSERT INTO book(title, price, cover) VALUES ('The Sea', 12.0, x'89504e470d0a'), ('Stoner', 9.5, NULL);
 SELECT *, 9223372036854775807 - id AS large FROM book;
@@ -15,8 +14,7 @@ export interface Shot {
 }
 
 /**
- * Looks at the console at an address (`https://host:port`). The last of the pictures are to look at
- * only: narrow and dark.
+ * Captures the console at `https://host:port`. The narrow and dark variants are for review only.
  */
 export const consoleShots = async (url: string, login: Login): Promise<readonly Shot[]> => {
   const browser = await Browser.open(login);

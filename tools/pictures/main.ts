@@ -1,13 +1,9 @@
-// Makes the pictures in docs/pictures: the board with the numbers of a real cluster under load, the
-// shell in a real pseudo-terminal, `status --watch`. Needs Prometheus, Chromium (headless) and
-// `script`, as Debian has them.
+// Generates docs/pictures from a real cluster under load. Needs Prometheus, Chromium and `script`.
 //
-//   node tools/run.mjs tools/pictures/main.ts --seconds 120 [--shell-only | --console-only
-//   DIRECTORY]
-//     [--port-base PORT]
+//   node tools/run.mjs tools/pictures/main.ts --seconds 120 [--port-base PORT]
+//     [--shell-only | --console-only DIRECTORY]
 //
-// With `--console-only` the console's other pictures (narrow, dark) go to a directory, to be looked
-// at.
+// With `--console-only`, the narrow and dark variants are written to DIRECTORY for review.
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -44,7 +40,7 @@ interface Page {
   readonly height: number;
 }
 
-/** Renders a page with a browser without a window. */
+/** Renders a page in a headless browser. */
 const takePicture = (name: string, { html, width, height }: Page): void => {
   const page = join(directory, `${name}.html`);
   writeFileSync(page, html);
@@ -61,7 +57,7 @@ const takePicture = (name: string, { html, width, height }: Page): void => {
   process.stdout.write(`${file}: ${size} bytes\n`);
 };
 
-/** What a command shows in a pseudo-terminal; lines are typed one after the other. */
+/** Runs a command in a pseudo-terminal, types the lines, and captures the screen. */
 const shown = async (
   words: readonly string[],
   typed: readonly string[],
@@ -139,7 +135,7 @@ const boardPictures = async (nodes: Nodes): Promise<void> => {
   const load = await Load.start(nodes, 6, (what) => process.stderr.write(`${what}\n`));
   const third = (Number(values.seconds) * 1000) / 3;
   await pause(third);
-  // Something to see in the last row of the board.
+  // Produce data for the dashboard's last row.
   await nodes.end(1, 'SIGKILL');
   nodes.start(1);
   await nodes.serves(1);
@@ -161,7 +157,7 @@ const boardPictures = async (nodes: Nodes): Promise<void> => {
   takePicture('status-watch', screenPage(watch));
 };
 
-/** Pictures that the pages show. */
+/** The screenshots used in the documentation. */
 const shownShots: ReadonlySet<string> = new Set(['console', 'console-cluster']);
 
 const consolePictures = async (nodes: Nodes): Promise<void> => {

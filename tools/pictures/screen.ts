@@ -1,17 +1,16 @@
-// What a terminal shows after a program wrote to it: as much of a terminal as the shell and
-// `--watch` make use of.
+// A minimal terminal emulator, sufficient for the shell and `--watch`.
 
 const escapeSign = String.fromCharCode(27);
 /** Control sequences, and single characters. */
 const pieces = new RegExp(`${escapeSign}\\[[\\d;?]*[A-Za-z]|${escapeSign}.|[\\s\\S]`, 'g');
 
-/** A screen without an end at the bottom. */
+/** A screen of unlimited height. */
 export class Screen {
   readonly #lines: string[] = [''];
   #row = 0;
   #column = 0;
 
-  /** Writes what a program wrote. */
+  /** Processes program output. */
   write(text: string): void {
     for (const [part] of text.matchAll(pieces)) {
       if (part.length > 1) this.#control(part);
@@ -63,7 +62,7 @@ const characterWidth = 8.45;
 
 const escaped = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
 
-/** A page with what a screen shows, and how large it is. */
+/** Renders a screen as a page and returns it with its dimensions. */
 export const screenPage = (
   text: string,
 ): { readonly html: string; readonly width: number; readonly height: number } => {

@@ -1,5 +1,5 @@
-// What may befall a cluster, one thing at a time: each leaves it whole again, or throws with what
-// was wrong. Whether it serves afterwards is looked at by whoever calls.
+// The faults of the soak test. Each restores the cluster or throws. The caller checks readiness
+// afterwards.
 import { spawn, spawnSync } from 'node:child_process';
 import { copyFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,19 +7,18 @@ import { DatabaseSync } from 'node:sqlite';
 import { type Nodes, newDirectory, pause } from './nodes.ts';
 import type { Below } from './seeded-random.ts';
 
-/** Writing as many zeros would hold the clients up, who live in this process. */
+/** Writing that many zeros would block the clients, which run in this process. */
 const fallocateFile = '/usr/bin/fallocate';
 
 const mib = 1024 * 1024;
 const three = [0, 1, 2] as const;
 
-/** What a fault works with. */
 export interface Stage {
   readonly nodes: Nodes;
   readonly below: Below;
   /** The small file system that the third node is on; undefined when none could be mounted. */
   readonly disk: string | undefined;
-  /** Below it new directories are made. */
+  /** The parent of new node directories. */
   readonly directory: string;
   readonly straceFile: string | undefined;
 }
@@ -93,14 +92,14 @@ const restart = async (stage: Stage): Promise<string> => {
   return named(at);
 };
 
-/** Leaves a random rest, from nothing at all to what is refused to writes only. */
+/** Leaves a random amount of free space, between none and the level at which writes are refused. */
 const fillDisk = async (stage: Stage): Promise<string> => {
   const { disk } = stage;
   if (disk === undefined) return 'no small disk could be mounted';
   const ballast = join(disk, 'ballast');
   const leave = [0, 5 * mib, 30 * mib][stage.below(3)] ?? 0;
   const { bavail, bsize } = statfsSync(disk);
-  // Others write to it meanwhile: a disk that is full before the ballast is in is full, too.
+  // Concurrent writes may fill the disk first, which serves the same purpose.
   const bytes = Math.max(1, bavail * bsize - leave);
   spawnSync(fallocateFile, ['-l', String(bytes), ballast]);
   const ms = seconds(stage, 5, 15);
@@ -109,7 +108,7 @@ const fillDisk = async (stage: Stage): Promise<string> => {
   return `n3 has ${leave / mib} MiB left for ${ms / 1000} s`;
 };
 
-/** Every sync of a node takes longer, by strace. */
+/** Delays every fsync of a node with strace. */
 const slowDisk = async (stage: Stage): Promise<string> => {
   const { straceFile } = stage;
   if (straceFile === undefined) return 'no strace here';
@@ -170,7 +169,7 @@ const rotate = async ({ nodes }: Stage): Promise<string> => {
   return 'the peer CA';
 };
 
-/** A backup under load opens, is sound, and holds whole transactions only. */
+/** Checks that a backup taken under load is valid and has only complete transactions. */
 const backup = async (stage: Stage): Promise<string> => {
   const at = anyNode(stage);
   const { status, body } = await stage.nodes.ask(at, '/db/backup', { timeoutMs: 60_000 });
@@ -214,7 +213,7 @@ const replace = async (stage: Stage): Promise<string> => {
   return named(at);
 };
 
-/** A read replica comes, votes for a while, and goes. */
+/** Adds, promotes and removes a read replica. */
 const grow = async (stage: Stage): Promise<string> => {
   const { nodes } = stage;
   const directory = newDirectory(stage.directory, 'n4');
@@ -222,7 +221,7 @@ const grow = async (stage: Stage): Promise<string> => {
   await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
   await pause(seconds(stage, 2, 8));
   await nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
-  // A rotation of the CA would wait for it for ever.
+  // Otherwise a CA rotation would wait for it forever.
   await nodes.certs('revoke', 'node:n4');
   await nodes.end(3, 'SIGKILL');
   nodes.forget(3);
@@ -230,7 +229,6 @@ const grow = async (stage: Stage): Promise<string> => {
   return 'n4 comes, votes and goes';
 };
 
-/** All of them. */
 export const faults: readonly Fault[] = [
   { name: 'kill a node', weight: 4, run: killNode },
   { name: 'kill all nodes', weight: 1, run: killAll },
@@ -249,7 +247,11 @@ export const faults: readonly Fault[] = [
   { name: 'grow and shrink', weight: 2, run: grow },
 ];
 
-/** Draws one by weight, of those whose name has `part` in it. @throws Error when none has */
+/**
+ * Picks a fault by weight among those whose name contains `part`.
+ *
+ * @throws Error if none matches
+ */
 export const drawFault = (below: Below, part: string): Fault => {
   const bag = faults
     .filter(({ name }) => name.includes(part))

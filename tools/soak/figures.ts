@@ -1,5 +1,5 @@
-// Memory and file descriptors of every process of the nodes, sampled over time: what grows with the
-// length of a soak shows as a difference between its quarters.
+// Samples memory and file descriptors of all node processes. A leak shows as growth from one
+// quarter of the run to the next.
 import { readdirSync, readFileSync } from 'node:fs';
 import { treeOf } from '../bench/process-tree.ts';
 
@@ -27,7 +27,7 @@ const kindOf = (command: string): Kind | undefined => {
 export class ProcessFigures {
   readonly #samples: Sample[] = [];
 
-  /** Looks at the trees of these processes now. */
+  /** Samples these processes and their descendants. */
   look(roots: readonly number[], atMs: number): void {
     for (const pid of treeOf(roots.filter((root) => root !== 0))) {
       try {
@@ -38,7 +38,7 @@ export class ProcessFigures {
         const descriptors = readdirSync(`/proc/${pid}/fd`).length;
         this.#samples.push({ atMs, kind, residentMib: (pages * pageBytes) / mib, descriptors });
       } catch {
-        // It ended while it was looked at.
+        // The process exited during sampling.
       }
     }
   }
@@ -63,7 +63,7 @@ export class ProcessFigures {
   }
 }
 
-/** Median and maximum, rounded; of nothing a dash. */
+/** The rounded median and maximum, or a dash without samples. */
 const spread = (values: readonly number[]): string => {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted[Math.floor(sorted.length / 2)];

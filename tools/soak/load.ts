@@ -1,22 +1,21 @@
-// Clients that write numbered rows, each with an Idempotency-Key and again and again until it is
-// acknowledged. Every write also counts up its client's counter, so that one that is lost or done
-// twice shows in two ways.
+// Clients that write numbered rows, retrying with an Idempotency-Key until acknowledged. Each write
+// also increments a counter, which gives a second check for lost or duplicate writes.
 
 import type { Nodes } from './nodes.ts';
 import { pause } from './nodes.ts';
 
-/** Between two writes of a client: a cluster at work, not at its limit. */
+/** The pause between writes keeps the cluster below saturation. */
 const restMs = 40;
 /** How clients behave. */
 export interface Manner {
   /** Between two tries of one write. */
   readonly retryMs: number;
-  /** A client stays with a node until a write fails there; otherwise each goes to another one. */
+  /** Stay with a node until a write fails, instead of rotating on every write. */
   readonly stays: boolean;
 }
 
 const mannerDefault: Manner = { retryMs: 250, stays: false };
-/** A write that is not taken for so long is a finding. */
+/** A write that takes longer is reported as a failure. */
 const patienceMs = 180_000;
 /** After so many writes a client reads its counter, linearizably, at any node. */
 const readEvery = 25;
@@ -31,7 +30,7 @@ export interface LoadFigures {
   reads: number;
   readsFailed: number;
   readonly latenciesMs: number[];
-  /** Refusals and losses by what was said, each with how often. */
+  /** Failure counts by error message. */
   readonly refusals: Map<string, number>;
 }
 
@@ -86,7 +85,7 @@ export class Load {
     return new Load(nodes, clients, finding, manner);
   }
 
-  /** Waits until every client has written so often again. */
+  /** Waits until every client has completed this many more writes. */
   async goesOn(writes: number): Promise<boolean> {
     const wanted = this.counts.map((count) => count + writes);
     const end = performance.now() + patienceMs;
@@ -97,7 +96,7 @@ export class Load {
     return true;
   }
 
-  /** Begins nothing more; resolves when every write that was begun is acknowledged. */
+  /** Starts no further writes and waits for those in flight. */
   async stop(): Promise<void> {
     this.#stopped = true;
     await Promise.all(this.#run);
@@ -112,7 +111,7 @@ export class Load {
     }
   }
 
-  /** False: it was given up, and the client with it. */
+  /** Resolves to false if the write was abandoned, which stops its client. */
   async #writeUntilTaken(client: number, n: number): Promise<boolean> {
     const { figures } = this;
     const key = `soak-${client}-${n}`;
@@ -141,7 +140,7 @@ export class Load {
     return Math.min(3, this.#nodes.all.length);
   }
 
-  /** Empty when it is acknowledged; otherwise what was said, without what differs each time. */
+  /** Resolves to '' if acknowledged, or to the error without its variable parts. */
   async #write(at: number, client: number, n: number, key: string): Promise<string> {
     const body = JSON.stringify([
       ['INSERT INTO rows VALUES (?, ?, ?)', client, n, payload],
@@ -160,7 +159,7 @@ export class Load {
     }
   }
 
-  /** What was acknowledged is there, whichever node is asked. */
+  /** Checks that acknowledged writes are visible on any node. */
   async #read(client: number, n: number): Promise<void> {
     const at = (client + n) % this.#voters();
     const body = JSON.stringify([['SELECT n FROM counters WHERE client = ?', client]]);

@@ -1,6 +1,5 @@
-// The soak: three nodes under load for as long as one likes, while one thing after another befalls
-// them, drawn with a seed. In the end nothing acknowledged may be lost or there twice, all nodes
-// hold the same, and memory and descriptors are as they were. Not part of the tests.
+// The soak test: injects seeded random faults into three nodes under load. It checks for lost or
+// duplicate writes and diverged replicas, and reports resource growth. Run it manually:
 //
 //   node tools/run.mjs tools/soak/main.ts --minutes 30 --seed 1 --clients 6
 import { spawnSync } from 'node:child_process';
@@ -20,10 +19,10 @@ const straceFile = '/usr/bin/strace';
 const mountFile = '/bin/mount';
 const unmountFile = '/bin/umount';
 const diskBytes = 900 * 1024 * 1024;
-/** What a node has to keep up with after a fault before the next one comes. */
+/** The progress required between two faults. */
 const writesBetween = 5;
 const figuresEveryMs = 5000;
-/** More would be the same one again and again. */
+/** Further findings would most likely be repetitions. */
 const findingsMax = 20;
 
 const fileAt = (path: string): string => fileURLToPath(new URL(path, import.meta.url));

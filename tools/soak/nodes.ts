@@ -1,6 +1,5 @@
-// Three nodes on loopback, formed as an operator forms them (`init`, `admit`, `join`), each a tree
-// of processes that a fault may hit. Node i (from 0) has HTTPS on base + 10 i, its peers on the
-// next port and joining nodes on the one behind. Only what was started here is ever ended.
+// The soak test's cluster, formed with `init`, `admit` and `join`. Node i (from 0) uses three
+// consecutive ports from base + 10 i: HTTPS, peer and join.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdirSync, openSync, readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
@@ -16,19 +15,16 @@ export interface Build {
   readonly certs: string;
 }
 
-/** What a command came to. */
 export interface Ended {
   readonly code: number | null;
   readonly text: string;
 }
 
-/** An HTTP answer. */
 export interface Answer {
   readonly status: number;
   readonly body: Buffer;
 }
 
-/** A request beyond its path. */
 export interface Wish {
   readonly body?: string;
   readonly method?: string;
@@ -52,7 +48,6 @@ export interface Status {
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
 }
 
-/** Waits a while. */
 export const pause = (ms: number): Promise<void> =>
   new Promise((resolve) => setTimeout(resolve, ms));
 
@@ -87,12 +82,11 @@ const nodeOptions = ['--disable-warning=ExperimentalWarning'];
 
 interface Node {
   readonly name: string;
-  /** A node that comes back under its old name has another directory than before. */
+  /** A replaced node keeps its name but gets a new directory. */
   directory: string;
   child: ChildProcess | undefined;
 }
 
-/** See the head of this file. */
 export class Nodes {
   readonly directory: string;
   readonly portBase: number;
@@ -143,7 +137,7 @@ export class Nodes {
       : (child.pid ?? 0);
   }
 
-  /** Starts node `at`; what it says goes to a file beside its data. */
+  /** Starts node `at`, with its output in a file next to its data. */
   start(at: number): void {
     const node = this.#node(at);
     const log = openSync(join(node.directory, 'soak.log'), 'a');
@@ -218,7 +212,7 @@ export class Nodes {
     }
   }
 
-  /** Takes node `at` (the last one) off the list; it does not run any more. */
+  /** Forgets node `at`, which must be the last one and already stopped. */
   forget(at: number): void {
     this.#nodes.splice(at, 1);
   }
@@ -234,7 +228,7 @@ export class Nodes {
     return done(words, run([this.#build.certs, ...words, ...authority]));
   }
 
-  /** One request to node `at` as the administrator. Rejects when no answer comes. */
+  /** Sends a request to node `at` as the administrator. Rejects on timeout. */
   ask(at: number, path: string, wish: Wish = {}): Promise<Answer> {
     const { body, headers, timeoutMs = 15_000 } = wish;
     return new Promise((resolve, reject) => {
@@ -261,7 +255,7 @@ export class Nodes {
           );
         },
       );
-      // The socket's own clock starts again with every byte; this one does not.
+      // An overall deadline: the socket's own timeout restarts with every byte.
       const late = setTimeout(() => asked.destroy(new Error('no answer in time')), timeoutMs);
       asked.on('close', () => clearTimeout(late));
       asked.on('error', reject);
@@ -275,7 +269,7 @@ export class Nodes {
     return JSON.parse(body.toString()) as Status;
   }
 
-  /** Number of the node that leads, as any node says. */
+  /** The leader's number, according to any node. */
   async leader(): Promise<number> {
     for (const at of this.all) {
       const status = await this.status(at).catch(() => undefined);
@@ -289,7 +283,7 @@ export class Nodes {
   async stop(): Promise<void> {
     this.#agent?.destroy();
     for (const at of this.all) {
-      // One that is stopped by a signal ends only when it goes on.
+      // A paused process must be resumed before it can exit.
       if (this.pidOf(at) !== 0) process.kill(this.pidOf(at), 'SIGCONT');
     }
     await Promise.all(this.all.map((at) => this.end(at, 'SIGTERM')));
@@ -313,7 +307,7 @@ const done = async (words: readonly string[], ending: Promise<Ended>): Promise<s
   return text;
 };
 
-/** A directory for a node that comes again. */
+/** A new directory for a replaced node. */
 export const newDirectory = (parent: string, name: string): string => {
   mkdirSync(parent, { recursive: true });
   return join(parent, `${name}-${Date.now().toString(36)}`);

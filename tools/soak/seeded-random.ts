@@ -1,6 +1,6 @@
-// Chance that can be repeated: the same seed, the same plan.
+// A seeded random number generator, so that a run can be repeated.
 
-/** Gives whole numbers from 0 to `below - 1`. */
+/** Returns an integer from 0 to `below - 1`. */
 export type Below = (below: number) => number;
 
 /** A generator (mulberry32) for this seed. */

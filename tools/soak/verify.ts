@@ -1,5 +1,5 @@
-// What must hold when a soak is over: every acknowledged write is there once, and all nodes hold
-// the same.
+// The final check of the soak test: every acknowledged write exists exactly once, and all replicas
+// are equal.
 
 import { dirname, join } from 'node:path';
 import type { ContentHash } from '#db/reader/reader.ts';
@@ -46,7 +46,7 @@ export const judge = async (nodes: Nodes, counts: readonly number[]): Promise<Ve
   const chains = await onOneIndex(nodes);
   if (new Set(chains).size !== 1) faults.push(`outcome chains differ: ${chains.join(', ')}`);
   let digests: readonly ContentHash[] = [];
-  // A file lacks what its writer has in an open group.
+  // The file does not yet contain the writer's open group commit.
   await until('all files hold the same index', () => {
     digests = nodes.all.map((at) => digestOf(dirname(dataOf(nodes, at))));
     return Promise.resolve(new Set(digests.map(({ appliedIndex }) => appliedIndex)).size === 1);

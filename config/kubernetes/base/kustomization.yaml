@@ -1,4 +1,4 @@
-# A cluster of nodes that vote.
+# A cluster of voters.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: stockade

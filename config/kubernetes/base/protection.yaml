@@ -1,4 +1,4 @@
-# What keeps the cluster whole and its ports closed.
+# The disruption budget and the network policy.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -19,7 +19,7 @@ spec:
     matchLabels: { app.kubernetes.io/name: stockade }
   policyTypes: [Ingress, Egress]
   ingress:
-    # Clients: narrow this to the namespaces that have some.
+    # Restrict this to the namespaces of your clients.
     - ports:
         - { port: https, protocol: TCP }
     - from:

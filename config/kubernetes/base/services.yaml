@@ -1,4 +1,4 @@
-# How clients and nodes find the pods.
+# Services for clients and for peer discovery.
 apiVersion: v1
 kind: Service
 metadata:

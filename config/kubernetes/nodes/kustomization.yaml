@@ -1,4 +1,4 @@
-# The pods and what they start with; a part of `base` and of `replicas`.
+# The pods and their start script, shared by `base` and `replicas`.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: stockade

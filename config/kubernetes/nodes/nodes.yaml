@@ -1,4 +1,4 @@
-# The nodes that vote.
+# The voters.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -16,7 +16,7 @@ spec:
       labels: { app.kubernetes.io/name: stockade, app.kubernetes.io/component: voter }
     spec:
       automountServiceAccountToken: false
-      # Longer than a node takes to drain and to hand leadership over.
+      # Long enough to drain requests and transfer leadership.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -69,7 +69,7 @@ spec:
         - name: start
           configMap: { name: stockade-start }
         - name: join
-          # There while nodes join, deleted afterwards.
+          # Needed only while nodes join; delete it afterwards.
           secret: { secretName: stockade-join, optional: true, defaultMode: 0440 }
         - name: tmp
           emptyDir: { sizeLimit: 1Gi }

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Starts the node of this pod. The first time pod 0 makes the cluster; the others wait for the token
-# that the operator puts into the Secret `stockade-join` under the name of the pod, and join with it.
+# Starts this pod's node. On the first start, pod 0 creates the cluster. The others wait for a join
+# token in the Secret `stockade-join`, keyed by pod name.
 set -eu
 directory=/data/node
 host="$POD_NAME.stockade-peers.$POD_NAMESPACE.svc.cluster.local"
-# The Service for clients; its names are in no certificate.
+# The client Service, whose names are not in any certificate.
 service="stockade.$POD_NAMESPACE"
 export STOCKADE_HTTP_ALLOW_HOSTS="${STOCKADE_HTTP_ALLOW_HOSTS:-stockade,$service,$service.svc,$service.svc.cluster.local}"
 

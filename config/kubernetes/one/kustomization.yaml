@@ -1,4 +1,4 @@
-# One node: durable, not available while it restarts.
+# A single node: durable, but unavailable during restarts.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

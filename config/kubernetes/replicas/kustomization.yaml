@@ -1,4 +1,4 @@
-# Two more pods that only read: the same as the others under another name.
+# Two read replicas, with the same pod template as the voters.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: stockade

@@ -1,4 +1,4 @@
-# Three nodes that vote and two that only read: `stockade admit ... --read-replica` for the two.
+# Three voters and two read replicas. Admit the replicas with `stockade admit ... --read-replica`.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# Three nodes: one may be lost.
+# Three voters, which tolerate the loss of one.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

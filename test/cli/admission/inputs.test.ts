@@ -1,4 +1,4 @@
-// What operators type to form a cluster, and what becomes of it.
+// Parsing and validation of the arguments of `init`, `admit` and `join`.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fingerprintOf } from '#cli/admission/confirmation.ts';
@@ -8,7 +8,7 @@ import { durationMsFrom } from '#cli/cluster/options.ts';
 import { configFrom } from '#config/config.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 
-test('a duration is a number and a unit within its bounds, else usage with an example', () => {
+test('a duration needs a unit and must be in range; the error gives an example', () => {
   const of = (text: string) => durationMsFrom('ttl', text, 1000, 3_600_000);
   assert.equal(of('15m'), 900_000);
   assert.equal(of('1s'), 1000);
@@ -19,7 +19,7 @@ test('a duration is a number and a unit within its bounds, else usage with an ex
   }
 });
 
-test('words are those of the published proquint examples, six for a key', () => {
+test('a fingerprint has six words and matches the published proquint examples', () => {
   // 127.0.0.1 and 63.84.220.193 in Wilkerson's paper.
   assert.equal(
     fingerprintOf(`7f0000013f54dcc1${'0'.repeat(48)}`),
@@ -27,7 +27,7 @@ test('words are those of the published proquint examples, six for a key', () => 
   );
 });
 
-test('an address is listened on by itself, a name on all addresses, both are advertised', () => {
+test('an IP address listens on itself, a host name on all addresses, and both are advertised', () => {
   const address = nodeAddresses('::1', 4001, 4002);
   assert.deepEqual(address.peerListen, { host: '::1', port: 4002 });
   assert.equal(address.peerAddress, '[::1]:4002');
@@ -40,14 +40,14 @@ test('an address is listened on by itself, a name on all addresses, both are adv
   }
 });
 
-test('an address that stands for all of a machine is not advertised: nobody could dial it', () => {
+test('a wildcard address cannot be advertised', () => {
   for (const host of ['0.0.0.0', '::', '0', '0:0:0:0:0:0:0:0', '::0', '::0.0.0.0']) {
     assert.throws(() => nodeAddresses(host, 4001, 4002), { code: 'config_invalid' }, host);
   }
   for (const host of ['10.0.0.0', '::1', '0.lan', '0.0.0.1']) nodeAddresses(host, 4001, 4002);
 });
 
-test('a node is not made with one port for two of its listeners: a token would be spent on it', () => {
+test('colliding ports are rejected before a token is spent', () => {
   const same = { code: 'config_invalid', message: /http\.listen and peer\.listen are both/ };
   assert.throws(() => nodeAddresses('127.0.0.1', 4001, 4001), same);
   const joiningNodes = {

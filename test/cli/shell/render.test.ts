@@ -1,4 +1,4 @@
-// Rows as text: exact values, and nothing that a terminal would obey.
+// Output formats preserve values and escape terminal control characters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rowsText } from '#cli/shell/render.ts';
@@ -20,7 +20,7 @@ test('every number keeps the digits that the server sent', () => {
   assert.match(rowsText(mixed, 'json'), /"id":9223372036854775807/);
 });
 
-test('columns are as wide as what stands in them, numbers to the right, NULL told from text', () => {
+test('columns fit their content, numbers align right, and NULL is shown explicitly', () => {
   assert.equal(
     rowsText(mixed, 'column'),
     [
@@ -34,7 +34,7 @@ test('columns are as wide as what stands in them, numbers to the right, NULL tol
   );
 });
 
-test('wide characters count twice, and a long value is cut for people only', () => {
+test('wide characters count twice, and long values are truncated only for display', () => {
   const long = 'x'.repeat(200);
   const wide = rowsOf(
     `{"results":[{"columns":["a","b"],"types":["text","text"],"values":[["世界","1"],["ab","${long}"]]}]}`,
@@ -46,7 +46,7 @@ test('wide characters count twice, and a long value is cut for people only', () 
   assert.ok(rowsText(wide, 'json').includes(long));
 });
 
-test('control characters are shown to people and kept for programs', () => {
+test('control characters are escaped for display and preserved in machine-readable formats', () => {
   const hostile = rowsOf(
     String.raw`{"results":[{"columns":["\u001b[2J"],"types":["text"],"values":[["\u001b]0;x\u0007\u202e\u009b31m"]]}]}`,
   );
@@ -65,7 +65,7 @@ test('CSV keeps NULL and the empty text apart and doubles quotes', () => {
   );
 });
 
-test('errors, changes and nothing are read for what they are', () => {
+test('errors, row counts and empty results are distinguished', () => {
   assert.deepEqual(
     resultsFrom('{"results":[{"error":"no"},{"last_insert_id":7,"rows_affected":2},{}]}'),
     [

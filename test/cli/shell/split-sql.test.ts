@@ -1,4 +1,4 @@
-// Splitting SQL text: where a statement ends and where it only seems to.
+// Statement boundaries in SQL scripts.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,7 +8,7 @@ import { splitSql } from '#cli/shell/split-sql.ts';
 
 const textsOf = (sql: string): readonly string[] => splitSql(sql).map(({ text }) => text);
 
-test('a semicolon inside a string, a quoted name or a comment ends nothing', () => {
+test('a semicolon in a string, quoted name or comment does not end a statement', () => {
   for (const statement of [
     "SELECT 'a;b', 'it''s; ok', ''",
     'SELECT "a;b""c;"',
@@ -22,13 +22,13 @@ test('a semicolon inside a string, a quoted name or a comment ends nothing', () 
   }
 });
 
-test('what stands between statements is dropped: comments, blanks, empty statements', () => {
+test('comments, whitespace and empty statements between statements are dropped', () => {
   const sql = '-- head\n;; /* more */ SELECT 1 /* inside */ ;\n\n-- tail\n SELECT 2 -- end';
   assert.deepEqual(textsOf(sql), ['SELECT 1 /* inside */', 'SELECT 2 -- end']);
   assert.deepEqual(textsOf(' -- nothing\n/* at all'), []);
 });
 
-test('a trigger ends with its END, whatever stands in its body', () => {
+test('a trigger ends at its final END, regardless of its body', () => {
   const trigger = `CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN
     UPDATE t SET a = CASE WHEN b THEN 1 ELSE 2 END;
     SELECT 'END;' /* ;END; */;
@@ -38,14 +38,14 @@ test('a trigger ends with its END, whatever stands in its body', () => {
   assert.deepEqual(textsOf(`${explained};SELECT 1`), [explained, 'SELECT 1']);
 });
 
-test('a table named trigger is no trigger', () => {
+test('a table named trigger is not treated as a trigger', () => {
   assert.equal(
     textsOf('CREATE TABLE trigger_log(a); INSERT INTO trigger_log VALUES(1);').length,
     2,
   );
 });
 
-test('the verb and the line of each statement are told', () => {
+test('each statement has its verb and line number', () => {
   const statements = splitSql("-- a\nbegin;\n\n/* b\n */ Insert into t\nvalues('x\ny');PRAGMA a=1");
   assert.deepEqual(
     statements.map(({ verb, line }) => [verb, line]),
@@ -57,7 +57,7 @@ test('the verb and the line of each statement are told', () => {
   );
 });
 
-test('Chinook, statement by statement, becomes the database that SQLite makes of the whole text', () => {
+test('Chinook gives the same database whether it is split or run as one text', () => {
   const path = join(import.meta.dirname, '..', '..', 'data', 'chinook', 'Chinook_Sqlite.sql');
   const sql = readFileSync(path, 'utf8');
   const whole = new Database(':memory:');

@@ -1,5 +1,5 @@
-// Attacks on admission, on real processes: each is refused in one sentence, nothing is committed by
-// it, and the honest joining node still gets in afterwards.
+// Attacks on admission. Each is rejected with a clear error and commits nothing, and the legitimate
+// node can still join afterwards.
 import assert from 'node:assert/strict';
 import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -55,13 +55,12 @@ after(() => cluster.remove());
 const membersAt = async (at: number): Promise<readonly string[]> =>
   (await cluster.status(at)).store.nodes.map(({ id }) => id);
 
-/** The term and the leader: what no stranger may change. */
+/** The term and the leader, which a non-member must not be able to change. */
 const leadership = ({ store }: FormedStatus) => [store.raft.term, store.leader.node_id];
 
 /**
- * Runs what must not disturb the cluster, and compares who leads in which term before and after. A
- * starved machine changes its leader by itself now and then: what really disturbs does so each
- * time.
+ * Asserts that an attack changes neither leader nor term. It retries, because an overloaded machine
+ * causes occasional elections, whereas a real defect causes one every time.
  */
 const undisturbedBy = async (attempts: () => Promise<void>): Promise<void> => {
   for (let tries = 1; ; tries++) {
@@ -76,7 +75,7 @@ const undisturbedBy = async (attempts: () => Promise<void>): Promise<void> => {
 
 let tries = 0;
 
-/** Tries to join with a directory and ports of its own, and gives how that ended. */
+/** Runs `join` with its own directory and ports. */
 const tryToJoin = async (line: string, more: readonly string[] = []) => {
   tries += 1;
   const run = cluster.join(4, line, more, join(cluster.directory, `try${tries}`));
@@ -84,7 +83,7 @@ const tryToJoin = async (line: string, more: readonly string[] = []) => {
   return { code, stderr: run.stderr };
 };
 
-/** Tries until the cluster says of the first token what it has to; it lets nobody in with it. */
+/** Retries with the first token until the cluster gives the expected rejection. */
 const assertUsed = (line: string): Promise<unknown> =>
   eventually('the used token is refused', async () => {
     const { code, stderr } = await tryToJoin(line);
@@ -92,7 +91,7 @@ const assertUsed = (line: string): Promise<unknown> =>
     return stderr.includes('the token for n2 has been used');
   });
 
-/** A join listener of an attacker, and all that was ever sent to it. */
+/** An attacker's join listener, which records everything it receives. */
 const impostor = async (material: PeerMaterial) => {
   const heard: unknown[] = [];
   const listener = await openJoinListener({
@@ -109,7 +108,7 @@ const impostor = async (material: PeerMaterial) => {
   return { line: tokenText({ ...token, addresses }), heard, close: () => listener.close() };
 };
 
-/** What an attacker can make: an authority of the same names, and a node of it. */
+/** A forged CA with the same subject, and a node certificate issued by it. */
 const forgedMaterial = (): PeerMaterial => {
   const forged = createAuthority({ kind: 'peer', cluster: token.cluster });
   const hosts = ['127.0.0.1'];
@@ -122,7 +121,7 @@ const forgedMaterial = (): PeerMaterial => {
   return { certificate: pair.certificate, key: pair.key, ca: forged.certificate };
 };
 
-test('TLS-06 an impostor whose CA has the same subject is found by the pin, and is sent nothing', async () => {
+test('TLS-06 an impostor whose CA has the same subject fails the pin check and is sent nothing', async () => {
   const { line, heard, close } = await impostor(forgedMaterial());
   const { code, stderr } = await tryToJoin(line);
   close();
@@ -131,7 +130,7 @@ test('TLS-06 an impostor whose CA has the same subject is found by the pin, and 
   assert.deepEqual(heard, []);
 });
 
-test('TLS-05 an impostor that shows the true CA has no certificate of it, and is sent nothing', async () => {
+test('TLS-05 an impostor that presents the real CA without a certificate from it is sent nothing', async () => {
   const { line, heard, close } = await impostor({ ...forgedMaterial(), ca });
   const { code, stderr } = await tryToJoin(line);
   close();
@@ -140,14 +139,14 @@ test('TLS-05 an impostor that shows the true CA has no certificate of it, and is
   assert.deepEqual(heard, []);
 });
 
-test('a proof that is relayed to another connection proves nothing there', async () => {
+test('a proof relayed to another connection is rejected', async () => {
   const key = hostileKey(token);
   const claim = claimOf(token, key.key, '127.0.0.1:1');
   const first = await hostileConnection(token, key, ca);
   const second = await hostileConnection(token, key, ca);
   const request = signed(token, claim, key.keyPin, first.binding);
   assert.equal(await second.send(request), 'no token of this cluster proves this request');
-  // The same request where it was made gets as far as the address that nobody answers at.
+  // On its original connection the request gets as far as the reachability check.
   assert.match(await first.send(request), /is not reachable at 127.0.0.1:1: ECONNREFUSED/);
 });
 
@@ -162,14 +161,14 @@ test("a proof with another key than the handshake's is refused", async () => {
   );
 });
 
-test('ID-05 a token whose name is changed does not let that name in', async () => {
+test('ID-05 a token with an altered name is rejected', async () => {
   const changed = { ...token, name: nodeNameFrom('n9') };
   const { code, stderr } = await tryToJoin(tokenText(changed));
   assert.equal(code, 3);
   assert.match(stderr, /the token is for n2, not for n9/);
 });
 
-test('a joining node that nobody can reach back at its advertised address is told so and is no member', async () => {
+test('a node that is unreachable at its advertised address gets an error and is not admitted', async () => {
   const { code, stderr } = await tryToJoin(tokenLine, ['--advertise', 'no-such-host.invalid']);
   assert.equal(code, 4);
   assert.match(
@@ -179,14 +178,14 @@ test('a joining node that nobody can reach back at its advertised address is tol
   assert.deepEqual(await membersAt(0), ['n1']);
 });
 
-/** A door that shows what `claimOf` says. */
+/** A listener that serves the probe of `claimOf`. */
 const doorAt = (port: number) =>
   serveProbe(
     { host: '127.0.0.1', port, what: 'peer port', option: '--peer-port' },
     Buffer.alloc(16, 5),
   );
 
-/** A request with whatever an attacker likes in it, signed by its own key. */
+/** A validly signed CSR with attacker-chosen content. */
 const forge = (key: string, commonName: string, extensions: readonly DerValue[]): string => {
   const privateKey = createPrivateKey(key);
   const info = sequence(
@@ -220,14 +219,14 @@ test('hostile signing requests are refused by the signer, with nothing committed
   assert.deepEqual(await membersAt(0), ['n1']);
 });
 
-test('after all that the honest joining node gets in with the same token', async () => {
+test('after these attacks the legitimate node joins with the same token', async () => {
   const run = cluster.join(1, tokenLine);
   await run.says(/^n2 is a member/m);
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
 });
 
 test('ID-05 a used token is refused, also after a restart of the node and under another leader', async () => {
-  // Somebody else is let in, so that the listener is open and the old token has where to go.
+  // Open another grant, so that the join listener is available for the used token.
   const waiting = await cluster.admit(0, ['n4']);
   const used = await tryToJoin(tokenLine);
   assert.equal(used.code, 3);
@@ -236,7 +235,7 @@ test('ID-05 a used token is refused, also after a restart of the node and under 
     /the token for n2 has been used, at \d{4}-[^ ]+Z from 127\.0\.0\.1:\d+\n {2}If that was not you, remove/,
   );
 
-  // The node is killed, its supervisor starts it again, the waiting signer comes back to it.
+  // The supervisor restarts the killed node, and the waiting `admit` reconnects.
   const { processes } = await cluster.status(0);
   process.kill(processes.node, 'SIGKILL');
   await eventually('n2 leads', async () => {
@@ -246,7 +245,7 @@ test('ID-05 a used token is refused, also after a restart of the node and under 
   await assertUsed(tokenLine);
   await waiting.run.stop();
 
-  // Who is asked to admit leads: the grants are with every node, not with the one that opened them.
+  // `admit` makes its node the leader. Grants are replicated, so it knows the used one.
   const elsewhere = await eventually('n2 leads', async () => {
     // On a busy machine the command may give up before leadership is handed over.
     const admitted = await cluster.admit(1, ['n8']).catch(() => undefined);
@@ -261,7 +260,7 @@ test('ID-05 a used token is refused, also after a restart of the node and under 
   await elsewhere.run.stop();
 });
 
-test('two who admit at the same time at one node both get their lines', async () => {
+test('two concurrent admit commands on one node both print their tokens', async () => {
   const both = await Promise.all([cluster.admit(0, ['n10']), cluster.admit(0, ['n11'])]);
   assert.deepEqual(
     both.map(({ tokens }) => tokenFrom(tokens[0] ?? '').name),
@@ -270,7 +269,7 @@ test('two who admit at the same time at one node both get their lines', async ()
   await Promise.all(both.map(({ run }) => run.stop()));
 });
 
-test('ID-05 an expired token is refused by the cluster, whatever its holder writes over the expiry', async () => {
+test('ID-05 the cluster rejects an expired token even if its expiry field is altered', async () => {
   const short = await cluster.admit(0, ['n5'], ['--ttl', '1s']);
   const expired = tokenFrom(short.tokens[0] ?? '');
   assert.equal(await short.run.ended(), 4);
@@ -288,7 +287,7 @@ test('ID-05 an expired token is refused by the cluster, whatever its holder writ
   assert.deepEqual(await membersAt(1), ['n1', 'n2']);
 });
 
-test('--confirm shows the words of the new key on both screens, and without a yes nobody gets in', async () => {
+test('--confirm shows the key fingerprint on both sides and admits only after a yes', async () => {
   const careful = await cluster.admit(0, ['n3'], ['--confirm'], 'no\n');
   const refused = await tryToJoin(careful.tokens[0] ?? '');
   assert.equal(refused.code, 3);
@@ -299,7 +298,7 @@ test('--confirm shows the words of the new key on both screens, and without a ye
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
 });
 
-test('a signer that dies before the join leaves nothing behind: a new line for the same name works', async () => {
+test('if admit dies before the join, a new token for the same name works', async () => {
   const first = await cluster.admit(0, ['n3']);
   first.run.kill('SIGKILL');
   await first.run.ended();
@@ -333,7 +332,7 @@ test('AMNESIA a member that comes back with another disk is refused, leader and 
   writeFileSync(path, identity);
 });
 
-/** What somebody makes who has the peer CA's key. */
+/** A certificate issued with the stolen peer CA key. */
 const stolenMaterial = (name: string): PeerMaterial => {
   const stolen = join(cluster.data(0), 'authority');
   const pair = issueNode({
@@ -348,7 +347,7 @@ const stolenMaterial = (name: string): PeerMaterial => {
   return { certificate: pair.certificate, key: pair.key, ca };
 };
 
-test("a stolen CA key makes nobody a member: another key under a member's name is refused", async () => {
+test('a stolen CA key does not grant membership: another key under a member\'s name is refused', async () => {
   const certs = join(cluster.data(2), 'certs');
   const { certificate, key } = stolenMaterial('n3');
   writeFileSync(join(certs, 'peer.crt'), certificate);
@@ -360,7 +359,7 @@ test("a stolen CA key makes nobody a member: another key under a member's name i
   });
 });
 
-test('ID-04 a valid certificate of a name that never joined leads nobody, deposes nobody and is answered nothing', async (t) => {
+test('ID-04 a valid certificate of a non-member cannot lead, depose the leader or get a response', async (t) => {
   const answered: unknown[] = [];
   const material = stolenMaterial('n7');
   const n1 = nodeNameFrom('n1');
@@ -424,7 +423,7 @@ test('ID-04 a valid certificate of a name that never joined leads nobody, depose
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
 });
 
-test('a joining node whose answer was lost asks again and is answered, with the same key only; removed, it is not', async (t) => {
+test('a join whose response was lost can be repeated, but only with the same key and not after removal', async (t) => {
   const { tokens, run } = await cluster.admit(0, ['n5']);
   const fifth = tokenFrom(tokens[0] ?? '');
   const port = cluster.portBase + 59;

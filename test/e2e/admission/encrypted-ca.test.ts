@@ -1,5 +1,4 @@
-// A cluster whose CA keys are under a passphrase and that enforces foreign keys: joining nodes are
-// signed for with the passphrase, and learn the setting from their admission.
+// Admission with encrypted CA keys, in a cluster that enforces foreign keys.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,7 +17,7 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-test('init seals the CA keys, signs a join with the passphrase, and the joining node sets foreign keys by itself', async () => {
+test('init encrypts the CA keys and admits with the passphrase; the new node inherits db.foreignKeys', async () => {
   const more = ['--passphrase-file', passphraseFile, '--foreign-keys'];
   const [token = ''] = await cluster.init(['n2'], more);
   for (const kind of ['peer', 'client']) {

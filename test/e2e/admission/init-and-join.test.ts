@@ -1,5 +1,5 @@
-// A secure cluster of three by three commands and two pastes: separate processes, separate
-// directories, no key and no certificate copied by anybody.
+// Forms a three-node cluster with `init --admit` and two `join` commands, in separate processes and
+// directories, without copying any key or certificate.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -22,7 +22,7 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-/** The files of a node that runs: a directory may go while this looks. */
+/** Lists the files of a running node, tolerating directories that disappear. */
 const filesUnder = (directory: string): readonly string[] => {
   try {
     return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
@@ -44,9 +44,9 @@ test('init --admit and two joins: three voters, data of one readable on the othe
   const joining = cluster.join(1, second);
   third = cluster.join(2, last);
   await joining.says(/^n2 is a member: n1 \(voter\), n2 \(voter\)/m);
-  // One of them may be in before the other one has asked.
+  // One node may finish joining before the other has started.
   await third.says(/^n3 is a member: n1 \(voter\), (?:n2 \(\w+\), )?n3 \(voter\)/m);
-  // Nobody pastes here: all of it is the machine's.
+  // This time includes no human input.
   const joinMs = performance.now() - since;
   t.diagnostic(`init ${initMs.toFixed(0)} ms, two joins at once ${joinMs.toFixed(0)} ms`);
   await eventually('all three vote', async () => {
@@ -78,7 +78,7 @@ test('every key is in one directory only, secrets are 0600, a joined node holds 
   assert.equal(statSync(cluster.data(1)).mode & 0o777, 0o700);
 });
 
-test('nothing that a token holds is on any disk or in any log: not the line, not its seed', () => {
+test('neither a token nor its seed is written to any file or log', () => {
   const secrets = tokens.flatMap((token) => {
     const seed = Buffer.from(tokenFrom(token).seed);
     return [token, seed.toString('latin1'), seed.toString('hex'), seed.toString('base64')];
@@ -89,7 +89,7 @@ test('nothing that a token holds is on any disk or in any log: not the line, not
   }
 });
 
-test('one of three dies and the cluster goes on; it comes back with `run` and has everything', async () => {
+test('the cluster survives the loss of one node, which catches up after `run`', async () => {
   await third.stop();
   assert.doesNotMatch(await cluster.execute(1, "INSERT INTO t VALUES ('of n2')"), /error/);
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
@@ -110,7 +110,7 @@ test('a node whose disk is lost is removed, and its name joins again with an emp
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
 });
 
-test('a used line that is typed again in the directory of a member says how to start it, and nothing of removing', async () => {
+test('repeating join in a member\'s directory suggests starting it, not removing it', async () => {
   const again = cluster.join(1, tokens[0] ?? '');
   assert.equal(await again.ended(), 5);
   assert.match(again.stderr, /a node is prepared in .* already\n {2}Start it with: stockade run/);
@@ -122,7 +122,7 @@ test('a used line that is typed again in the directory of a member says how to s
   );
 });
 
-test('a port that is taken is named before anybody is asked', async () => {
+test('a port in use is reported before the cluster is contacted', async () => {
   const { run, tokens: lines } = await cluster.admit(0, ['n4']);
   const taken = cluster.join(1, lines[0] ?? '', [], join(cluster.directory, 'n4'));
   assert.equal(await taken.ended(), 78);
@@ -142,7 +142,7 @@ test('the join listener is closed when the last grant is used', async () => {
   assert.equal(refused.code, 4);
 });
 
-test('a second init in a directory is refused with the way on, and changes nothing', async () => {
+test('a second init in a directory is refused with a hint and changes nothing', async () => {
   const config = join(cluster.data(0), 'node.yaml');
   const before = readFileSync(config, 'utf8');
   const again = await stockade([

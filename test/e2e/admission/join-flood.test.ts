@@ -1,6 +1,5 @@
-// The join listener is flooded while a grant is open: by connections that say nothing, by bytes
-// that are no TLS, by handshakes that lead to nonsense, from many addresses. Nobody campaigns,
-// writes go on, and the honest joining node gets in with its token afterwards.
+// Floods the open join listener from many addresses with idle connections, non-TLS bytes and
+// malformed requests.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
@@ -41,7 +40,7 @@ const attack = (number: number): Promise<void> =>
       const secure = connectTls({
         ...to,
         ALPNProtocols: ['stockade-join/1'],
-        // An attacker does not care who answers.
+        // An attacker does not verify the server.
         rejectUnauthorized: false,
       });
       secure.on('secureConnect', () => secure.write(randomBytes(20_000)));
@@ -50,7 +49,7 @@ const attack = (number: number): Promise<void> =>
       socket = connect(to);
       if (number % 3 === 1) socket.on('connect', () => socket.write(randomBytes(2000)));
     }
-    // Those who say nothing go after a while; the node would end them a little later.
+    // Idle connections close shortly before the node would time them out.
     const bored = setTimeout(() => socket.destroy(), 1000);
     socket.on('error', () => undefined);
     socket.on('data', () => undefined);
@@ -66,12 +65,12 @@ const numberOf = async (at: number, name: string): Promise<number> => {
   return Number(line?.split(' ')[1] ?? Number.NaN);
 };
 
-/** How often somebody campaigned, as both nodes count it. */
+/** The number of election campaigns on both nodes. */
 const campaigns = async (): Promise<number> =>
   (await numberOf(0, 'stockade_raft_campaigns_total')) +
   (await numberOf(1, 'stockade_raft_campaigns_total'));
 
-/** Floods while writes go on; how many were done, and how long the leader was not heard at most. */
+/** Floods during writes. Returns the number of writes and the leader's longest silence. */
 const flooded = async (): Promise<{ readonly writes: number; readonly silence: number }> => {
   let next = 0;
   const attackers = Array.from({ length: atOnce }, async () => {
@@ -95,8 +94,8 @@ const flooded = async (): Promise<{ readonly writes: number; readonly silence: n
   return { writes, silence };
 };
 
-test('a flood of the join listener makes nobody campaign and stops no write, and the honest joining node gets in behind it', async (t) => {
-  // A starved machine elects by itself now and then; what the flood does, it does each time.
+test('a flood of the join listener causes no election, blocks no write, and a node can join afterwards', async (t) => {
+  // An overloaded machine causes occasional elections; a real defect causes one every time.
   let disturbed = Number.NaN;
   for (let tries = 1; tries <= 8 && disturbed !== 0; tries++) {
     const before = await campaigns();
@@ -108,7 +107,7 @@ test('a flood of the join listener makes nobody campaign and stops no write, and
     );
   }
   assert.equal(disturbed, 0);
-  // The listener may yet have to see that the others are gone; then the same command does it.
+  // Retry: the listener may not have noticed yet that the flood has ended.
   await eventually('the joining node is let in', () =>
     cluster
       .join(2, last)

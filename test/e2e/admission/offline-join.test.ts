@@ -1,5 +1,4 @@
-// A node joins without a network between it and whoever admits it, and without a token: a request
-// goes one way as a file, certificates the other. Real processes, each with a directory of its own.
+// Offline admission: a request file and an admission file replace the token and the connection.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import {
@@ -43,7 +42,7 @@ const prepare = (at: number, name: string, clusterId = id): Promise<Ended> =>
 
 const request = (at: number, name: string): string => join(cluster.data(at), `${name}.request`);
 
-/** Beside the first node. */
+/** Runs against the first node. */
 const admit = (file: string, out: string, ...more: readonly string[]): Promise<Ended> =>
   stockade(['admit', '--request', file, '--out', out, '--data', cluster.data(0), ...more]);
 
@@ -62,7 +61,7 @@ const changed = (path: string, to: string, fields: Readonly<Record<string, strin
   return to;
 };
 
-test('a request carried one way and an admission the other make a member: no token, no listener, no key on its way', async () => {
+test('a node joins with a request file and an admission file, neither of which contains a key', async () => {
   const prepared = await prepare(1, 'n2');
   assert.equal(prepared.code, 0, prepared.stderr);
   const file = request(1, 'n2');
@@ -81,7 +80,7 @@ test('a request carried one way and an admission the other make a member: no tok
   assert.match(await cluster.query(1, 'SELECT a FROM t'), /"of n1"/);
 });
 
-test('certificates that were signed where no node and no network is do as well', async () => {
+test('certificates issued on an offline machine are accepted', async () => {
   assert.equal((await prepare(2, 'n3')).code, 0);
   const signed = carried('signed');
   const authority = join(cluster.data(0), 'authority');
@@ -107,13 +106,13 @@ test('certificates that were signed where no node and no network is do as well',
   assert.ok(keys.includes('peer.key') && keys.includes('https.key'));
 });
 
-/** What is refused: what is said, and the exit code. */
+/** Asserts the exit code and the error message. */
 const refused = ({ code, stderr }: Ended, status: number, says: RegExp): void => {
   assert.match(stderr, says);
   assert.equal(code, status, stderr);
 };
 
-test('ID-04 a request that was changed or made up on its way is refused, and nobody is on record for it', async () => {
+test('ID-04 a modified or forged request is refused and adds no member', async () => {
   assert.equal((await prepare(3, 'n4')).code, 0);
   const file = request(3, 'n4');
   const out = carried('never');
@@ -141,7 +140,7 @@ test('ID-04 a request that was changed or made up on its way is refused, and nob
   assert.throws(() => statSync(out), { code: 'ENOENT' });
 });
 
-test('ID-04 an admission that is not of this node, or was changed, is refused before anything is written', async () => {
+test('ID-04 a modified admission file, or one for another node, is refused before anything is written', async () => {
   const out = carried('n4.admission');
   const asked = await admit(request(3, 'n4'), out);
   assert.equal(asked.code, 0, asked.stderr);
@@ -176,13 +175,13 @@ test('ID-04 an admission that is not of this node, or was changed, is refused be
   refused(await joinFour(out), 78, /no pending join request in/);
 });
 
-test('ID-05 a name that is a member is given to nobody else', async () => {
+test('ID-05 the name of a member cannot be given to another node', async () => {
   assert.equal((await prepare(4, 'n2')).code, 0);
   const taken = await admit(request(4, 'n2'), carried('never'));
   refused(taken, 5, /n2 is a member already/);
 });
 
-test('without --out the admission is NAME.admission where the command runs; the same request replaces it, nothing else is overwritten', async () => {
+test('the output defaults to NAME.admission and overwrites only an admission for the same node', async () => {
   const here = carried('here');
   mkdirSync(here);
   const admitHere = (): Promise<Ended> =>
@@ -202,7 +201,7 @@ test('without --out the admission is NAME.admission where the command runs; the 
   }
 });
 
-test('while a CA is being rotated nobody is admitted, by token or by file, wherever it was signed, and that is said first', async () => {
+test('every form of admission is refused during a CA rotation', async () => {
   const authority = carried('rotating');
   cpSync(join(cluster.data(0), 'authority'), authority, { recursive: true });
   chmodSync(authority, 0o700);
@@ -231,7 +230,7 @@ test('while a CA is being rotated nobody is admitted, by token or by file, where
   );
 });
 
-test('admit with the directory of no node says that there is none', async () => {
+test('admit reports a directory without a node', async () => {
   const nowhere = carried('nowhere');
   for (const what of [['n5'], ['--request', request(3, 'n4')]]) {
     refused(

@@ -1,5 +1,4 @@
-// Captured changes through whole nodes: the leader is killed with SIGKILL under load, and every
-// committed row reaches the receiver at least once, in order; streams of all nodes tell the same.
+// Change capture while leaders are killed under load: delivery is ordered and at least once.
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { request } from 'node:https';
@@ -37,7 +36,7 @@ const killLeader = async (cluster: Cluster): Promise<void> => {
   });
 };
 
-/** Writes rows one by one until told to stop; those that were acknowledged. */
+/** Writes rows one by one until stopped, and returns those that were acknowledged. */
 const load = (cluster: Cluster): { readonly stop: () => Promise<readonly number[]> } => {
   let running = true;
   const acknowledged: number[] = [];
@@ -58,7 +57,7 @@ const load = (cluster: Cluster): { readonly stop: () => Promise<readonly number[
   };
 };
 
-/** The messages of a stream from one index on, until it has one for the other. */
+/** Reads a change stream from the first index until it reaches the second. */
 const streamed = (
   cluster: Cluster,
   at: number,
@@ -123,7 +122,7 @@ test('two killed leaders under load: the receiver gets every committed row, in o
       indexes.toSorted((a, b) => a - b),
     );
   }
-  // The same index tells the same, however often it was sent, and every node's stream agrees.
+  // Every delivery of an index is identical, and matches the stream of every node.
   const indexes = messages().map(({ index }) => index);
   const ends = [Math.min(...indexes), Math.max(...indexes)] as const;
   const [one, ...others] = await Promise.all([0, 1, 2].map((at) => streamed(cluster, at, ends)));
@@ -133,7 +132,7 @@ test('two killed leaders under load: the receiver gets every committed row, in o
   for (const message of messages()) {
     assert.deepEqual(message, JSON.parse(byIndex.get(message.index) ?? 'null'));
   }
-  // The receiver has it all a moment before the sender knows.
+  // The sender records a delivery shortly after the receiver has it.
   const numbers = await eventually('who leads knows that all was taken', async () => {
     const { at } = await cluster.leading();
     const { cdc } = (await cluster.ask(at, '/status')).json as {
@@ -141,7 +140,7 @@ test('two killed leaders under load: the receiver gets every committed row, in o
     };
     if (!cdc.sending || cdc.high_water_mark < ends[1]) return undefined;
     const { text } = await cluster.ask(at, '/metrics');
-    // A writer that has no time to answer is left out, or told as it was before.
+    // The metrics of a busy writer may be missing or stale.
     const isTold = ['cdc_high_water_index', 'changes_stored_index'].every((name) =>
       new RegExp(`^stockade_${name} [1-9]`, 'm').test(text),
     );

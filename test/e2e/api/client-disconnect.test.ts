@@ -1,4 +1,4 @@
-// A read whose client has gone does not keep its reader.
+// A read releases its reader process when the client disconnects.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';

@@ -1,6 +1,5 @@
-// Collectors that run for real against a cluster: Prometheus, as users with the permission
-// `metrics` alone (password, token, certificate), which passes on to InfluxDB what it reads. And
-// the text of /metrics by Prometheus' own linter.
+// Runs real Prometheus, promtool, Telegraf and InfluxDB against a cluster, with users that have
+// only the `metrics` permission.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -19,7 +18,7 @@ import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/c
 const prometheus = '/usr/bin/prometheus';
 const promtool = '/usr/bin/promtool';
 const influxd = '/usr/bin/influxd';
-/** In no distribution: built from its Go module, see docs/WATCHING.md. */
+/** Not packaged by distributions; build it from its Go module (see docs/WATCHING.md). */
 const telegraf = process.env['STOCKADE_TELEGRAF'] ?? '/usr/bin/telegraf';
 const configuredTelegraf = fileURLToPath(
   new URL('../../../config/telegraf/telegraf.conf', import.meta.url),
@@ -42,7 +41,7 @@ const samplesOf = (text: string, name: string): readonly string[] =>
 const numberOf = (text: string, sample: string): number =>
   Number(new RegExp(`^${sample.replace(/[{}]/g, '\\$&')} (\\S+)$`, 'm').exec(text)?.[1] ?? 'NaN');
 
-/** A connection that is no TLS. */
+/** Makes a connection without TLS. */
 const refusedAt = (port: number): Promise<unknown> =>
   new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => socket.write('GET / HTTP/1.1\r\n\r\n'));
@@ -51,20 +50,20 @@ const refusedAt = (port: number): Promise<unknown> =>
     socket.on('close', resolve);
   });
 
-// Backups, maintenance and capture have numbers where they are configured; here they are not.
-test('a node that was used has a number for every family, but for what has not happened to it', async () => {
+// Backups, maintenance and change capture are not configured, so they have no samples.
+test('a node reports every metric family, except those for events that have not occurred', async () => {
   const { at: leader } = await cluster.leading();
   await cluster.ask(leader, '/nowhere');
   const refused = 'stockade_connections_refused_total';
   const handshakes = (text: string): number =>
     numberOf(text, `${refused}{port="api",reason="handshake"}`) || 0;
-  // Who asked whether the nodes serve gave up a connection to a slow one now and then.
+  // Readiness polling may have abandoned a connection to a slow node.
   const before = handshakes((await cluster.ask(leader, '/metrics')).text);
   for (const { url } of cluster.file.nodes) await refusedAt(Number(new URL(url).port));
   const text = await eventually('writer and API server have told their numbers', async () => {
     const { text: said } = await cluster.ask(leader, '/metrics');
     const isTold = numberOf(said, 'stockade_writer_batch_duration_seconds_count') > 0;
-    // A machine that stood still may have raised an alarm, which passes.
+    // A stalled machine may have raised a temporary alarm.
     const isCalm = samplesOf(said, 'stockade_alarm').length === 0;
     return isTold && isCalm && handshakes(said) > before && said;
   });
@@ -85,7 +84,7 @@ test('a node that was used has a number for every family, but for what has not h
     samplesOf(text, 'stockade_peer_connected').map((line) => line.slice(-1)),
     ['1', '1'],
   );
-  // The node's own knocking at its peer port, as a stranger would, is not counted.
+  // The node's unauthenticated self-test of its peer port is not counted.
   assert.deepEqual(samplesOf(text, refused), [
     `${refused}{port="api",reason="handshake"} ${before + 1}`,
   ]);
@@ -99,7 +98,7 @@ test('a node that was used has a number for every family, but for what has not h
   assert.equal(samplesOf(other, 'stockade_raft_follower_lag_entries').length, 0);
 });
 
-test('what /metrics says has no fault that promtool knows', async (t) => {
+test('/metrics passes promtool\'s checks', async (t) => {
   if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not here');
   const { text } = await cluster.ask(0, '/metrics');
   const ran = spawnSync(promtool, ['check', 'metrics'], { input: text, encoding: 'utf8' });
@@ -141,7 +140,7 @@ const tokenOf = async (user: string): Promise<string> => {
   return /\bstk_\S+|\b[A-Za-z0-9_-]{32,}\b/.exec(made.stdout)?.[0] ?? '';
 };
 
-/** A user with `metrics` alone, named by a password, a token or a certificate. */
+/** Adds a user with only `metrics`, authenticated by password, token or certificate. */
 const makeUsers = async (directory: string): Promise<void> => {
   const where = ['--file', cluster.file.auth];
   const password = join(directory, 'password');
@@ -167,7 +166,7 @@ const makeUsers = async (directory: string): Promise<void> => {
   writeFileSync(join(directory, 'by-certificate.key'), issued.key, { mode: 0o600 });
 };
 
-/** The configuration of config/prometheus for this cluster, and the same for the other ways in. */
+/** Adapts config/prometheus to this cluster, with one job per authentication method. */
 const configurationText = (directory: string, influxPort: number): string => {
   const { scrape_configs: jobs } = parseYaml(readFileSync(configured, 'utf8')) as {
     readonly scrape_configs: readonly Record<string, unknown>[];
@@ -181,7 +180,7 @@ const configurationText = (directory: string, influxPort: number): string => {
   const targets = cluster.file.nodes.map(({ url }) => new URL(url).host);
   const common = { ...job, tls_config: tls, static_configs: [{ targets }] };
   return yamlFrom({
-    // A scrape has as much time: a busy machine needs some of it for the handshakes.
+    // This also limits each scrape, and handshakes are slow on a busy machine.
     global: { scrape_interval: '5s' },
     remote_write: [{ url: `http://127.0.0.1:${influxPort}/api/v1/prom/write?db=stockade` }],
     scrape_configs: [
@@ -238,13 +237,13 @@ const startInflux = async (t: TestContext, directory: string, port: number): Pro
   started(t, influxd, ['-config', file]);
   await eventually('InfluxDB has a database', async () => {
     const query = encodeURIComponent('CREATE DATABASE stockade');
-    // A GET does for a statement that changes nothing of ours.
+    // GET is sufficient for this statement.
     const made = await fetched(port, `/query?q=${query}`);
     return made.includes('"statement_id":0');
   });
 };
 
-test('Prometheus reads every node by password, token and certificate, nobody is let in without, and InfluxDB gets it all', async (t) => {
+test('Prometheus scrapes every node by password, token and certificate, never anonymously, and forwards to InfluxDB', async (t) => {
   if (!existsSync(prometheus)) return t.skip('prometheus (Debian: prometheus) is not here');
   const directory = join(cluster.directory, '..', 'collectors');
   mkdirSync(directory, { mode: 0o700 });
@@ -265,14 +264,14 @@ test('Prometheus reads every node by password, token and certificate, nobody is 
   const query = async (expression: string): Promise<readonly Record<string, unknown>[]> => {
     const path = `/api/v1/query?query=${encodeURIComponent(expression)}`;
     const text = await fetched(port, path);
-    // While it reads its own past it is not ready yet.
+    // Prometheus is not ready while it replays its storage.
     if (!text.startsWith('{')) return [];
     return (JSON.parse(text) as { data: { result: Record<string, unknown>[] } }).data.result;
   };
   await eventually('three nodes by three ways', async () => (await query('up == 1')).length === 9);
   const outside = await eventually('the fourth way is closed', async () => {
     const found = await query('up == 0');
-    // A node that was slow to answer somebody else counts as down until it is asked again.
+    // A slow node counts as down until the next scrape.
     const isNobody = found.every((one) => JSON.stringify(one).includes('by-nobody'));
     return found.length === 3 && isNobody ? found : undefined;
   });
@@ -296,7 +295,7 @@ test('Prometheus reads every node by password, token and certificate, nobody is 
   });
 });
 
-test('Telegraf takes the numbers of every node to InfluxDB, as a user with a token', async (t) => {
+test('Telegraf forwards the metrics of every node to InfluxDB, using a token', async (t) => {
   if (!existsSync(telegraf) || !existsSync(influxd)) {
     return t.skip('Telegraf (STOCKADE_TELEGRAF) or InfluxDB is not here');
   }
@@ -314,7 +313,7 @@ test('Telegraf takes the numbers of every node to InfluxDB, as a user with a tok
   writeFileSync(file, telegrafText(directory, influxPort));
   await eventually('InfluxDB has the term of each node', async () => {
     const ran = spawnSync(telegraf, ['--config', file, '--once'], { encoding: 'utf8' });
-    // The nodes read their users again now and then.
+    // The nodes reload their users periodically.
     if (ran.status !== 0) return undefined;
     const sql = encodeURIComponent(
       'SELECT * FROM prometheus WHERE stockade_raft_term > 0 GROUP BY url',

@@ -1,5 +1,4 @@
-// Writes under an Idempotency-Key on real nodes: sent until somebody says what became of them,
-// while leaders are killed; none is applied twice, however often it is sent afterwards.
+// Writes with an Idempotency-Key are applied exactly once, despite retries and killed leaders.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
@@ -22,7 +21,7 @@ const write = (
     })
     .catch(() => undefined);
 
-/** Sent until somebody says what became of it. */
+/** Retries until the outcome is known. */
 const answered = (cluster: Cluster, at: number, id: number, text?: string): Promise<Answer> =>
   eventually('an answer', async () => {
     const told = await write(cluster, at, id, text);
@@ -30,14 +29,14 @@ const answered = (cluster: Cluster, at: number, id: number, text?: string): Prom
   });
 
 interface Load {
-  /** What each write was answered at last. */
+  /** The final response to each write. */
   readonly answers: Map<number, string>;
-  /** Writes that were sent again because nobody said what became of them. */
+  /** Writes that were retried because their outcome was unknown. */
   readonly unsure: Set<number>;
   stop(): Promise<void>;
 }
 
-/** Writers that send each write to one node after the other until it is answered. */
+/** Starts clients that try each write on one node after another until it gets a result. */
 const startLoad = (cluster: Cluster): Load => {
   const answers = new Map<number, string>();
   const unsure = new Set<number>();
@@ -75,7 +74,7 @@ const killLeader = async (cluster: Cluster): Promise<void> => {
   });
 };
 
-test('writes that are sent again while leaders are killed are applied once, with one answer', async (t) => {
+test('writes retried while leaders are killed are applied once and get the same response', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);
@@ -88,7 +87,7 @@ test('writes that are sent again while leaders are killed are applied once, with
   await load.stop();
   const { answers, unsure } = load;
 
-  // Without memory of the keys each of these would be one more row.
+  // If the keys were forgotten, each retry would add a row.
   const again = [...answers.keys()].slice(-100);
   for (const id of new Set([...again, ...unsure])) {
     const answer = await answered(cluster, id % 3, id);
@@ -104,7 +103,7 @@ test('writes that are sent again while leaders are killed are applied once, with
   t.diagnostic(`${answers.size} writes, ${unsure.size} of unknown fate sent again`);
 });
 
-test('one node: a write that was answered before a crash is known after it, another body is refused', async (t) => {
+test('a key survives a crash, and reusing it with another body is refused', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);

@@ -1,9 +1,9 @@
-// What is too large for a frame, or cannot be put into one, ends no process of a node.
+// Results that are too large for an IPC frame, or cannot be encoded, must not crash a process.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster } from '#test/e2e/support/cluster.ts';
 
-test('results at their bound, thousands of long errors and half a character are answered', async (t) => {
+test('maximum-size results, thousands of long errors and a partial character all get a response', async (t) => {
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   const { at: leader } = await cluster.leading();

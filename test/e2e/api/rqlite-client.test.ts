@@ -1,5 +1,5 @@
-// A published client of rqlite works unchanged, over HTTPS with Basic auth and our CA, and knows of
-// a follower only. docs/RQLITE.md has the table of what each client can do.
+// Runs rqlite-js unmodified against a follower, over HTTPS with Basic authentication.
+// docs/RQLITE.md lists what each client supports.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { Agent } from 'node:https';
@@ -70,7 +70,7 @@ const blobs = async (client: DataApiClient): Promise<void> => {
   assert.deepEqual(await rows(client, 'SELECT typeof(b) AS kind, b FROM blobs'), [row, row]);
 };
 
-/** The client's JSON has doubles only: beyond 2^53 it takes text, or the answer as a stream. */
+/** The client parses numbers as doubles. Above 2^53 it needs text or a streamed response. */
 const integers = async (client: DataApiClient): Promise<void> => {
   const [least, most] = [String(-(2n ** 63n)), String(2n ** 63n - 1n)];
   await write(client, 'CREATE TABLE wide (n INTEGER)');
@@ -89,7 +89,7 @@ const redirects = async (client: DataApiClient): Promise<void> => {
   await write(client, 'CREATE TABLE led (n)');
   const body = ['INSERT INTO led VALUES(1)'];
   const request = { uri: '/db/execute?redirect', httpMethod: 'post', body };
-  // The client trips over making its own error, whose name is all that is left of it.
+  // The client fails while constructing its own error, leaving only the error's name.
   await assert.rejects(client.fetch({ ...request, maxRedirects: 0 }), /MAX_REDIRECTS/);
   const followed = await client.fetch({ ...request, maxRedirects: 1 });
   assert.deepEqual(followed.body, { results: [{ last_insert_id: 1, rows_affected: 1 }] });
@@ -109,7 +109,7 @@ test('rqlite-js at a follower', async (t) => {
   });
 
   await t.test('creates, reads, updates and deletes with parameters', () => crud(client));
-  await t.test('has a transaction applied whole or not at all', () => transactions(client));
+  await t.test('applies a transaction atomically', () => transactions(client));
   await t.test('sees the errors of SQLite', () => errors(client));
   await t.test('gets back every byte of a BLOB', () => blobs(client));
   await t.test('gets back every digit of 64-bit integers', () => integers(client));

@@ -1,5 +1,4 @@
-// Who may do what on a running cluster: every route, wrong passwords, missing permissions; also for
-// requests that a follower forwards.
+// Authentication and permissions on every route, including requests that a follower forwards.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
@@ -10,7 +9,7 @@ import { waitForLeader } from './cluster.ts';
 
 const password = 'a password of the tests';
 const users = ['query', 'execute', 'status', 'ready', 'leader-ops'] as const;
-/** Whose password is mistyped: who did that has to wait, and nobody here waits for this one. */
+/** A separate user for wrong passwords, so that its throttling does not delay the others. */
 const mistaken = 'mistaken';
 let cluster: Cluster;
 
@@ -51,7 +50,7 @@ const routes: readonly {
   { path: '/leader', options: {}, needs: ['leader-ops'] },
 ];
 
-test('AZ-01 nothing without credentials, nothing with a wrong password, on every route and node', async () => {
+test('AZ-01 missing or wrong credentials are rejected on every route and node', async () => {
   for (let at = 0; at < 3; at++) {
     for (const { path, options } of routes) {
       const none = await cluster.ask(at, path, { ...options, user: undefined });
@@ -67,7 +66,7 @@ test('AZ-01 nothing without credentials, nothing with a wrong password, on every
   }
 });
 
-test('AZ-01 with one permission each: exactly the routes that need no other, on every node', async () => {
+test('AZ-01 each permission allows exactly its routes, on every node', async () => {
   for (let at = 0; at < 3; at++) {
     for (const { path, options, needs } of routes) {
       for (const name of users) {
@@ -85,7 +84,7 @@ test('AZ-01 with one permission each: exactly the routes that need no other, on 
   }
 });
 
-test('/readyz without credentials says whether, and nothing else', async () => {
+test('/readyz without credentials reveals only readiness', async () => {
   const ready = (options: AskOptions) =>
     eventually('it is ready', async () => {
       const answer = await cluster.ask(0, '/readyz', options);
@@ -128,14 +127,14 @@ test('a statement error is a result, a bad request a 400 with a code, and nothin
   assert.match(forbidden.text, /"code":"statement_refused"/);
 });
 
-test('/status tells the engine and how large the database and its log are', async () => {
+test('/status reports the engine and the sizes of the database and its log', async () => {
   const part = (await cluster.ask(0, '/status?key=store.sqlite3')).json as Record<string, unknown>;
   const { version, size, wal_size: walSize } = part;
   assert.match(String(version), /^3\.\d+\.\d+$/);
   assert.ok(Number(size) >= 4096 && Number(walSize) >= 0, JSON.stringify(part));
 });
 
-test('AUD-01 how the audit log stands is in /status and /metrics, and its lines grow', async () => {
+test('AUD-01 /status and /metrics report the state and growth of the audit log', async () => {
   const linesOf = async (): Promise<number> => {
     const { text } = await cluster.ask(0, '/metrics');
     assert.match(text, /^stockade_audit_failing 0$/m);
@@ -152,7 +151,7 @@ test('AUD-01 how the audit log stands is in /status and /metrics, and its lines 
   assert.match(String(audit['hash']), /^[0-9a-f]{64}$/);
 });
 
-test('HOST-01 a real node does not answer to an address that is not its own', async () => {
+test('HOST-01 a node rejects requests for a host that is not its own', async () => {
   const answer = await cluster.ask(0, '/whoami', { headers: { host: '192.0.2.1:4001' } });
   assert.equal(answer.status, 400);
   assert.match(answer.text, /http\.allowHosts/);

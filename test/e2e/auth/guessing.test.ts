@@ -1,5 +1,4 @@
-// A guesser at full speed for a few seconds, against three nodes: nobody else notices.
-// `tools/guess.ts` does the same for longer; docs/PERFORMANCE.md has its figures.
+// A short password-guessing attack with tools/guess.ts must not affect other users.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { test } from 'node:test';
@@ -19,8 +18,8 @@ interface Report {
   readonly terms: readonly [number, number];
 }
 
-test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second: no election, right users go on, the guesser waits', async (t) => {
-  // The load must not cost the leader its leadership; a machine that stands still for a moment may.
+test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled without an election or locking out valid users', async (t) => {
+  // The load must not cause an election, although a stalled machine may.
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   const { ca, admin, nodes } = cluster.file;

@@ -1,5 +1,4 @@
-// The users of a running node: the auth file is followed, a bad one changes nothing, and an API
-// server that ends meanwhile starts with the last good one.
+// Reloading of the auth file, auditing and login throttling on a running node.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,7 +15,7 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-/** 0 when the connection was cut, which is what happens to those who are removed. */
+/** Returns 0 if the connection was closed, as it is for a removed user. */
 const statusOf = (name: string): Promise<number> =>
   cluster.ask(0, '/whoami', { user: { name, password } }).then(
     ({ status }) => status,
@@ -38,7 +37,7 @@ test('a user that is added to the file can log in, one that is removed cannot', 
   await eventually('eve is gone', async () => (await statusOf('eve')) === 401);
 });
 
-test('AUTH-10 a file that is broken changes nothing, not even for an API server that starts again', async () => {
+test('AUTH-10 an invalid auth file is ignored, even by a restarted API server', async () => {
   const first = readFileSync(cluster.file.auth, 'utf8');
   writeFileSync(cluster.file.auth, first.slice(0, -10));
   const reply = await cluster.ask(0, '/auth/reload', { method: 'POST' });
@@ -55,7 +54,7 @@ test('AUTH-10 a file that is broken changes nothing, not even for an API server 
   assert.equal(good.status, 200, good.text);
 });
 
-test('AUD-01 AUD-06 what was done is in the audit log of the node, and it verifies', async () => {
+test('AUD-01 AUD-06 actions are recorded in the audit log, and the log verifies', async () => {
   const [node = assert.fail()] = cluster.file.nodes;
   const path = join(node.data, 'audit', 'audit.log');
   await cluster.ask(0, '/leader', { method: 'POST' });

@@ -1,5 +1,4 @@
-// Backups from the first to the worst day: a cluster takes them by itself, a new cluster begins
-// with one, and another is restored as docs/DISASTERS.md says.
+// Scheduled backups, bootstrapping from a backup, and the restore procedure of docs/DISASTERS.md.
 import assert from 'node:assert/strict';
 import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -40,7 +39,7 @@ const serving = async (cluster: FormedCluster, config: string) => {
   return run;
 };
 
-/** Lets `n2` join; both serve then. */
+/** Joins `n2` and waits until both nodes are ready. */
 const joined = async (cluster: FormedCluster): Promise<void> => {
   const { tokens } = await cluster.admit(0, ['n2']);
   await cluster.join(1, tokens[0] ?? '').says(/member/);
@@ -49,7 +48,7 @@ const joined = async (cluster: FormedCluster): Promise<void> => {
 const rows = (cluster: FormedCluster, at: number) =>
   cluster.query(at, 'SELECT count(*), sum(a) FROM t', 'linearizable');
 
-test('backups: taken by the leader when something changed; a new cluster begins with one; a cluster is restored', async (t) => {
+test('scheduled backups can seed a new cluster and restore an existing one', async (t) => {
   const [first, second] = [await FormedCluster.prepare(), await FormedCluster.prepare()];
   for (const cluster of [first, second]) t.after(() => cluster.remove());
   const server = await S3Server.start(t);
@@ -85,7 +84,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
       const run = await serving(first, join(first.data(0), 'node.yaml'));
       const stored = (count: number) =>
         eventually(`backup ${count}`, async () => {
-          // An alarm of a machine that stood still passes.
+          // A stalled machine may have raised a temporary alarm.
           const { backups, alarms } = await statusOf(first, 0);
           return alarms.length === 0 && backups.runs.stored === count && backups.last_stored;
         });
@@ -142,7 +141,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
       second.start(['run', '--config', join(second.data(1), 'node.yaml')]);
       const again = await serving(second, config);
       assert.doesNotMatch(again.stderr, /begins with a backup/);
-      // Who led before may have been the other one, and ahead of this one.
+      // The other node may have been the leader, and may be ahead of this one.
       assert.match(await second.query(0, 'SELECT count(*) FROM t'), /\[\[0\]\]/);
     },
   );

@@ -1,5 +1,4 @@
-// Scheduled backups while leadership moves in a cluster of three: the leader alone takes them, the
-// next one goes on where the last one was, and what did not change is not stored again.
+// Scheduled backups across leadership transfers.
 import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -26,7 +25,7 @@ interface Description {
 
 const three = [0, 1, 2] as const;
 
-/** What is in the store, oldest first; a backup without a description is none. */
+/** The complete backups in the store, oldest first. */
 const stored = (directory: string): readonly Description[] => {
   const names = readdirSync(directory).sort();
   const described = names.filter((name) => name.endsWith('.json'));
@@ -37,7 +36,7 @@ const stored = (directory: string): readonly Description[] => {
   );
 };
 
-test('backups over three leaders: each by who leads, none twice, none of what did not change', async (t) => {
+test('across three leaders, only the leader takes backups, and only after a change', async (t) => {
   const nodes = await MeetingNodes.prepare(3);
   t.after(() => nodes.remove());
   const store = join(nodes.directory, '..', 'store');
@@ -46,7 +45,7 @@ test('backups over three leaders: each by who leads, none twice, none of what di
   writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }));
   const more = [
     ...['--backup.auto.store', storeFile, '--backup.auto.interval', '1s'],
-    // Who leads is to change when it is told to, and not before.
+    // Leadership must change only on request.
     ...['--raft.electionMs', String(steadyElectionMs)],
   ];
   const start = (at: number): Running => nodes.run(at, 3, [...nodes.join(three), ...more]);
@@ -87,7 +86,7 @@ test('backups over three leaders: each by who leads, none twice, none of what di
   };
 
   const first = await leaderAmong(three);
-  // The empty database is one to be kept as well.
+  // The empty database is backed up too.
   await eventually('a backup of nothing', () => Promise.resolve(stored(store).length === 1));
   authors.push(`n${first + 1}`);
   await looksInVain(first);
@@ -101,7 +100,7 @@ test('backups over three leaders: each by who leads, none twice, none of what di
 
   runs[first] = start(first);
   await runs[first]?.says(/"msg":"serving"/);
-  // Who is still catching up with its log is given no leadership.
+  // Leadership is not transferred to a node that is still catching up.
   await eventually('the first one leads again', async () => {
     if ((await leaderAmong(three)) === first) return true;
     await nodes.ask(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));

@@ -1,5 +1,4 @@
-// Real input: the Chinook database goes in through the API by the loader, and every node answers as
-// SQLite alone does on the same file.
+// Loads the Chinook database through the API and compares every node with plain SQLite.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -47,7 +46,7 @@ const joins = [
    ORDER BY i.InvoiceId`,
 ];
 
-/** What SQLite alone answers; values as JSON would show them. */
+/** The results of plain SQLite, as JSON values. */
 const alone = (): DatabaseSync => {
   const database = new DatabaseSync(':memory:');
   database.exec(readFileSync(script, 'utf8'));
@@ -57,7 +56,7 @@ const alone = (): DatabaseSync => {
 test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and in SQLite', async (t) => {
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
-  // All of it in one request would take a busy machine longer to judge than a reader may.
+  // Authorizing it all in one request could exceed the reader's time limit on a busy machine.
   const words = ['--cluster', join(cluster.directory, 'cluster.json'), '--bulk', '5'];
   const { stdout } = await promisify(execFile)(process.execPath, [loader, script, ...words], {
     timeout: patienceMs,
@@ -84,7 +83,7 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
       const { results } = asked.json as { results: { types: string[]; values: unknown[][] }[] };
       const [result] = results;
       const expected = database.prepare(sql).all().map(Object.values);
-      // rqlite's contract: a column declared DATETIME is answered as RFC 3339.
+      // As in rqlite, a DATETIME column is returned in RFC 3339 format.
       const dates = (result?.types ?? []).map((type) => type === 'datetime');
       const asSent = expected.map((row) =>
         row.map((value, column) =>

@@ -1,5 +1,4 @@
-// Loads and backups of a real cluster: what goes in at a follower comes out the same at every node,
-// while others write, over a change of the leader, and at a node that was away.
+// Loads and backups with concurrent writes, leader changes and absent nodes.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
@@ -34,7 +33,7 @@ interface Sent {
   readonly text: string;
 }
 
-/** One request with a body or an answer of bytes, on a connection of its own. */
+/** Sends a request with a binary body or response, on its own connection. */
 const send = (
   cluster: Cluster,
   at: number,
@@ -70,7 +69,7 @@ const send = (
     asked.end(body);
   });
 
-/** A backup from a node, when somebody leads. */
+/** Downloads a backup, waiting for a leader if necessary. */
 const backupOf = async (cluster: Cluster, at: number, query = ''): Promise<Buffer> => {
   const sent = await waitForLeader(() =>
     send(cluster, at, 'GET', `/db/backup?timeout=60s${query}`),
@@ -106,8 +105,8 @@ const count = async (cluster: Cluster, at: number, table: string): Promise<unkno
     await cluster.query(at, `SELECT count(*) FROM ${table}`, 'none').catch(() => undefined)
   )?.[0]?.[0];
 
-test('Chinook goes in as a file at a follower while others write, and every backup holds the same', async (t) => {
-  // Of writes that a leader had under way when it lost its leadership nobody could say what became.
+test('Chinook loads through a follower during writes, and all nodes then back up the same content', async (t) => {
+  // An election would leave the outcome of in-flight writes unknown.
   const { cluster, leader } = await ready(t, Cluster.startSteady());
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   await cluster.execute(leader, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
@@ -147,7 +146,7 @@ test('Chinook goes in as a file at a follower while others write, and every back
   for (const at of [0, 1, 2]) {
     await eventually('it arrives', async () => (await count(cluster, at, 'Artist')) === 276);
   }
-  // A dump of it goes in again, at another follower, beside what is there.
+  // Load a dump through another follower, adding to the existing data.
   const dump = await backupOf(cluster, other, '&fmt=sql&tables=Genre,Artist');
   await cluster.execute(leader, [
     'DROP TABLE ballast',
@@ -160,7 +159,7 @@ test('Chinook goes in as a file at a follower while others write, and every back
   assert.equal(artists, 276);
 });
 
-test('a load goes on over the death of the leader, and a node that was away has it afterwards', async (t) => {
+test('a load survives the death of the leader and reaches a node that was down', async (t) => {
   const { cluster, leader } = await ready(t, Cluster.start(3, ['--no-restart']));
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   const { nodes } = cluster.file;
@@ -177,7 +176,7 @@ test('a load goes on over the death of the leader, and a node that was away has 
       database = new Database(join(path, 'state.sqlite'), { readonly: true });
       return Number(database.prepare('SELECT count(*) FROM _stockade_load').pluck().get()) > 2;
     } catch {
-      // A load that ends takes this database away.
+      // A finished load removes this database.
       return false;
     } finally {
       database?.close();
@@ -194,7 +193,7 @@ test('a load goes on over the death of the leader, and a node that was away has 
   let loading = begin();
   await eventually('a load is under way', async () => {
     if (isUnderWay()) return true;
-    // It was over before this process looked.
+    // The load finished before it was observed.
     if (loading.isOver) loading = begin();
     return false;
   });
@@ -213,12 +212,12 @@ test('a load goes on over the death of the leader, and a node that was away has 
   assert.equal(digestOf(t, await backupOf(cluster, leader)), expected);
 });
 
-test('a node that is alone is booted with a file; a snapshot makes it durable; a cluster is not booted', async (t) => {
+test('/boot works on a single node, is made durable by a snapshot, and is refused in a cluster', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const bytes = chinookFile(t, 10);
   assert.equal((await send(cluster, 0, 'POST', '/boot', Buffer.from('x'.repeat(100)))).status, 400);
-  // The next file may come as soon as the one before it is answered.
+  // The next file may be sent immediately after the response.
   const noDatabase = Buffer.from('SQLite format 2, which nobody reads');
   assert.equal((await send(cluster, 0, 'POST', '/db/load', noDatabase)).status, 400);
   const booted = await send(cluster, 0, 'POST', '/boot', bytes);
@@ -229,7 +228,7 @@ test('a node that is alone is booted with a file; a snapshot makes it durable; a
   assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 204);
 });
 
-test('a dump loads where foreign keys are enforced, and they are behind it', async (t) => {
+test('a dump loads with foreign keys enabled, and they are still enforced afterwards', async (t) => {
   const cluster = await Cluster.startWith('db:\n  foreignKeys: true\n');
   t.after(() => cluster.remove());
   await cluster.execute(0, [
@@ -244,7 +243,7 @@ test('a dump loads where foreign keys are enforced, and they are behind it', asy
   assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
   const orphan = await cluster.ask(0, '/db/execute', { body: '["INSERT INTO child VALUES (2)"]' });
   assert.match(orphan.text, /FOREIGN KEY constraint failed/);
-  // As migrations make a table again, without BEGIN: its DROP must not cascade.
+  // A migration rebuilds a table without BEGIN. Its DROP must not cascade.
   await cluster.execute(0, [
     'DROP TABLE child; CREATE TABLE child(a REFERENCES parent ON DELETE CASCADE)',
     'INSERT INTO child VALUES (1)',

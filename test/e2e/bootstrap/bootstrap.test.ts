@@ -1,4 +1,4 @@
-// Forming a cluster of nodes that meet: one cluster or a clear refusal, never two.
+// Automatic bootstrap forms exactly one cluster or fails with a clear error.
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ const prepared = async (context: TestContext, count: number): Promise<MeetingNod
 
 const serving = /"msg":"serving"/;
 
-/** The names that a node has on record. */
+/** The member names that a node knows. */
 const membersAt = async (nodes: MeetingNodes, at: number, port?: number): Promise<string> => {
   const { store } = JSON.parse(await nodes.ask(at, '/status', undefined, port)) as {
     store: { nodes: { id: string; suffrage: string }[] };
@@ -30,13 +30,13 @@ const creators = (runs: readonly Running[]): number =>
 const hasLog = (nodes: MeetingNodes, at: number): boolean =>
   existsSync(join(nodes.data(at), 'raft'));
 
-/** Refused at the start, with this sentence. */
+/** Asserts that startup fails with this message. */
 const assertRefused = async (run: Running, why: RegExp): Promise<void> => {
   assert.equal(await run.ended(), 78, run.stdout + run.stderr);
   assert.match(run.stderr, why);
 };
 
-test('three nodes, the creator last: two wait and touch nothing, then all three are one cluster', async (context) => {
+test('two nodes wait without writing until the bootstrapping node starts, then all form one cluster', async (context) => {
   const nodes = await prepared(context, 3);
   const all = nodes.join([0, 1, 2]);
   const third = nodes.run(2, 3, all);
@@ -61,7 +61,7 @@ test('three nodes, the creator last: two wait and touch nothing, then all three 
       Promise.resolve(!existsSync(join(nodes.data(at), 'bootstrap-commitment.json'))),
     );
   }
-  // An empty disk of n3 is not let in by meeting: it has forgotten its votes.
+  // With an empty disk n3 has forgotten its votes, so bootstrap must not readmit it.
   await nodes.stop();
   for (const at of [0, 1]) nodes.run(at, 3, all);
   nodes.emptyDisk(2);
@@ -95,11 +95,11 @@ test('nodes that all moved to other ports find each other again, and their new a
   });
 });
 
-// A quarter of an hour of starts: STOCKADE_TEST_FIVE=ROUNDS runs it, recorded in docs/FORMING.md.
+// Takes about 15 minutes. Enable it with STOCKADE_TEST_FIVE=ROUNDS.
 const rounds = Number(process.env['STOCKADE_TEST_FIVE'] ?? 0);
 const skip = rounds > 0 ? false : 'long; set STOCKADE_TEST_FIVE=ROUNDS';
 
-test('five nodes in any order, one of them ended and started again on the way, are one cluster', {
+test('five nodes started in any order form one cluster, even if one is restarted', {
   skip,
 }, async (context) => {
   for (let round = 0; round < rounds; round++) {

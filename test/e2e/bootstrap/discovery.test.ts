@@ -1,6 +1,5 @@
-// Three real processes that know nothing of each other but where to ask: DNS (a real dnsmasq), SRV
-// records, etcd (a real one) and Consul (a stand-in of its keys and sessions). One cluster each
-// time. The ways behind the first take longer: STOCKADE_LONG_TESTS=1 runs them.
+// Bootstrap with discovery through SRV records, dnsmasq, etcd and a simulated Consul. All but the
+// first need STOCKADE_LONG_TESTS=1.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
@@ -22,7 +21,7 @@ const prepared = async (context: TestContext): Promise<MeetingNodes> => {
   return nodes;
 };
 
-/** Flags of a way to discover, with its settings in a file that only the owner may read. */
+/** The flags for a discovery mode, with its settings in a private file. */
 const discovery = (nodes: MeetingNodes, mode: string, name: string, config: object): string[] => {
   const file = join(nodes.directory, 'discovery.json');
   writeFileSync(file, JSON.stringify(config), { mode: 0o600 });
@@ -30,7 +29,7 @@ const discovery = (nodes: MeetingNodes, mode: string, name: string, config: obje
   return [...flags, '--cluster.discovery.config', file];
 };
 
-/** Runs the nodes, the creator last; they are to be one cluster of three that takes writes. */
+/** Starts the nodes, the bootstrapping one last, and expects one writable cluster of three. */
 const assertOneCluster = async (
   nodes: MeetingNodes,
   flagsOf: (at: number) => readonly string[],
@@ -90,13 +89,13 @@ test('three processes find each other by a name with three addresses in dnsmasq 
     servers: [`127.0.0.1:${dnsPort}`],
     family: 4,
   });
-  // All listen on the same port, as machines of their own do.
+  // All use the same port, as separate machines would.
   const listen = (at: number): readonly string[] => ['--peer.listen', `${hostOf(at)}:${port}`];
   await assertOneCluster(nodes, (at) => [...listen(at), ...flags], hostOf);
   assert.equal(server.exitCode, null, 'dnsmasq answered all the time');
 });
 
-test('three processes find each other in etcd and form one cluster, and the founding is on record there', {
+test('three processes find each other in etcd, form one cluster and record the bootstrap there', {
   skip: long,
 }, async (context) => {
   if (!hasEtcd()) return context.skip('etcd (Debian: etcd-server) is not here');
@@ -108,7 +107,7 @@ test('three processes find each other in etcd and form one cluster, and the foun
     ca: etcd.caFile,
   });
   await assertOneCluster(nodes, () => flags);
-  // Three others with empty disks and the same prefix come later: the store knows of a founding.
+  // Three more empty nodes use the same prefix, where a bootstrap is already recorded.
   await nodes.stop();
   const others = await prepared(context);
   const runs = three.map((at) => others.run(at, 3, flags));

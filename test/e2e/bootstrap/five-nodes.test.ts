@@ -1,6 +1,5 @@
-// Five real processes that are to form one cluster and must not, or not yet: one missing, a wrong
-// member, a stale one, an impostor. Minutes of starts: STOCKADE_LONG_TESTS=1 runs it, and
-// docs/FORMING.md says when that was done last.
+// Bootstrap of five nodes with a missing, extra, stale or impostor node. Takes minutes; enable it
+// with STOCKADE_LONG_TESTS=1.
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,7 +22,7 @@ const assertNoCluster = (nodes: MeetingNodes, all: readonly number[]): void => {
   for (const at of all) assert.ok(!existsSync(join(nodes.data(at), 'raft')), `n${at + 1}`);
 };
 
-/** Waits until one of them is refused, and gives what it said. */
+/** Waits until a node refuses to bootstrap, and returns its output. */
 const refusalAmong = async (context: TestContext, runs: readonly Running[]): Promise<string> => {
   const ended = await eventually('one of them ends', async () =>
     runs.find(({ code }) => code !== undefined),
@@ -42,7 +41,7 @@ const assertOneCluster = async (runs: readonly Running[]): Promise<void> => {
   assert.equal(creators.length, 1);
 };
 
-test('five, one missing: four wait and touch nothing; when it comes they are one cluster', {
+test('four of five nodes wait without writing, and form a cluster when the fifth starts', {
   skip,
 }, async (context) => {
   const nodes = await prepared(context, 5);
@@ -55,7 +54,7 @@ test('five, one missing: four wait and touch nothing; when it comes they are one
   await assertOneCluster([...four, nodes.run(2, 5, all)]);
 });
 
-test('five and a sixth that expects five too: nothing is formed', { skip }, async (context) => {
+test('six nodes that expect five form no cluster', { skip }, async (context) => {
   const nodes = await prepared(context, 6);
   const six = [...five, 5];
   const runs = six.map((at) => nodes.run(at, 5, nodes.join(six)));
@@ -63,7 +62,7 @@ test('five and a sixth that expects five too: nothing is formed', { skip }, asyn
   assertNoCluster(nodes, six);
 });
 
-test('five, one of which is a member of an earlier cluster: nothing is formed', {
+test('no cluster forms if one of five nodes belongs to an earlier cluster', {
   skip,
 }, async (context) => {
   const nodes = await prepared(context, 5);
@@ -77,7 +76,7 @@ test('five, one of which is a member of an earlier cluster: nothing is formed', 
   assertNoCluster(nodes, [0, 1, 2, 3]);
 });
 
-test('five, an impostor with certificates of another authority at the place of one: all wait and say so; without him they are one cluster', {
+test('five nodes wait and report an impostor from another CA, and form a cluster once it is gone', {
   skip,
 }, async (context) => {
   const nodes = await prepared(context, 5);

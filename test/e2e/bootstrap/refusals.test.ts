@@ -1,5 +1,4 @@
-// Nodes that meet and must not form a cluster: each time a clear word, and never a cluster, let
-// alone two.
+// Situations in which bootstrap must fail with a clear error and form no cluster.
 import assert from 'node:assert/strict';
 import { chmodSync, cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +13,7 @@ const prepared = async (context: TestContext, count: number): Promise<MeetingNod
   return nodes;
 };
 
-/** Waits until one of them is refused, and gives what it said. */
+/** Waits until a node refuses to bootstrap, and returns its output. */
 const refusalAmong = async (runs: readonly Running[]): Promise<string> => {
   const ended = await eventually('one of them ends', async () =>
     runs.find(({ code }) => code !== undefined),
@@ -27,7 +26,7 @@ const assertNoCluster = (nodes: MeetingNodes, all: readonly number[]): void => {
   for (const at of all) assert.ok(!existsSync(join(nodes.data(at), 'raft')), `n${at + 1}`);
 };
 
-test('a node too many: four that expect three form nothing', async (context) => {
+test('four nodes that expect three form no cluster', async (context) => {
   const nodes = await prepared(context, 4);
   const all = [0, 1, 2, 3];
   const runs = all.map((at) => nodes.run(at, 3, nodes.join(all)));
@@ -38,14 +37,14 @@ test('a node too many: four that expect three form nothing', async (context) => 
   assertNoCluster(nodes, all);
 });
 
-test('nodes that expect different numbers form nothing', async (context) => {
+test('nodes that expect different cluster sizes form no cluster', async (context) => {
   const nodes = await prepared(context, 2);
   const runs = [0, 1].map((at) => nodes.run(at, at + 2, nodes.join([0, 1])));
   assert.match(await refusalAmong(runs), /n\d expects \d nodes and n\d expects \d/);
   assertNoCluster(nodes, [0, 1]);
 });
 
-test('a copy of a node is found out, wherever it runs', async (context) => {
+test('a cloned node is detected, wherever it runs', async (context) => {
   const nodes = await prepared(context, 2);
   const base = await freePortBase(1);
   cpSync(nodes.directoryOf(1), join(nodes.directory, 'copy'), { recursive: true });
@@ -64,7 +63,7 @@ test('a copy of a node is found out, wherever it runs', async (context) => {
   assertNoCluster(nodes, [0, 1]);
 });
 
-test('an impostor at the address of a node is not taken for it; without him the cluster forms', async (context) => {
+test('an impostor at a node\'s address is rejected, and the cluster forms once it is gone', async (context) => {
   const nodes = await prepared(context, 3);
   const others = await prepared(context, 3);
   const all = nodes.join([0, 1, 2]);
@@ -79,7 +78,7 @@ test('an impostor at the address of a node is not taken for it; without him the 
   for (const run of [first, second, third]) await run.says(/"msg":"serving"/);
 });
 
-test('a node with the data of an earlier cluster is no initial member, and keeps the others from founding', async (context) => {
+test('a node with data from an earlier cluster prevents bootstrap', async (context) => {
   const nodes = await prepared(context, 3);
   const stale = nodes.run(2, 1, nodes.join([2]));
   await stale.says(/"msg":"serving"/);

@@ -1,5 +1,4 @@
-// `stockade check`: all that is wrong is said at once, before anything starts; what it calls wrong
-// the start refuses.
+// `stockade check` reports all problems at once, and `stockade run` refuses the same problems.
 import assert from 'node:assert/strict';
 import {
   chmodSync,
@@ -23,7 +22,7 @@ let port = 0;
 
 const config = (): string => join(directory, 'node.yaml');
 const at = (...path: readonly string[]): string => join(directory, ...path);
-/** Runs `stockade` in an environment without anything of this one. */
+/** Runs `stockade` without inheriting the environment. */
 const stockade = async (
   words: readonly string[],
   environment: Readonly<Record<string, string>> = {},
@@ -33,7 +32,7 @@ const stockade = async (
   return { code, stdout: running.stdout, stderr: running.stderr };
 };
 const check = (...more: readonly string[]) => stockade(['check', '--config', config(), ...more]);
-/** What `run` says; it must refuse. */
+/** Asserts that `run` refuses to start, and returns its output. */
 const refusal = async (): Promise<string> => {
   const { code, stderr } = await stockade(['run', '--config', config()]);
   assert.equal(code, 78, stderr);
@@ -51,7 +50,7 @@ before(async () => {
 });
 after(() => rmSync(root, { recursive: true, force: true }));
 
-test('a node that may start: every line is ok, the posture is strict, the exit code 0', async () => {
+test('a valid node passes every check with a strict posture and exit code 0', async () => {
   const { code, stdout } = await check();
   assert.equal(code, 0, stdout);
   assert.doesNotMatch(stdout, /WRONG|SOON|LOOSENED/);
@@ -76,7 +75,7 @@ test('recover leaves the directory of a node that has never run as it is', async
   assert.deepEqual(readdirSync(at('data')), before);
 });
 
-test('PERM-01 a key that others can read is wrong, with the command that mends it, and run refuses it too', async () => {
+test('PERM-01 check and run reject a key that others can read, and suggest the fix', async () => {
   for (const [key, mode] of [
     ['certs/peer.key', 0o644],
     ['certs/https.key', 0o640],
@@ -93,7 +92,7 @@ test('PERM-01 a key that others can read is wrong, with the command that mends i
   }
 });
 
-test('PERM-04 an auth file or a data directory that others can read is wrong, and run refuses it too', async () => {
+test('PERM-04 check and run reject an auth file or data directory that others can read', async () => {
   for (const [path, mode, right] of [
     ['auth.json', 0o644, 0o600],
     ['data', 0o755, 0o700],
@@ -105,7 +104,7 @@ test('PERM-04 an auth file or a data directory that others can read is wrong, an
   }
 });
 
-test('the key of a CA beside the certificates is wrong, sealed or not, and run refuses it too', async () => {
+test('check and run reject a CA key next to the certificates, encrypted or not', async () => {
   const stray = at('certs', 'stray.key');
   copyFileSync(at('authority', 'client-ca.g1.key'), stray);
   chmodSync(stray, 0o600);
@@ -116,7 +115,7 @@ test('the key of a CA beside the certificates is wrong, sealed or not, and run r
   rmSync(stray);
 });
 
-test('CFG-03 an environment that weakens the process is wrong, and run refuses it too', async () => {
+test('CFG-03 check and run reject an environment that weakens the process', async () => {
   const weak = { NODE_TLS_REJECT_UNAUTHORIZED: '0' };
   const checked = await stockade(['check', '--config', config()], weak);
   assert.equal(checked.code, 78);
@@ -124,14 +123,14 @@ test('CFG-03 an environment that weakens the process is wrong, and run refuses i
   const refused = await stockade(['run', '--config', config()], weak);
   assert.equal(refused.code, 78);
   assert.match(refused.stderr, /NODE_TLS_REJECT_UNAUTHORIZED, which can weaken a node/);
-  // Code that somebody else compiled.
+  // A foreign compile cache could inject code.
   const foreign = { NODE_COMPILE_CACHE: at('code') };
   const cached = await stockade(['run', '--config', config()], foreign);
   assert.equal(cached.code, 78);
   assert.match(cached.stderr, /NODE_COMPILE_CACHE, which can weaken a node/);
 });
 
-test('a port that is taken and a loosened setting are told, all at once', async () => {
+test('a port in use and a loosened setting are reported together', async () => {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const taken = `127.0.0.1:${(server.address() as AddressInfo).port}`;
@@ -157,7 +156,7 @@ test('a port that is taken and a loosened setting are told, all at once', async 
   );
 });
 
-test("CFG-02 a setting that does not exist is wrong usage of the file, and another node's certificate is found", async () => {
+test('CFG-02 an unknown setting and another node\'s certificate are detected', async () => {
   const text = readFileSync(config(), 'utf8');
   writeFileSync(config(), text.replace('listen:', 'lisen:'));
   const unknown = await check();
@@ -174,7 +173,7 @@ test("CFG-02 a setting that does not exist is wrong usage of the file, and anoth
   assert.equal((await check()).code, 0);
 });
 
-test('a log or a database that is damaged is wrong, and run refuses it too', async (t) => {
+test('check and run reject a damaged log or database', async (t) => {
   const node = new Running(['run', '--config', config()]);
   t.after(() => node.stop());
   await eventually('it runs', async () => (await check()).stdout.includes('this node runs'));

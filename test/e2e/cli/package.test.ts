@@ -1,5 +1,4 @@
-// The npm package as somebody gets it: in node_modules, where Node runs no TypeScript, started by
-// its own command.
+// The npm package as installed in node_modules, where Node.js does not run TypeScript.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';

@@ -1,5 +1,4 @@
-// The shell and the file commands as a person and as a script use them, on a real node; where there
-// is a pseudo-terminal also with keys pressed.
+// The shell and the backup commands against a real node, from scripts and from a pseudo-terminal.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -49,7 +48,7 @@ const shell = (words: readonly string[], input: string | Buffer = '') =>
     child.stdin.end(input);
   });
 
-test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refused', async () => {
+test('nothing runs after a rejected BEGIN or PRAGMA foreign_keys=OFF', async () => {
   const script = join(directory, 'held.sql');
   for (const first of [
     '-- undo\nbegin;\n',
@@ -76,7 +75,7 @@ test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refuse
   assert.match(counted.stdout, /^n\s+2\s*$/);
 });
 
-test('a script ends at its first error: a copy that was refused is followed by no DROP', async () => {
+test('a script stops at its first error, so a failed copy is not followed by its DROP', async () => {
   const copy = 'CREATE TEMP TABLE kept AS SELECT * FROM greeting;';
   for (const between of ['\n', ' ']) {
     const { code, stderr } = await shell([], `${copy}${between}DROP TABLE greeting;\n`);
@@ -86,7 +85,7 @@ test('a script ends at its first error: a copy that was refused is followed by n
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });
 
-test('a script keeps every character of its strings, and ends at what is no UTF-8', async () => {
+test('a script preserves every character in strings and stops at invalid UTF-8', async () => {
   const kept = await shell(['--mode', 'csv'], "SELECT hex('a\rb\u2028\r\n') h;\r\n.timer off\r\n");
   assert.deepEqual([kept.code, kept.stdout.split(/\s+/)[1]], [0, '610D62E280A80D0A']);
   const latin = Buffer.from("INSERT INTO greeting(text) VALUES ('M\xfcller');", 'latin1');
@@ -100,7 +99,7 @@ test('a script keeps every character of its strings, and ends at what is no UTF-
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });
 
-test('a database file whose write-ahead log lies beside it is not restored without that', async (t) => {
+test('restore refuses a database file that has a WAL next to it', async (t) => {
   const file = join(directory, 'running.db');
   const database = new DatabaseSync(file);
   t.after(() => database.close());
@@ -117,10 +116,10 @@ test('a database file whose write-ahead log lies beside it is not restored witho
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });
 
-test('queries lists a read that runs, without its values; kill ends it for its client', async () => {
+test('queries lists a running read without its values, and kill cancels it', async () => {
   const endless =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
-  // It has a deadline, and the commands that find and end it may take longer to start.
+  // The read may reach its deadline before the commands have started.
   const read = eventually('the read is killed', async () => {
     const answer = await cluster.ask(0, '/db/query', { body: JSON.stringify([endless]) });
     return answer.status === 409 && answer;
@@ -143,7 +142,7 @@ test('queries lists a read that runs, without its values; kill ends it for its c
   assert.deepEqual(JSON.parse(none.stdout), { queries: [] });
 });
 
-test('words are run and answered, in the mode that was asked for; a failed one is exit code 1', async () => {
+test('arguments run as statements in the selected mode, and a failure gives exit code 1', async () => {
   const good = await shell(['--mode', 'csv', 'SELECT id, text FROM greeting ORDER BY id']);
   assert.deepEqual(good, { code: 0, stdout: "id,text\r\n1,hello\r\n2,it's me\r\n", stderr: '' });
   const bad = await shell(['.bail off', 'SELECT nope', 'SELECT 1']);
@@ -173,7 +172,7 @@ test('a pipe may hold statements over several lines, triggers and commands', asy
   assert.equal(listed.stdout, 'greeting\nlog\nCREATE TABLE log(text TEXT);\n');
 });
 
-test('who may only read, or only write, has a shell all the same', async () => {
+test('read-only and write-only users can use the shell', async () => {
   const passwordFile = join(directory, 'password');
   const password = 'seven words that nobody else would say';
   writeFileSync(passwordFile, `${password}\n`, { mode: 0o600 });
@@ -181,7 +180,7 @@ test('who may only read, or only write, has a shell all the same', async () => {
     const to = ['--file', cluster.file.auth, '--password-file', passwordFile];
     const added = await stockade(['user', 'add', name, '--perms', permission, ...to]);
     assert.equal(added.code, 0, added.stderr);
-    // Asked for before it is known it would fail, and whoever fails too often waits.
+    // Logging in before the user is loaded would fail and trigger throttling.
     const reloaded = await cluster.ask(0, '/auth/reload', { method: 'POST' });
     assert.equal(reloaded.status, 200, reloaded.text);
     return shell(['--user', name, '--password-file', passwordFile, statement]);
@@ -194,7 +193,7 @@ test('who may only read, or only write, has a shell all the same', async () => {
   assert.match(neither.stderr, /lacks the permission query and execute/);
 });
 
-test("commands of rqlite's shell are there, or say what to do in their place", async () => {
+test('commands of rqlite\'s shell work or suggest an alternative', async () => {
   const done = await shell([], '.snapshot 10\n.reap\n');
   assert.equal(done.code, 0, done.stderr);
   assert.match(done.stderr, /^(?:applied entries are durable|nothing was applied since)/);
@@ -204,7 +203,7 @@ test("commands of rqlite's shell are there, or say what to do in their place", a
   assert.match(elsewhere.stderr, /usage: \.snapshot \[N\]/);
 });
 
-test('mistakes are one sentence with what to do, and tell themselves apart by the exit code', async () => {
+test('errors have a message, a hint and a distinct exit code', async () => {
   const unknown = await shell([], '.bail off\n.tabels\n.mode tabular\n.read nowhere.sql\n');
   assert.equal(unknown.code, 1);
   assert.match(unknown.stderr, /there is no command \.tabels\n {2}Did you mean \.tables\?/);
@@ -251,7 +250,7 @@ test('mistakes are one sentence with what to do, and tell themselves apart by th
   assert.match(plain.stderr, /not sent over plain HTTP/);
 });
 
-test('a backup is a database that opens, private, and in place only when it is whole', async () => {
+test('a backup is a valid, private file that appears only when complete', async () => {
   const file = join(directory, 'backup.sqlite');
   const saved = await stockade(['backup', file, '--server', cluster.directory]);
   assert.equal(saved.code, 0, saved.stderr);
@@ -316,7 +315,7 @@ test('a backup is a database that opens, private, and in place only when it is w
   );
 });
 
-test('a text that is loaded in whole is told from one that is not, by restore and by .restore alike', async () => {
+test('restore and .restore both report an incomplete SQL load', async () => {
   const good = join(directory, 'good.sql');
   const bad = join(directory, 'bad.sql');
   const empty = join(directory, 'empty.sqlite');
@@ -371,7 +370,7 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   await says(/\.\.\.> /);
   terminal.stdin.write("'lines' AS v;\n");
   await says(/two lines[\s\S]*stockade> /);
-  // What is pasted ends at its error; what is typed then is run, also with Ctrl-D right behind it.
+  // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
   terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
   await says(/nothing more is run[\s\S]*stockade> /);
   said = '';
@@ -385,8 +384,8 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   assert.ok(!existsSync(home));
 });
 
-// The last one: it replaces the database.
-test('a dump with a row that is too long for a text replaces the database, by restore only and only whole', async () => {
+// This test must be last, because it replaces the database.
+test('a dump with a very long row replaces the database atomically, and only through restore', async () => {
   const row = `INSERT INTO big VALUES(9007199254740993,X'${'AB'.repeat(600_000)}');`;
   const start = `BEGIN;\nCREATE TABLE big(id INTEGER PRIMARY KEY, b);\n${row}\n`;
   const [cut, whole] = [join(directory, 'cut.sql'), join(directory, 'large.sql.gz')];

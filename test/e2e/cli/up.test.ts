@@ -1,5 +1,4 @@
-// `stockade up` as a joining node meets it: the printed commands work as pasted, a second run
-// resumes, what cannot work is said in one sentence with what to do.
+// `stockade up` as a new user runs it: example commands, resuming, and error messages.
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -29,11 +28,11 @@ const hasCurl = await shell('command -v curl').then(
   () => false,
 );
 
-/** The curl commands in what `up` printed, each as one pasted text. */
+/** Extracts the curl commands from the output of `up`. */
 const pastedCommands = (stdout: string): readonly string[] =>
   (stdout.match(/^ {2}curl .*\n {4}.*(?:\n {4}-H .*)?$/gm) ?? []).map((text) => `${text}\n`);
 
-/** What a command prints; again while the cluster elects. */
+/** Runs a command, retrying during elections, and returns its output. */
 const pasted = async (command: string): Promise<string> => {
   const { text } = await waitForLeader(async () => {
     const { stdout } = await shell(command);
@@ -69,7 +68,7 @@ test('three nodes come up, the printed commands work as pasted, a second run has
   assert.deepEqual(await again.query(1, 'SELECT text FROM greeting', 'linearizable'), [['hello']]);
 });
 
-test('`npm start` does the same from the sources, and stops as it is told to', async (t) => {
+test('`npm start` runs a cluster from the sources and stops on a signal', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-npm-start-'));
   t.after(() => removeDirectory(directory));
   const root = join(import.meta.dirname, '..', '..', '..');
@@ -137,7 +136,7 @@ test('a further node is admitted to a cluster of `stockade up` by the same comma
   assert.match(status.stdout, /node:n1 +g1\n +node:n2 +g1/, 'it knows whom it has certified');
 });
 
-test('a directory that is not ours is left alone', async (t) => {
+test('an unrelated directory is left untouched', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-foreign-'));
   t.after(() => rmSync(directory, { recursive: true }));
   writeFileSync(join(directory, 'thesis.txt'), 'three years of work');
@@ -150,7 +149,7 @@ test('a directory that is not ours is left alone', async (t) => {
   assert.equal(readFileSync(join(directory, 'thesis.txt'), 'utf8'), 'three years of work');
 });
 
-test('a port in use is named before anything is made', async (t) => {
+test('a port in use is reported before anything is created', async (t) => {
   const base = await freePortBase(2);
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(base + 11, '127.0.0.1', () => resolve()));
@@ -168,8 +167,8 @@ test('a port in use is named before anything is made', async (t) => {
   assert.equal(existsSync(data), false);
 });
 
-test('a directory that cannot be written is one sentence', async () => {
-  // Whoever has the usual ports would be told of first.
+test('an unwritable directory gives a short error', async () => {
+  // A conflict on the default ports would be reported first.
   const ports = ['--port-base', String(await freePortBase(3))];
   const ended = await stockade(['up', '--data', '/sys/stockade', ...ports]);
   assert.equal(ended.code, 78);
@@ -179,7 +178,7 @@ test('a directory that cannot be written is one sentence', async () => {
   );
 });
 
-test('wrong words are answered with the nearest right ones', async () => {
+test('mistyped commands and options get a suggestion', async () => {
   const command = await stockade(['upp']);
   assert.equal(command.code, 2);
   assert.match(command.stderr, /unknown command 'upp' \(Did you mean up\?/);

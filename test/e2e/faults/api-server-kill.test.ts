@@ -1,11 +1,10 @@
-// The leader's API server is killed: what followers forward is answered, and not left to its
-// deadline.
+// When the leader's API server is killed, forwarded requests fail promptly instead of timing out.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { familyOf, titleIs } from '#test/e2e/support/process-tree.ts';
 
-test('a forwarded write is told that its answer was lost, or that nothing was done', async (t) => {
+test('a forwarded write reports either a lost result or that it was not applied', async (t) => {
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   const { at } = await cluster.leading();
@@ -20,7 +19,7 @@ test('a forwarded write is told that its answer was lost, or that nothing was do
   await eventually('it is forwarded', async () =>
     (await cluster.ask(follower, '/queries')).text.includes('forwarded'),
   );
-  // Calls keep their order: when this one is answered, the leader has passed the write on.
+  // Calls are ordered, so this response proves that the leader has dispatched the write.
   await cluster.ask(follower, '/nodes?timeout=60s');
   for (const pid of apiServers) process.kill(pid, 'SIGKILL');
   assert.match((await caught).text, /reply was lost.*"applied":"unknown"/);

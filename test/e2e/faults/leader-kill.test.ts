@@ -1,5 +1,4 @@
-// The leader is killed with SIGKILL under a running write load, ten times in a row, on real
-// processes: nothing acknowledged is lost, nothing is there twice, the killed node catches up.
+// Kills the leader ten times under write load. No acknowledged write may be lost or duplicated.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
@@ -9,14 +8,14 @@ const writersCount = 8;
 
 interface Load {
   readonly acknowledged: Set<string>;
-  /** Sent, but nobody said what became of them: may be there once or not at all. */
+  /** Writes with an unknown outcome, which may be applied at most once. */
   readonly unknown: Set<string>;
   stop(): Promise<void>;
 }
 
 const notSent = { status: 0, text: '"applied":"no"' };
 
-/** Writers that send each id once, to any node in turn, and keep count of what they were told. */
+/** Starts clients that send each ID once, rotating through the nodes, and record the outcome. */
 const startLoad = (cluster: Cluster): Load => {
   const acknowledged = new Set<string>();
   const unknown = new Set<string>();
@@ -28,7 +27,7 @@ const startLoad = (cluster: Cluster): Load => {
       const body = JSON.stringify([['INSERT INTO writes (id) VALUES (?)', id]]);
       const node = (at + next) % cluster.nodeCount;
       const answer = await cluster.ask(node, '/db/execute', { body }).catch((error: unknown) => {
-        // Nobody listened: nothing was sent.
+        // The connection was refused, so nothing was sent.
         const code = error instanceof Error && 'code' in error ? error.code : undefined;
         return code === 'ECONNREFUSED' ? notSent : undefined;
       });
@@ -48,7 +47,7 @@ const startLoad = (cluster: Cluster): Load => {
   };
 };
 
-test('ten killed leaders under load: no acknowledged row is missing, none is twice', async (t) => {
+test('no acknowledged row is lost or duplicated when ten leaders are killed under load', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);
@@ -65,7 +64,7 @@ test('ten killed leaders under load: no acknowledged row is missing, none is twi
     const other = (leader.at + 1) % 3;
     process.kill(pid, 'SIGKILL');
     const killed = performance.now();
-    // Perhaps the same one, if it was started again before the others had elected.
+    // The same node may win if it restarts before the election.
     await cluster.leading(other, leader.term);
     gaps.push(performance.now() - killed);
     await eventually(`${name} is started again and serves`, async () => {
@@ -89,7 +88,7 @@ test('ten killed leaders under load: no acknowledged row is missing, none is twi
     (id) => !load.acknowledged.has(id) && !load.unknown.has(id),
   );
   assert.deepEqual({ missing, twice, invented }, { missing: [], twice: [], invented: [] });
-  // A busy machine makes some elections late, a fault all of them.
+  // A busy machine delays some elections; a defect would delay all of them.
   assert.ok(Math.min(...gaps) < 2000, 'no new leader within two seconds, ten times');
   for (let at = 0; at < 3; at++) {
     await eventually(`node ${at} holds all rows`, async () => {

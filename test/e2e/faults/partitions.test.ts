@@ -1,6 +1,5 @@
-// Real nodes over a network that breaks: partitions with and without a word, connections that are
-// reset, delayed and overtake each other, while clients write and read on every node. Nothing that
-// was acknowledged is lost, nothing is done twice, no linearizable read is stale.
+// Checks linearizability under partitions, stalls, delays and connection resets, while clients read
+// and write on every node.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { eventually, unanswered } from '#test/e2e/support/cluster.ts';
@@ -10,15 +9,15 @@ import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 
 const { STOCKADE_LONG_TESTS: long } = process.env;
 
-/** Operations of each kind that must complete in each weather. */
+/** The number of operations of each kind that must complete under each fault. */
 const more = 20;
 
-/** Connections that a storm resets at most. */
+/** The maximum number of connections reset in one storm. */
 const stormResetsMax = 200;
 
 const lastSeen = encodeURIComponent('SELECT word FROM seen ORDER BY rowid DESC LIMIT 1');
 
-/** One run: the cluster, its load, and what may be done to its network. */
+/** A cluster under load, and the network faults to inject. */
 class Troubled {
   readonly #t: TestContext;
   readonly #running: ProxiedCluster;
@@ -41,8 +40,8 @@ class Troubled {
   }
 
   /**
-   * The leader is parted from everybody, with connections that end (`cut`) or with bytes that just
-   * stop (`stall`); the others go on without it, and it comes back.
+   * Isolates the leader by closing (`cut`) or freezing (`stall`) its connections, waits for the
+   * others to continue, and reconnects it.
    */
   async partLeader(how: 'cut' | 'stall'): Promise<void> {
     const { cluster, proxy } = this.#running;
@@ -54,15 +53,14 @@ class Troubled {
       }
       await this.leader(this.#other(leader), leader);
     });
-    // What was stalled arrives now, from a term that is over.
+    // Stalled messages from the old term arrive now.
     await cluster.leading(leader, term);
   }
 
   /**
-   * The leader stands still, parted from everybody, until another one has acknowledged a write,
-   * then goes on, still parted: for an election time-out it has no sign that its leadership is
-   * over. Only a round to a quorum keeps a linearizable read that it is asked for just then from
-   * the past.
+   * Pauses and isolates the leader until its successor has acknowledged a write, then resumes it.
+   * For one election timeout it still believes that it leads. Only the quorum check prevents a
+   * stale linearizable read.
    */
   async wakeUpParted(): Promise<void> {
     const { cluster, proxy } = this.#running;
@@ -110,7 +108,7 @@ class Troubled {
     });
   }
 
-  /** As many nodes as a quorum can spare, the leader among them, are parted from the rest. */
+  /** Isolates the largest possible minority, including the leader. */
   async split(): Promise<void> {
     const leader = await this.leader(0);
     const others = this.#nodes.filter((at) => at !== leader);
@@ -127,7 +125,7 @@ class Troubled {
     });
   }
 
-  /** The leader's bytes reach one follower no more, while the follower's reach the leader. */
+  /** A one-way partition from the leader to one follower. */
   async deafFollower(): Promise<void> {
     const leader = await this.leader(0);
     await this.#during('one direction is silent', () => {
@@ -136,13 +134,13 @@ class Troubled {
     });
   }
 
-  /** Everything is late, connections overtake each other, and some are reset all the time. */
+  /** Delays all traffic, reorders it across connections, and keeps resetting connections. */
   async storm(): Promise<void> {
     const { proxy } = this.#running;
     const { reset } = proxy.counts;
     await this.#during('everything is late and connections break', () => {
       for (const from of this.#nodes) for (const to of this.#nodes) proxy.delay(from, to, 60);
-      // A machine that takes long to connect again must get through as well.
+      // Let a machine that reconnects slowly make progress too.
       const shaking = setInterval(() => {
         if (proxy.counts.reset < reset + stormResetsMax) proxy.shake(0.15);
       }, 150);
@@ -156,7 +154,7 @@ class Troubled {
     });
   }
 
-  /** Everything heals, operations complete at every node, and the history is judged. */
+  /** Heals the network, waits for progress on every node, and checks the history. */
   async end(): Promise<void> {
     const { cluster, proxy } = this.#running;
     await this.#load.goesOn('the network is whole', more);

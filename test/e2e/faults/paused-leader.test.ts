@@ -1,6 +1,5 @@
-// A leader that stands still for a while (SIGSTOP, as a machine that swaps or is migrated) and
-// wakes up: it acknowledges nothing in its old leadership and answers no linearizable read from its
-// past.
+// Pauses the leader with SIGSTOP, as swapping or a VM migration would. After resuming, it must not
+// acknowledge writes in its old term or serve stale linearizable reads.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually, unanswered } from '#test/e2e/support/cluster.ts';
@@ -18,7 +17,7 @@ test('a paused leader wakes up deposed: no stale read, no false acknowledgement,
     const other = (at + 1) % 3;
     process.kill(pid, 'SIGSTOP');
     try {
-      // Its API server still takes requests: they reach the node when it wakes up.
+      // Its API server still accepts requests, which reach the node when it resumes.
       const read = cluster.ask(at, '/db/query?level=linearizable&q=SELECT%20max(id)%20FROM%20log');
       const body = JSON.stringify([['INSERT INTO log VALUES (?)', `to-the-old-leader-${round}`]]);
       const write = cluster.ask(at, '/db/execute', { body });
@@ -40,7 +39,7 @@ test('a paused leader wakes up deposed: no stale read, no false acknowledgement,
       assert.match(fresh.text, /stale read|not_ready/);
       process.kill(pid, 'SIGCONT');
 
-      // z... sorts last: whoever answers without it answers from the past.
+      // z... sorts last. A result without it is stale.
       const seen = await read;
       for (const { text } of [seen, await weak]) {
         const newest = new RegExp(`"values":\\[\\["z${round}"\\]\\]`);

@@ -1,5 +1,4 @@
-// A leader that stands still for five seconds (SIGSTOP) while clients write and read on every node,
-// its own API server among them: what they saw is the history of one copy.
+// Checks linearizability when the leader is paused with SIGSTOP while clients use every node.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -7,7 +6,7 @@ import { Cluster } from '#test/e2e/support/cluster.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { treeOf } from '../../../tools/bench/process-tree.ts';
 
-/** How long the leader stands still: many election time-outs. */
+/** The length of the pause: many election timeouts. */
 const pauseMs = 5000;
 
 /** A node's child may end and be replaced meanwhile. */
@@ -17,7 +16,7 @@ const send = (pid: number, signal: NodeJS.Signals): void => {
   } catch {}
 };
 
-/** Stops these processes, then lets them go on, whatever happens in between. */
+/** Pauses these processes and resumes them afterwards, even on failure. */
 const whileStopped = async (pids: readonly number[], action: () => Promise<void>) => {
   for (const pid of pids) send(pid, 'SIGSTOP');
   try {
@@ -27,12 +26,12 @@ const whileStopped = async (pids: readonly number[], action: () => Promise<void>
   }
 };
 
-test('a leader that stands still for five seconds under load: one history, nothing acknowledged is lost', async (t) => {
+test('the history stays linearizable when the leader pauses for five seconds under load', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   const load = await RecordedLoad.start(cluster, 6);
   t.after(() => load.stop());
-  // The node's process alone, while its API server takes requests for it; then all its processes.
+  // First pause only the node process, so that its API server accepts requests; then all.
   for (const whole of [false, true]) {
     await load.goesOn('all nodes run', 20);
     const { at, term } = await cluster.leading();
@@ -44,7 +43,7 @@ test('a leader that stands still for five seconds under load: one history, nothi
       await load.goesOn('the leader stands still', 20);
       await wakesUp;
     });
-    // The old leader hears of it.
+    // Wait until the old leader learns of the change.
     await cluster.leading(at, term);
   }
   await load.goesOn('all nodes run', 20);

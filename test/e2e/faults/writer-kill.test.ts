@@ -1,5 +1,5 @@
-// The writer of a real server, killed behind a COMMIT and before its answer, while clients wait:
-// whatever they are told is true. `STOCKADE_WRITER_KILLS=1000` kills it so often.
+// Kills the writer between COMMIT and its response. Clients must never get a false outcome.
+// STOCKADE_WRITER_KILLS sets the number of kills.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { childOf } from '#test/e2e/support/process-tree.ts';
 const kills = Number(process.env['STOCKADE_WRITER_KILLS'] ?? '6');
 const writesPerRound = 12;
 
-test('a writer killed behind its COMMIT, again and again: each write exactly once, none that stands is called not applied', async (t) => {
+test('killing the writer after COMMIT never duplicates a write or reports it as not applied', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE counted (n INTEGER)']);
@@ -39,7 +39,7 @@ test('a writer killed behind its COMMIT, again and again: each write exactly onc
       answered += 1;
       return { n, status, text };
     });
-    // Requests leave in the turns to come; then this process hears nothing until the kill.
+    // Let the requests leave, then block the event loop until the kill.
     for (let turn = 0; turn < 3 + (round % 5); turn += 1) await new Promise(setImmediate);
     const until = performance.now() + 2000;
     while (Number(highest.get()) <= before && performance.now() < until) process.hrtime();
@@ -52,7 +52,7 @@ test('a writer killed behind its COMMIT, again and again: each write exactly onc
         assert.ok(said === 'yes' || said === 'no' || said === 'unknown', text);
         answers[said] += 1;
       }
-      // What is in the log is applied by the next writer, before it answers anybody.
+      // The next writer applies the log before it serves requests.
       const stands = status === 200 || said === 'yes';
       await cluster.query(0, 'SELECT 1', 'strong');
       const found = Number(times.get(n));

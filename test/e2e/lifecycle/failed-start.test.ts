@@ -1,5 +1,4 @@
-// A node that cannot open the last of its doors closes the others: its process ends, says why, and
-// leaves no API server behind on the port.
+// A node that fails during startup reports why, exits, and leaves no API server on its port.
 import assert from 'node:assert/strict';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -8,14 +7,14 @@ import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
-test('a node whose own socket cannot be opened ends, and its port is free', async (t) => {
+test('a node that cannot open its admin socket exits and frees its port', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const [node] = cluster.file.nodes;
   assert.ok(node !== undefined);
   await cluster.stop();
-  // What stands where the socket belongs cannot be removed like a file. A node that was too slow to
-  // stop has left its own there.
+  // Block the socket path with something that cannot be unlinked. A node that was killed may have
+  // left its socket there.
   rmSync(join(node.data, 'admin.sock'), { force: true });
   mkdirSync(join(node.data, 'admin.sock'), { mode: 0o700 });
   writeFileSync(join(node.data, 'admin.sock', 'x'), '', { mode: 0o600 });
@@ -34,7 +33,7 @@ test('a node whose own socket cannot be opened ends, and its port is free', asyn
   });
 });
 
-test('a node whose API port another program has does not start, and says so as of its peer port', async (t) => {
+test('an API port in use is reported like a peer port in use', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const [node] = cluster.file.nodes;

@@ -1,12 +1,11 @@
-// SIGHUP at a bad moment: an API server that ends while it reads its files again, or a node that
-// stops or starts.
+// SIGHUP during startup, shutdown or a crash of the API server.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
-test('a node outlives an API server that ends in the midst of a reload, and a reload while it stops or starts', async (t) => {
+test('a node survives an API server crash during a reload, and a reload during startup or shutdown', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const [node] = cluster.file.nodes;
@@ -19,7 +18,7 @@ test('a node outlives an API server that ends in the midst of a reload, and a re
   assert.ok(apiServer !== undefined);
   process.kill(apiServer, 'SIGSTOP');
   running.kill('SIGHUP');
-  // From here on it waits for the answer of its API server.
+  // The node is now waiting for its API server's response.
   await running.says(/peer certificate/);
   process.kill(apiServer, 'SIGKILL');
   await running.says(/this API server has ended/);
@@ -31,7 +30,7 @@ test('a node outlives an API server that ends in the midst of a reload, and a re
   running.kill('SIGHUP');
   assert.equal(await running.ended(), 0, running.stdout);
 
-  // It leads a while before it listens to clients, and reads its files again when it does.
+  // The node becomes leader before it listens for clients; the reload is deferred until then.
   const starting = new Running(['run', '--config', node.config]);
   t.after(() => starting.kill('SIGKILL'));
   await starting.says(/"role":"leader"/);

@@ -1,4 +1,4 @@
-// A node that dies without a word leaves no process behind, not even one that is stuck.
+// A killed node leaves no child process behind, not even a stuck one.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -8,7 +8,7 @@ import { familyOf, titleIs } from '#test/e2e/support/process-tree.ts';
 const endless =
   'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 
-/** What has ended may stay in the list of processes: not everywhere does the first one clear up. */
+/** Zombies count as exited, because PID 1 does not reap them in every container. */
 const runs = (pid: number): boolean => {
   try {
     return !/\) Z [^)]*$/.test(readFileSync(`/proc/${pid}/stat`, 'latin1'));
@@ -18,7 +18,7 @@ const runs = (pid: number): boolean => {
 };
 
 for (const killed of ['node', 'api']) {
-  test(`a reader that is busy for ever ends with its ${killed}`, {
+  test(`a stuck reader exits when its ${killed} is killed`, {
     skip: process.platform !== 'linux',
   }, async (t) => {
     const cluster = await Cluster.start(1);

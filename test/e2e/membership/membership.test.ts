@@ -1,5 +1,4 @@
-// Membership in a running cluster: a member is removed for good, what would lose the quorum is
-// refused, and whoever was removed is told so and disturbs nobody.
+// Removal of members: it is permanent, never costs the quorum, and is reported to the removed node.
 import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -58,7 +57,7 @@ test('ID-06 a removed node returns with its valid certificate and is refused, le
   const removed = await remove(1, 'n3');
   assert.equal(removed.code, 0, removed.stderr);
   const before = await storeOf(1);
-  // Whoever was asked leads: no change is made on another node's word.
+  // The node that received the command is now the leader: changes are never forwarded.
   assert.equal(before.leader.node_id, 'n2');
   assert.deepEqual(
     before.nodes.map(({ id }) => id),
@@ -75,7 +74,7 @@ test('ID-06 a removed node returns with its valid certificate and is refused, le
   assert.deepEqual(await cluster.query(1, 'SELECT count(*) FROM t', 'linearizable'), [[2]]);
 });
 
-test('a member that is removed while it runs is ready no more, and says why', async () => {
+test('a running member that is removed becomes unready and reports why', async () => {
   const removed = await remove(1, 'n1');
   assert.equal(removed.code, 0, removed.stderr);
   await eventually('n1 is not ready', async () => (await cluster.ask(0, '/readyz')).status === 503);

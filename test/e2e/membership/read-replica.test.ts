@@ -27,7 +27,7 @@ after(() => cluster.remove());
 const asked = (at: number, words: readonly string[]) =>
   stockade([...words, '--data', cluster.data(at)]);
 
-/** The members as one node tells them to programs. */
+/** The members as one node reports them in JSON. */
 const nodesAt = async (at: number) => {
   const { code, stdout, stderr } = await asked(at, ['nodes', '--json']);
   assert.equal(code, 0, stderr);
@@ -47,7 +47,7 @@ const hasRoles = (at: number, roles: Readonly<Record<string, string>>): Promise<
     return isDeepStrictEqual(found, roles);
   });
 
-test('a read replica forwards writes, and reads from its own data without asking', async () => {
+test('a read replica forwards writes and serves reads locally', async () => {
   assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (2)'), /error/);
   await eventually('the replica has both rows', async () =>
     /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'auto')),
@@ -61,7 +61,7 @@ test('a read replica forwards writes, and reads from its own data without asking
   assert.match((await cluster.ask(0, '/status')).text, /"id":"r1",[^}]*"suffrage":"nonvoter"/i);
 });
 
-test('without voters a read replica answers `auto`, but not what must be fresh or come from a leader', async () => {
+test('without voters a read replica serves `auto` reads, but none that need freshness or a leader', async () => {
   await second.stop('SIGTERM');
   await eventually('nobody leads', async () =>
     /error/.test((await cluster.ask(2, '/db/query?level=weak&q=SELECT%201')).text),
@@ -78,7 +78,7 @@ test('without voters a read replica answers `auto`, but not what must be fresh o
   );
 });
 
-test('status and nodes are tables for people, ready is an exit code', async () => {
+test('status and nodes print tables, and ready sets the exit code', async () => {
   const status = await eventually('the node is ready', async () => {
     const told = await asked(0, ['status']);
     return /^node {5}n1: (leader|follower), votes, ready$/m.test(told.stdout) && told;
@@ -94,20 +94,20 @@ test('status and nodes are tables for people, ready is an exit code', async () =
   assert.equal(away.code, 4);
 });
 
-test('status --watch shows it again and again, and Ctrl-C ends it with 0', async () => {
+test('status --watch refreshes until Ctrl-C and exits with 0', async () => {
   const watching = cluster.start(['status', '--watch', '--data', cluster.data(0)]);
   await watching.says(/node {5}n1[\s\S]*node {5}n1/);
   assert.equal(await watching.stop('SIGINT'), 0);
 });
 
-/** Gives the leadership until it is taken: who is to have it may stand still when it is asked. */
+/** Retries the transfer, because the target may be stalled. */
 const transfer = (from: number, to: string, ...words: readonly string[]): Promise<unknown> =>
   eventually(`${to} leads`, async () => {
     const { code, stdout } = await asked(from, ['transfer', ...words]);
     return code === 0 && stdout === `${to} leads\n`;
   });
 
-test('leadership goes to whom it is given, and never to a read replica', async () => {
+test('leadership is transferred to the named voter, never to a read replica', async () => {
   for (const to of ['n1', 'n2', 'n1']) await transfer(1, to, to);
   assert.match((await asked(2, ['transfer', 'n2'])).stderr, /Run the command on a voter/);
   await transfer(0, 'n2');
@@ -118,7 +118,7 @@ test('leadership goes to whom it is given, and never to a read replica', async (
   });
 });
 
-test('a promotion is made by a voter, once; the replica votes then, and can lead', async () => {
+test('a voter can promote a replica once, after which it votes and can lead', async () => {
   const itself = await asked(2, ['promote', 'r1']);
   assert.equal(itself.code, 4);
   assert.match(
@@ -136,7 +136,7 @@ test('a promotion is made by a voter, once; the replica votes then, and can lead
   await transfer(2, 'r1', 'r1');
 });
 
-test('a node that is told to leave when it stops is no member afterwards, even if it led', async () => {
+test('a node configured to leave on shutdown is removed, even if it was the leader', async () => {
   const config = join(cluster.data(2), 'node.yaml');
   await replica.stop();
   const leaving = cluster.start(['run', '--config', config, '--cluster.leaveOnStop', 'true']);

@@ -1,7 +1,5 @@
-// Three nodes are restarted one after the other while clients write: each client stays with a node
-// until a write fails there, then goes to the next one and sends the same write once more, a
-// quarter of a second later.
-// STOCKADE_TEST_ROLLING=SECONDS lets that much time pass between two restarts (2 by default).
+// A rolling restart under write load. When a write fails, its client retries on the next node after
+// 250 ms. STOCKADE_TEST_ROLLING sets the seconds between restarts (default 2).
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
@@ -14,10 +12,10 @@ const clientsCount = 4;
 const retryMs = 250;
 const pauseMs = Number(process.env['STOCKADE_TEST_ROLLING'] ?? 2) * 1000;
 
-/** Its timer comes ten times a second; one that is so late tells that the machine stood still. */
+/** A 100 ms timer that is this late indicates a stalled machine. */
 const standstillMsMin = 1000;
 
-/** Notes when this machine last stood still. */
+/** Records when the machine last stalled. */
 class Standstill {
   endedMs = Number.NEGATIVE_INFINITY;
   #lookedMs = performance.now();
@@ -44,10 +42,7 @@ class Writer {
   /** Milliseconds from the first attempt to success of every write. */
   readonly latenciesMs: number[] = [];
   readonly failures: string[] = [];
-  /**
-   * How often each write failed. When the machine stood still meanwhile it says nothing of
-   * restarts: connections end for that, and the next node may be stopping by then.
-   */
+  /** Failures per write. Failures during a machine stall cannot be attributed to the restart. */
   readonly failuresOfEach: number[] = [];
 
   constructor(nodes: MeetingNodes, client: number, standstill: Standstill) {
@@ -84,7 +79,7 @@ class Writer {
     this.#agent.destroy();
   }
 
-  /** Empty when it is acknowledged. Sent twice, it is written once. */
+  /** Sends an idempotent write. Resolves to the error, or to '' if acknowledged. */
   #write(key: string): Promise<string> {
     const at = this.#at;
     return new Promise((resolve) => {
@@ -119,10 +114,10 @@ class Writer {
 
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-test('a rolling restart of three nodes under load: no write is tried more than twice, nothing that was acknowledged is lost or there twice', async (context) => {
+test('during a rolling restart no write needs more than one retry, and none is lost or duplicated', async (context) => {
   const nodes = await MeetingNodes.prepare(3);
   context.after(() => nodes.remove());
-  // Leaders change because they stop. A busy machine would have more of them elected by itself.
+  // Prevent spurious elections on a busy machine.
   const all = [...nodes.join([0, 1, 2]), '--raft.electionMs', String(steadyElectionMs)];
   const runs = [0, 1, 2].map((at) => nodes.run(at, 3, all));
   for (const run of runs) await run.says(/"msg":"serving"/);
@@ -152,8 +147,8 @@ test('a rolling restart of three nodes under load: no write is tried more than t
       `ms: p50 ${at(0.5)}, p99 ${at(0.99)}, p99.9 ${at(0.999)}, longest ${(latencies.at(-1) ?? 0).toFixed(0)}`,
   );
   for (const failure of failures) context.diagnostic(failure);
-  // A node that is gone refuses the connection. Whoever is connected is answered until then, with
-  // `Connection: close`, and who leads meanwhile is no concern of a client.
+  // A stopped node refuses connections. A stopping node still responds, with `Connection: close`,
+  // and hides the leader change from clients.
   const ofEach = writers.flatMap(({ failuresOfEach }) => failuresOfEach);
   assert.ok(ofEach.length > 0, 'the machine went on while something was written');
   assert.ok(!ofEach.some((count) => count > 1), failures.join('\n'));

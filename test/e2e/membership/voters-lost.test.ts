@@ -1,5 +1,4 @@
-// Two of three voters are lost for good, one after the other, and a read replica takes a place: the
-// transcript in docs/OPERATIONS.md. And a member that stays silent is removed by itself.
+// Replacing lost voters as in docs/OPERATIONS.md, and automatic removal of silent members.
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,7 +19,7 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   await cluster.join(3, lines[0] ?? '').says(/^r1 is a member/m);
   assert.equal(await run.ended(), 0);
   await cluster.execute(0, 'CREATE TABLE t (a)', "INSERT INTO t VALUES ('before')");
-  /** One command on node n1, as it goes into the transcript. */
+  /** Runs a command on n1 and adds it to the transcript. */
   const typed = async (...words: readonly string[]): Promise<string> => {
     const { stdout, stderr } = await stockade([...words, '--data', cluster.data(0)]);
     context.diagnostic(`n1$ stockade ${words.join(' ')}\n${stdout}${stderr}`);
@@ -35,7 +34,7 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   await third.stop('SIGTERM');
   await looksLike('n3 is down', /^n3 .*down/m);
   await typed('nodes');
-  // Of four voters three would have to answer, and should r1 die, two do.
+  // Four voters need a quorum of three; if r1 then failed, only two would remain.
   assert.match(await typed('promote', 'r1'), /would risk the quorum/);
   assert.match(await typed('remove', 'n3'), /n3 is removed/);
   assert.match(await typed('promote', 'r1'), /r1 votes/);
@@ -67,7 +66,7 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   assert.match(await cluster.query(1, 'SELECT count(*) FROM t'), /\[\[3\]\]/);
 });
 
-test('a read replica that is silent for the time that is set is removed, and a node without a quorum is not ready', async (context) => {
+test('a silent read replica is removed after the configured time, and a node without a quorum is not ready', async (context) => {
   const cluster = await FormedCluster.prepare();
   context.after(() => cluster.remove());
   const [token = ''] = await cluster.init(['n2']);
@@ -89,7 +88,7 @@ test('a read replica that is silent for the time that is set is removed, and a n
   await replica.stop();
   await eventually('r1 is removed', async () => {
     if (/"audit":"reaped","name":"r1"/.test(again.stdout + again.stderr)) return true;
-    // Only n2 removes who is silent: it has to lead again if there was another election.
+    // Only n2 is configured to remove silent members, so it must be the leader.
     await stockade(['transfer', 'n2', '--data', cluster.data(1)]);
     return false;
   });
@@ -98,7 +97,7 @@ test('a read replica that is silent for the time that is set is removed, and a n
     (JSON.parse(stdout) as { name: string }[]).map(({ name }) => name),
     ['n1', 'n2'],
   );
-  // Without n2 there is no quorum: the node of this machine says no more than /readyz does.
+  // Without n2 there is no quorum, and `ready` must agree with /readyz.
   await again.stop();
   const alone = await eventually('n1 knows no leader', async () => {
     const status = await stockade(['status', '--data', cluster.data(0)]);

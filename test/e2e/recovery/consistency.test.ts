@@ -1,5 +1,4 @@
-// Replicas agree, and say so: equal outcome chains and content hashes at equal index on all nodes;
-// a node that is configured differently than its cluster does not start.
+// All replicas report the same outcome chain and content hash at the same index.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
@@ -32,7 +31,7 @@ const contentOf = (directory: string): ContentHash => {
   }
 };
 
-test('three nodes show one outcome chain and one content hash; configured differently one does not start', async (t) => {
+test('three nodes report equal hashes, and a differently configured node does not start', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (id INTEGER PRIMARY KEY, a, b)']);
@@ -57,7 +56,7 @@ test('three nodes show one outcome chain and one content hash; configured differ
     assert.deepEqual(store.other_engines, {});
   }
   const { nodes } = cluster.file;
-  // An election in between is an entry more, which not all have at once.
+  // An election adds an entry, which the nodes apply at different times.
   const contents = await eventually('all databases stand at one index', () => {
     const found = nodes.map(({ data }) => contentOf(data));
     const isOne = new Set(found.map(({ appliedIndex }) => appliedIndex)).size === 1;

@@ -1,6 +1,5 @@
-// A lost quorum, as docs/DISASTERS.md says what to do: one survivor goes on in a new epoch, and
-// those who were lost change nothing when they come back. The page's other commands are run by
-// poison.test.ts, voters-lost.test.ts and backup-days.test.ts.
+// The lost-quorum procedure of docs/DISASTERS.md. Its other procedures are covered by
+// poison.test.ts, voters-lost.test.ts and backup-and-restore.test.ts.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
@@ -14,7 +13,7 @@ process.umask(0o077);
 
 const epochTerms = 2 ** 32;
 
-test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it', async (t) => {
+test('DISASTERS: recovery from a lost quorum, with recover and with peers.json', async (t) => {
   const runs = [
     ...['remove-name', 'admit-again', 'join-again', 'look', 'epoch', 'look-at-entry', 'neutralize'],
     ...['list-backups', 'restore-backup', 'restore-file'],
@@ -23,7 +22,7 @@ test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', "INSERT INTO t VALUES ('before')"]);
-  // Two of the three are enough for an answer, and the first one is to have it.
+  // Any two nodes can commit the write, but the survivor must have it.
   await eventually('the survivor has it', async () => {
     const { text } = await cluster.ask(0, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
     return text.includes('before');
@@ -47,7 +46,7 @@ test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it
   };
   const rows = () => cluster.query(0, 'SELECT a FROM t', 'linearizable');
 
-  await t.test('looking changes nothing and says what each directory holds', async () => {
+  await t.test('a dry run describes each directory and changes nothing', async () => {
     const looked = await stockade(pageWords('look', { SURVIVOR: n1.data }));
     assert.equal(looked.code, 0, looked.stderr);
     assert.match(looked.stdout, /^node +epoch +last entry .*\nn1 +0 +\d+ .* n1,n2,n3\n$/);
@@ -115,9 +114,9 @@ test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it
     },
   );
 
-  await t.test('peers.json does the same at a start, once', async () => {
+  await t.test('peers.json triggers the same recovery once, at startup', async () => {
     if (survivor !== undefined) await ended(survivor, 'SIGTERM');
-    // Another address than on record: with the same members as they are there is nothing to do.
+    // Use a different address: an unchanged membership needs no recovery.
     const address = n1.peer.replace('127.0.0.1', 'localhost');
     const peers = JSON.stringify([{ id: 'n1', address, non_voter: false }]);
     writeFileSync(join(n1.data, 'raft', 'peers.json'), peers);

@@ -1,5 +1,5 @@
-// PILL: a write that never ends, committed on a real cluster: it goes on to vote and to log, says
-// what is wrong within seconds, and comes back by the words that it prints.
+// A committed write that never finishes. Consensus continues, an alarm is raised, and the suggested
+// command repairs the cluster.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { test } from 'node:test';
@@ -21,7 +21,7 @@ interface Status {
   };
 }
 
-test('PILL-01 a committed write that never ends: alarm, votes go on, and neutralizing it brings all back', async (t) => {
+test('PILL-01 an endless committed write raises an alarm, does not stop elections, and can be neutralized', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', "INSERT INTO t VALUES ('before')"]);
@@ -49,7 +49,7 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
       const leader = Number((await status(at))?.store.leader.node_id.slice(1) ?? '0') - 1;
       return leader >= 0 && leader !== notBy ? { leader } : undefined;
     });
-  // While a machine stands still the entries before it are late, too.
+  // On a stalled machine, earlier entries may raise the alarm too.
   const says = `entry ${index} is committed and is not applied`;
   const alarmAt = (at: number) =>
     eventually(`node ${at} raises the alarm and names the entry`, async () =>
@@ -99,17 +99,17 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
 
   const [first, second, third] = nodes.map(({ data }) => data);
   const directories = [first ?? '', second ?? ''];
-  /** The line that the command prints for directories on machines of their own. */
+  /** The command that `recover` suggests for directories on separate machines. */
   let printed: readonly string[] = [];
 
-  await t.test('the command refuses what it must, and a dry run changes nothing', async () => {
+  await t.test('recover refuses unsafe requests, and a dry run changes nothing', async () => {
     const busy = await stockade(['recover', third ?? '', '--neutralize', String(index)]);
-    // One of the three was killed; whichever runs is refused.
+    // One node was killed. The directories of the running ones are refused.
     if (running[2]?.exitCode === null && running[2].signalCode === null) {
       assert.equal(busy.code, 5, busy.stderr);
     }
     await Promise.all([0, 1, 2].map((at) => stop(at, 'SIGTERM')));
-    // The writer of the one that was killed is stuck; it ends because its node is gone.
+    // The killed node's writer is stuck, and exits because its parent is gone.
     await eventually('the directories are free', async () => {
       const list = await stockade(['recover', ...nodes.map(({ data }) => data)]);
       return list.code === 0;
@@ -136,8 +136,8 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     assert.match(lie.stderr, /has another hash/);
   });
 
-  await t.test('neutralized on a majority all come back, the third with a snapshot', async () => {
-    // One as on a machine of its own, the other as with all directories at hand.
+  await t.test('after neutralizing on a majority all nodes recover, the third from a snapshot', async () => {
+    // Repair one as if on a separate machine, and the other with all directories available.
     const alone = await stockade(printed);
     assert.equal(alone.code, 0, alone.stderr + alone.stdout);
     assert.match(alone.stdout, /is neutral in/);

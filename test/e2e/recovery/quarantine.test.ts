@@ -1,5 +1,5 @@
-// A replica whose data was changed behind its back, on real processes: it is found, serves no
-// reads, votes, gets the leader's data at most once an hour, and agrees again.
+// A replica whose database was modified externally is quarantined: it votes but serves no reads,
+// and is repaired from a snapshot at most once an hour.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -31,7 +31,7 @@ interface Report {
   } | null;
 }
 
-/** Changes the database of a node that does not run. */
+/** Modifies the database of a stopped node. */
 const edit = (data: string, sql: string): void => {
   const generation = readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim();
   const database = new DatabaseSync(join(data, 'db', generation, 'state.sqlite'));
@@ -39,7 +39,7 @@ const edit = (data: string, sql: string): void => {
   database.close();
 };
 
-test('CONSISTENCY: a replica that was changed behind its back is found, quarantined and re-imaged', async (t) => {
+test('CONSISTENCY: an externally modified replica is detected, quarantined and repaired', async (t) => {
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, [
@@ -59,7 +59,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
     assert.equal(answer.status, 200, answer.text);
     return answer.json as Report;
   };
-  /** A check of all content, again until every node has told its own. */
+  /** Repeats the content check until every node has reported. */
   const checked = (at: number): Promise<NonNullable<Report['content']>> =>
     eventually('the content of all is compared', async () => {
       const { content } = await report(at, 'POST');
@@ -101,7 +101,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
     async () => {
       await restart("UPDATE t SET a = 'edited' WHERE id = 2");
       await ready();
-      // What is on its disk is what it says, until somebody compares.
+      // The replica serves the modified data until a check runs.
       assert.match((await read()).text, /edited/);
       const content = await checked(leader);
       assert.equal(content.result, 'followers_differ');
@@ -109,7 +109,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
       assert.equal(node?.agrees, false);
       assert.deepEqual(node?.differing_tables, ['t']);
       await cluster.execute(leader, ["INSERT INTO t (a) VALUES ('three')"]);
-      // It serves no reads until the snapshot is there, which may take no longer than a look at it.
+      // Reads are refused until the snapshot is installed, which may be too brief to observe.
       await eventually('it has the data of the leader', async () =>
         /\["one"\],\["two"\],\["three"\]/.test((await read()).text),
       );
@@ -141,7 +141,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
       } finally {
         process.kill(paused, 'SIGCONT');
       }
-      // A restart does not let it off.
+      // A restart does not lift the quarantine.
       await restart('');
       await eventually('it is quarantined again', async () =>
         (await alarms().catch((): readonly string[] => [])).includes('quarantined'),
@@ -150,7 +150,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
     },
   );
 
-  await t.test('an hour later it gets one, and all agree', async () => {
+  await t.test('an hour later it receives a snapshot, and all replicas match', async () => {
     if (running !== undefined) await ended(running, 'SIGTERM');
     const path = join(data, 'consistency.json');
     const remembered = JSON.parse(readFileSync(path, 'utf8')) as { repairedMs: number };

@@ -1,5 +1,4 @@
-// A data directory that is put back from an older copy while the cluster goes on: the node and its
-// leader say so, in the commands that somebody types first.
+// Detection of data directories that were restored from an older copy.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { renameSync, rmSync } from 'node:fs';
@@ -10,7 +9,7 @@ import { term } from '#raft/term.ts';
 import { eventually, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
-test('a node whose directory was put back is not ready, and both it and its leader say why', async (t) => {
+test('a node with a rolled-back directory is not ready, and both it and the leader report why', async (t) => {
   const cluster = await FormedCluster.prepare();
   t.after(() => cluster.remove());
   const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
@@ -46,7 +45,7 @@ test('a node whose directory was put back is not ready, and both it and its lead
   assert.doesNotMatch(await cluster.execute(0, 'INSERT INTO t VALUES (2)'), /error/);
 });
 
-test('a node that alone has what the others forgot is not overwritten by their longer log', async (t) => {
+test('the only node with entries that the others lost is not overwritten by their longer log', async (t) => {
   const cluster = await FormedCluster.prepare();
   t.after(() => cluster.remove());
   const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
@@ -63,7 +62,7 @@ test('a node that alone has what the others forgot is not overwritten by their l
     );
   for (const at of [0, 1, 2]) await holds(at, '[0,null]');
   const forgetful = [1, 2].map((at) => cluster.data(at));
-  // Both histories begin with an election behind the same term.
+  // Both histories begin with an election after the same term.
   await cluster.stopAll();
   for (const directory of forgetful) execFileSync('cp', ['-a', directory, `${directory}.copy`]);
   await serving(0, 1, 2);
@@ -71,7 +70,7 @@ test('a node that alone has what the others forgot is not overwritten by their l
   await holds(0, 'promised');
   const used = term((await cluster.status(0)).store.raft.term);
   await cluster.stopAll();
-  // Hand-overs at the stop are quicker than the clock; nobody puts directories back as quickly.
+  // Leadership transfers at shutdown outpace the clock. A real restore takes longer than this.
   await eventually('the clock is beyond the terms that were used', () =>
     Promise.resolve(termFloorAt(used, Date.now()) > used + 4),
   );
@@ -86,7 +85,7 @@ test('a node that alone has what the others forgot is not overwritten by their l
 
   const alarmsAt = async (at: number): Promise<string> =>
     (await stockade(['status', '--data', cluster.data(at)])).stdout;
-  // Each look from then on orders the quarantine, which led to a snapshot.
+  // Every later check orders the quarantine, which must not lead to a snapshot.
   await eventually('the leader has found that it differs', async () =>
     (await Promise.all([1, 2].map(alarmsAt))).join().includes('outcomes_differ'),
   );

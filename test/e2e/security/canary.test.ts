@@ -1,7 +1,5 @@
-// Canaries: a row, a token, a passphrase-like password. Everything that nodes say to each other
-// passes through a proxy that keeps it; afterwards nobody finds a canary in the traffic, in logs,
-// in arguments and environments of processes, nor a secret in the data. Files stay private under an
-// open umask.
+// Plants a canary row, token and password, then searches for them in recorded peer traffic, logs,
+// process arguments, environments and data files. Also checks file modes under an open umask.
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
@@ -58,7 +56,7 @@ const proxyTo = async (port: number): Promise<{ proxy: Tap; address: string }> =
 
 const password = (): string => readFileSync(join(cluster.data(0), 'admin.password'), 'utf8').trim();
 
-/** A secret in the forms in which it could be lying about. */
+/** The encodings in which a secret could leak. */
 const formsOf = (secret: Buffer | string): readonly string[] => {
   const bytes = Buffer.from(secret);
   return ['latin1', 'hex', 'base64', 'base64url'].map((form) =>
@@ -66,7 +64,7 @@ const formsOf = (secret: Buffer | string): readonly string[] => {
   );
 };
 
-/** What must never be found anywhere but where it belongs. */
+/** The values that must not leak. */
 const secrets = (): readonly string[] => [
   ...formsOf(Buffer.from(tokenFrom(token).seed)),
   token,
@@ -109,16 +107,16 @@ const filesUnder = (directory: string): readonly string[] =>
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name));
 
-test('TLS-01 what nodes and joining nodes say to each other shows no row, no token and no password to who listens', async () => {
+test('TLS-01 peer and join traffic reveals no row, token or password', async () => {
   await cluster.execute(0, 'CREATE TABLE t (a)');
-  // One node forwards to the other, whoever leads; both replicate.
+  // Writing to both nodes covers forwarding and replication.
   for (const at of [0, 1]) {
     const text = await cluster.execute(at, `INSERT INTO t VALUES ('${row}')`);
     assert.match(text, /"rows_affected":1/);
   }
   for (const at of [0, 1]) assert.match(await cluster.query(at, 'SELECT a FROM t'), /canary-row/);
-  // Large writes, so that it is certain that the data went through the proxies. The first ones may
-  // go past them: until the new addresses are on record, the nodes dial each other at the old ones.
+  // Large writes prove that the data passed through the proxies. The first may bypass them, until
+  // the new addresses are committed.
   const heard = (): number => proxies.reduce((sum, proxy) => sum + proxy.bytes.length, 0);
   const before = heard();
   const large = row.repeat(20_000);
@@ -153,7 +151,7 @@ test('LEAK-06 logs, /status and the data hold no secret, and logs no row', async
 
 test('LEAK-06 a backup holds rows and no secret', async () => {
   let text = '';
-  // While this process searches, the proxies in it stand still: the nodes may be electing.
+  // Searching blocks this process and its proxies, which may have caused an election.
   await eventually('who leads gives a backup', async () => {
     const leader = (await cluster.status(0)).store.leader.node_id;
     const answer = await cluster.ask(leader === 'n1' ? 0 : 1, '/db/backup?fmt=sql');
@@ -164,7 +162,7 @@ test('LEAK-06 a backup holds rows and no secret', async () => {
   assertNone('the backup', text, secrets());
 });
 
-/** What /proc says of a process; empty when it has ended: some do one thing and go. */
+/** Reads a /proc file. Empty if the process has exited, as short-lived jobs do. */
 const saidOf = (pid: number, name: string): string => {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'latin1');
@@ -191,7 +189,7 @@ test('LEAK-06 no process shows a secret or a row in its arguments or environment
   }
 });
 
-test('LEAK-06 PERM-07 no process of a node can leave a core file, or makes files for others', async (t) => {
+test('LEAK-06 PERM-07 every process of a node has core dumps disabled and a private umask', async (t) => {
   if (process.platform !== 'linux' || !existsSync('/usr/bin/prlimit')) {
     t.skip('needs /proc and prlimit');
     return;

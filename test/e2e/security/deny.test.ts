@@ -1,5 +1,5 @@
-// The deny-list on a running cluster: whoever is denied is cut off at once, on every listener and
-// on every link that was dialled, and the others go on writing.
+// A denied node or certificate is disconnected immediately, in both directions, while writes
+// continue.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -19,7 +19,7 @@ import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';
 import { waitForLeader } from './cluster.ts';
 
-/** What the design promises, from the command to the last cut connection. */
+/** The target time from the command to the last closed connection. */
 const evictionMsMax = 1000;
 
 let cluster: Cluster;
@@ -43,7 +43,7 @@ const node = (at: number) => {
 const deny = (from: number, ...words: readonly string[]) =>
   stockade(['deny', ...words, '--data', dirname(node(from).data)]);
 
-/** The same without the time that a process takes to start. */
+/** Like the command, but without the cost of starting a process. */
 const denyNow = async (from: number, name: string): Promise<void> => {
   const client = await openAdminClient(node(from).data);
   try {
@@ -53,14 +53,14 @@ const denyNow = async (from: number, name: string): Promise<void> => {
       reason: 'stolen',
     });
   } finally {
-    // A refusal is asked again: connections that stayed would use up those of the socket.
+    // Refused requests are retried, so leaked connections would exhaust the admin socket.
     client.close();
   }
 };
 
 /**
- * Denies a node as soon as that is taken, and gives when it was asked for, milliseconds since 1970.
- * A member whose links have just come back may count as away for a moment: that is refused.
+ * Denies a node and returns the time of the accepted request (epoch ms). It retries, because the
+ * request is refused while a recently reconnected member still counts as down.
  */
 const denyWhenReady = (from: number, name: string): Promise<number> =>
   eventually('the denial is taken', () => {
@@ -75,8 +75,8 @@ const denyWhenReady = (from: number, name: string): Promise<number> =>
   });
 
 /**
- * Evicts, and again while it takes longer than was promised: a machine that stands still makes it
- * late now and then, a fault each time.
+ * Retries an eviction that missed the target time. A stalled machine misses it occasionally; a
+ * defect would miss it every time.
  */
 const evictedInTime = (t: TestContext, evict: () => Promise<number>): Promise<boolean> =>
   eventually(`an eviction in less than ${evictionMsMax} ms`, async () => {
@@ -168,13 +168,13 @@ const reachable = async (from: number, name: string): Promise<boolean> => {
   return new RegExp(`"id":"${name}"[^}]*"reachable":true`).test(text);
 };
 
-/** When a node's log says that it cut its links to another one, milliseconds since 1970. */
+/** The logged time (epoch ms) at which a node disconnected another. */
 const cutMs = (at: number, name: string): number | undefined => {
   const log =
     at === 2 && third !== undefined
       ? third.stderr
       : readFileSync(join(dirname(node(at).data), 'node.log'), 'utf8');
-  // The last piece is a line that is not written to its end yet, or nothing.
+  // The last element is empty or an incomplete line.
   const lines = log.split('\n').slice(0, -1);
   const line = lines.findLast((text) => text.includes(`"peer":"${name}","up":false`));
   return line === undefined ? undefined : Date.parse((JSON.parse(line) as { time: string }).time);
@@ -204,7 +204,7 @@ test('REV-01 REV-02 a thief with a node key is cut off everywhere within a secon
       );
       return Date.now() - startMs;
     });
-    // It comes back and back, and is told why not.
+    // The thief keeps reconnecting and is given the reason each time.
     await eventually('it is refused again', () =>
       Promise.resolve(
         others.every((name) =>
@@ -232,7 +232,7 @@ test('a denial that would leave no quorum is refused, and so is one of the node 
   assert.match(own.stderr, /n1 is this node itself/);
   const other = await deny(1, 'nope');
   assert.match(other.stderr, /there is no member nope\n {2}The members are n1, n2, n3\./);
-  // n3 is denied and away, so the same goes for their certificates, and by serial number.
+  // With n3 denied, denying another member by certificate or serial would also lose the quorum.
   const certs = (at: number): string => join(dirname(node(at).data), 'certs');
   const peer = (at: number): string => join(certs(at), 'peer.crt');
   const serial = (at: number): string => new X509Certificate(readFileSync(peer(at))).serialNumber;
@@ -262,7 +262,7 @@ test('a denial that would leave no quorum is refused, and so is one of the node 
   assert.match(nothing.stderr, /n2 is not denied\n {2}List the entries with: stockade deny --list/);
 });
 
-test('what is denied is listed, and let in again when it is lifted', async () => {
+test('a denied node is listed, and reconnects when the denial is lifted', async () => {
   const listed = await deny(1, '--list');
   assert.match(listed.stdout, /^n3 {2}\d{4}-\S+Z {2}stolen\n$/);
   const seen = await stockade(['nodes', '--data', dirname(node(1).data)]);
@@ -278,7 +278,7 @@ test('what is denied is listed, and let in again when it is lifted', async () =>
   for (const at of [0, 1]) await eventually('n3 is back', () => reachable(at, 'n3'));
 });
 
-test("a member's certificate is denied, a second one's is not, and the first is let in again", async () => {
+test('one member\'s certificate can be denied and restored, but not a second one\'s', async () => {
   const peer = (at: number): string => join(dirname(node(at).data), 'certs', 'peer.crt');
   assert.equal((await deny(0, '--certificate', peer(2))).code, 0);
   const { stdout } = await stockade(['nodes', '--data', dirname(node(0).data)]);
@@ -291,7 +291,7 @@ test("a member's certificate is denied, a second one's is not, and the first is 
   for (const at of [0, 1]) await eventually('n3 is back', () => reachable(at, 'n3'));
 });
 
-/** Denies whoever leads and lets it in again; how long the others took to cut it off. */
+/** Denies and restores the leader. Returns how long the others took to disconnect it. */
 const leaderEvicted = async (t: TestContext): Promise<number> => {
   const leader = await cluster.leading();
   const name = `n${leader.at + 1}`;
@@ -313,7 +313,7 @@ const leaderEvicted = async (t: TestContext): Promise<number> => {
   return Math.max(...cut) - startMs;
 };
 
-test('REV-04 the leader itself is denied: leadership moves within a second, the rest goes on writing', async (t) => {
+test('REV-04 denying the leader moves leadership within a second, and writes continue', async (t) => {
   await evictedInTime(t, () => leaderEvicted(t));
 });
 
@@ -350,7 +350,7 @@ const certified = (at: number) => {
   return { ask, open: () => open, close: () => agent.destroy() };
 };
 
-test("TLS-12 REV-01 REV-02 REV-03 a user's certificate is denied: its connections are cut at every node, new ones prove nobody", async (t) => {
+test('TLS-12 REV-01 REV-02 REV-03 denying a user\'s certificate closes its connections on every node and rejects new ones', async (t) => {
   const connections = [0, 1, 2].map(certified);
   for (const connection of connections) assert.equal(await connection.ask(), 200);
   const startMs = performance.now();

@@ -1,5 +1,5 @@
-// All certificates of a cluster end: it goes on with the links it has, says what is wrong and what
-// to do, refuses to start, and comes back with one offline command a node and every row in place.
+// When all certificates expire, existing peer connections continue and nodes report the problem but
+// refuse to restart. One offline command per node recovers without data loss.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -15,7 +15,7 @@ import { certsProgram } from '#test/programs.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
 import { waitForLeader } from './cluster.ts';
 
-/** Certificates that end are valid for so long at first. */
+/** The initial lifetime of the expiring certificates. */
 const lifeMsFirst = 4000;
 const three = [0, 1, 2] as const;
 
@@ -30,7 +30,7 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-/** Certificates of everybody that end at a moment; names, keys, authorities are the true ones. */
+/** Reissues all certificates with the given expiry time and the same names, keys and CAs. */
 const shorten = (notAfter: Date): void => {
   const authorityDirectory = join(cluster.data(0), 'authority');
   const read = (...path: readonly string[]): string => readFileSync(join(...path), 'utf8');
@@ -64,7 +64,7 @@ const shorten = (notAfter: Date): void => {
 const run = (at: number): Running =>
   cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
 
-/** A request of a client that does not look at certificates, for theirs have ended. */
+/** A request without certificate verification, because the server's has expired. */
 const askBlindly = (at: number, path: string, body?: string): Promise<[number, string]> =>
   new Promise((resolve, reject) => {
     const asked = request(
@@ -90,7 +90,7 @@ const askBlindly = (at: number, path: string, body?: string): Promise<[number, s
     asked.end(body);
   });
 
-/** How often node `at` has taken up new files of a certificate. */
+/** How often node `at` has reloaded a certificate. */
 const takenBy = (at: number, name: string): number =>
   readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
     .split('\n')
@@ -98,8 +98,8 @@ const takenBy = (at: number, name: string): number =>
     .filter((line) => line.includes(`"certificate":"${name}"`)).length;
 
 /**
- * Gives all nodes certificates that end soon, and tells when. They take up what is valid only: a
- * machine on which that takes longer gets others, which live longer.
+ * Installs short-lived certificates and returns their expiry time. Nodes load only valid
+ * certificates, so on a slow machine it retries with a longer lifetime.
  */
 const shortened = async (pids: readonly number[]): Promise<Date> => {
   let lifeMs = lifeMsFirst;
@@ -130,7 +130,7 @@ const contentOf = (directory: string): string => {
   return hash.digest('hex');
 };
 
-test('EXP-01 EXP-02 EXP-03 all certificates end: said in words everywhere, and one command a node brings everything back', async () => {
+test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one command per node recovers', async () => {
   const pids = await Promise.all(
     three.map(async (at) => (await cluster.status(at)).processes.node),
   );
@@ -152,7 +152,7 @@ test('EXP-01 EXP-02 EXP-03 all certificates end: said in words everywhere, and o
       );
     }
   }
-  // Links that were up stay for the grace: nothing stops by surprise.
+  // Established connections survive for the grace period.
   const insert = JSON.stringify(['INSERT INTO t VALUES (4)']);
   for (const at of three) {
     const { status, text } = await waitForLeader(async () => {

@@ -1,4 +1,4 @@
-// The peer port of a running node refuses every stranger: before one byte of the protocol is read.
+// The peer port rejects unauthenticated clients before reading any protocol data.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { connect as connectPlain, type Socket } from 'node:net';
@@ -33,7 +33,7 @@ const storeOf = (name: string): StoreId => {
 
 const peerPort = (): number => cluster.portBase + 1;
 
-/** What a connection got before it ended: bytes, and the error if there was one. */
+/** The bytes that a connection received before closing, and its error. */
 const outcome = (socket: Socket, hello: Buffer): Promise<{ bytes: Buffer; error: string }> =>
   new Promise((resolve) => {
     const chunks: Buffer[] = [];
@@ -94,7 +94,7 @@ test('ID-07 a user certificate of this cluster is refused at the peer port', () 
   );
 });
 
-test('ID-07 a user certificate that the peer CA signed is refused all the same', () => {
+test('ID-07 a user certificate is refused even if the peer CA signed it', () => {
   const { authority } = cluster.file;
   const peer = {
     certificate: readFileSync(join(authority, 'peer-ca.crt'), 'utf8'),
@@ -122,7 +122,7 @@ test("TLS-09 a member's certificate without the protocol's ALPN is refused", asy
   await assertRefused(knock({ ...member(), ALPNProtocols: ['http/1.1'] }));
 });
 
-test("a member's certificate with everything right is let in: the refusals above are no accident", async () => {
+test('control: a member\'s certificate with the correct options is accepted', async () => {
   const socket = connect({
     host: '127.0.0.1',
     port: peerPort(),

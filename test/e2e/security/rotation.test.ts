@@ -1,5 +1,4 @@
-// Each CA is replaced twice in a row while every node takes writes: no write fails beyond one
-// retry, and what the replaced CA signed opens nothing.
+// Rotates each CA twice under write load. Certificates from the old CA are rejected afterwards.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -39,20 +38,19 @@ const tool = async (...words: readonly string[]): Promise<void> => {
   await promisify(execFile)(process.execPath, [certsProgram, ...words, ...authority]);
 };
 
-/** A CA, the certificate that a node has of it, and how the log calls that. */
+/** A CA, the node certificate that it issues, and that certificate's name in the log. */
 type Replaced = { readonly kind: 'peer' | 'client'; readonly leaf: 'peer' | 'https' };
 const peers: Replaced = { kind: 'peer', leaf: 'peer' };
 const clients: Replaced = { kind: 'client', leaf: 'https' };
 
 const rotate = (kind: string): Promise<void> => {
   const directories = three.flatMap((at) => ['--directory', certs(at)]);
-  // The administrator's certificate is of the clients' CA, and its directory holds no CA to look
-  // at.
+  // The client CA also issues the administrator's certificate, whose directory has no CA file.
   const confirmed = kind === 'client' ? ['--confirm', 'user:admin'] : [];
   return tool('rotate', '--kind', kind, ...directories, ...confirmed);
 };
 
-/** How often node `at` has taken up new files. */
+/** How often node `at` has reloaded its certificates. */
 const takenBy = (at: number, { leaf }: Replaced): number =>
   readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
     .split('\n')
@@ -67,8 +65,8 @@ const change = async (at: number, what: Replaced, make: () => Promise<void>): Pr
 };
 
 /**
- * All stages of one replacement, one node after the other in each. `calm` is waited for before each
- * change: whoever lost a write with one link is not to lose the second one with the next.
+ * Runs each stage of a rotation on one node at a time. It awaits `calm` before each change, so that
+ * the retry of a failed write is not hit by the next change.
  */
 const replaceAuthority = async (what: Replaced, calm: () => Promise<unknown>): Promise<void> => {
   const next = async (at: number, make: () => Promise<void>): Promise<void> => {
@@ -86,10 +84,10 @@ const replaceAuthority = async (what: Replaced, calm: () => Promise<unknown>): P
   for (const at of three) await next(at, () => copyFile(from, certs(at, trust)));
 };
 
-/** What clients wait before they try again: links that were cut are dialled again within 2 s. */
+/** The clients' retry delay. Peers reconnect within 2 s. */
 const retryMs = 5000;
 
-/** Writes through one node; each write may be tried a second time, when somebody leads. */
+/** Writes through one node. Each write may be retried once, when there is a leader. */
 const writing = (at: number) => {
   const failed: string[] = [];
   const count = { done: 0, retried: 0, waiting: false };
@@ -125,7 +123,7 @@ const writing = (at: number) => {
   return { count, stop };
 };
 
-/** Replaces a CA twice under load and looks whether each write was done, once. */
+/** Rotates a CA twice under load and checks that each write was applied exactly once. */
 const replaceTwice = async (t: TestContext, what: Replaced): Promise<void> => {
   await cluster.execute(0, 'DELETE FROM t');
   const { raft } = (await cluster.status(0)).store;
@@ -152,7 +150,7 @@ const replaceTwice = async (t: TestContext, what: Replaced): Promise<void> => {
   assert.equal(trusted.match(/BEGIN CERT/g)?.length, 1);
 };
 
-/** How a connection ends: the error's code, `closed`, or that the server spoke. */
+/** The outcome of a connection: an error code, `closed`, or that data was received. */
 const ending = (options: ConnectionOptions): Promise<string> =>
   new Promise((resolve) => {
     const socket = connect({ ...options, host: '127.0.0.1' });
@@ -175,7 +173,7 @@ test('ROLL-01 TLS-04 the peer CA is replaced twice in a row under write load: no
   }
 });
 
-test('ROLL-01 the CA of clients and HTTPS is replaced twice in a row under write load: no write fails beyond one retry, who trusts the first CA alone leaves', async (t) => {
+test('ROLL-01 the client CA is replaced twice under write load with at most one retry per write, and the first CA no longer verifies', async (t) => {
   const first = readFileSync(certs(0, 'client-ca.crt'), 'utf8');
   await replaceTwice(t, clients);
   for (const at of three) {

@@ -1,6 +1,6 @@
-// Each source of difference that replicas which run statements have, on real writer processes that
-// are started differently: other time zones, languages, CPUs, batches, restarts, kills. The same
-// database everywhere, or refused before the log.
+// Runs each source of nondeterminism on writer processes with different time zones, locales, CPU
+// features, batch sizes and restarts. It must give identical databases or be refused before the
+// log.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -16,7 +16,7 @@ import { authorizeLog } from '#test/db/invariance/authorized-log.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
 import { applyEntries, startWriter, stopWriter } from '#workers/writer/writer-rpc.ts';
 
-/** How a writer is started, and how often it is started again. */
+/** A writer's environment and restart schedule. */
 interface Course {
   readonly environment: Readonly<Record<string, string>>;
   readonly batch: number;
@@ -53,7 +53,7 @@ const courses: readonly Course[] = [
 
 const numbers = `json_each('[${Array.from({ length: 60 }, (_, at) => ((at * 7919) % 997) / 61 - 3).join()}]')`;
 
-/** Sources and statements that would show them; a command each. */
+/** One command for each source of nondeterminism. */
 const sources: readonly (readonly [source: string, ...statements: readonly string[]])[] = [
   [
     'time functions',
@@ -261,7 +261,7 @@ const nativeIn = (environment: Readonly<Record<string, string>>): string => {
   return stdout;
 };
 
-test('every source of difference: equal on writers of other zones, languages, CPUs and histories, or refused', async (t) => {
+test('nondeterministic SQL gives equal results across time zones, locales, CPUs and restarts, or is refused', async (t) => {
   const parent = mkdtempSync(join(tmpdir(), 'stockade-matrix-'));
   t.after(() => rmSync(parent, { recursive: true }));
   const texts = sources.flatMap(([, ...statements]) => statements);
@@ -270,7 +270,7 @@ test('every source of difference: equal on writers of other zones, languages, CP
     ...refused.map((text) => ({ texts: [text], transaction: false })),
   ];
   const log = authorizeLog(join(parent, 'leader'), { foreignKeys: false, commands });
-  // Each of those that had to be refused was, and nothing else.
+  // Exactly the expected statements were refused.
   assert.equal(log.refused, refused.length);
   assert.equal(log.entries.length, texts.length);
   const results = await Promise.all(

@@ -1,5 +1,4 @@
-// The switch for strings in double quotes, through a whole node: off it is an error; on, the text
-// is rewritten before the log, so that what was written does not depend on the switch.
+// Double-quoted string literals on a real node. Committed writes must not depend on the setting.
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';

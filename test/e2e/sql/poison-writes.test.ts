@@ -26,7 +26,7 @@ const fans = Array.from({ length: 6 }, (_, at) => [
     INSERT INTO ${at === 5 ? 'sink' : `fan${at + 1}`} SELECT n FROM numbers WHERE n < 40; END`,
 ]);
 
-/** Requests that never end or take for ever. */
+/** Requests that never finish, or take far too long. */
 const poison: readonly (readonly [row: string, ...statements: readonly string[]])[] = [
   ['a recursion that inserts', `INSERT INTO sink ${endless} SELECT x FROM c`],
   ['a recursion that selects nothing', `INSERT INTO sink ${endless} SELECT x FROM c WHERE x < 0`],
@@ -172,7 +172,7 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM good'), [[poison.length + 1]]);
 });
 
-test('a write that makes SQLite report a full disk by chance stops no writer for good', async (t) => {
+test('a write that randomly causes SQLITE_FULL does not stop a writer permanently', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   await cluster.execute(0, [

@@ -1,7 +1,5 @@
-// Interactive transactions in a real cluster of three: transfers between accounts through all nodes
-// at once lose nothing, increments of one row all get through, a statement that never ends stops
-// nobody, a change of leaders ends what is open and says so, and a commit whose answer was lost is
-// asked for at the next leader.
+// Interactive transactions on three nodes: isolation, time limits, leader changes and retried
+// commits.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
@@ -26,7 +24,7 @@ before(async () => {
 
 after(() => cluster.remove());
 
-/** Who leads changes, or a node stood still: the request may be sent again a moment later. */
+/** Retryable errors, caused by an election or a stalled node. */
 const later =
   /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout|not_ready|queue_full)"/;
 
@@ -38,7 +36,7 @@ const open = (at: number): Promise<string> =>
     return undefined;
   });
 
-/** An ordinary write, sent under one key until it is known to be done: it is done once. */
+/** An ordinary write, retried with one idempotency key until it succeeds. */
 const write = (at: number, statement: string): Promise<unknown> => {
   const headers = { 'idempotency-key': randomUUID() };
   const body = JSON.stringify([statement]);
@@ -54,7 +52,7 @@ const write = (at: number, statement: string): Promise<unknown> => {
 const run = (at: number, id: string, ...statements: readonly unknown[]): Promise<Answer> =>
   cluster.ask(at, `/db/transaction/${id}`, { body: JSON.stringify(statements) });
 
-/** Sent until somebody says what came of it. */
+/** Retries until the outcome is known. */
 const commit = (at: number, id: string): Promise<Answer> =>
   eventually('what came of a commit', async () => {
     const answer = await cluster.ask(at, `/db/transaction/${id}/commit`, { method: 'POST' });
@@ -66,10 +64,10 @@ const codeOf = ({ json }: Answer): string | undefined => (json as { readonly cod
 const rollBack = (at: number, id: string): Promise<unknown> =>
   cluster.ask(at, `/db/transaction/${id}`, { method: 'DELETE' }).catch(() => undefined);
 
-/** Whether a transaction was lost, because its leader changed or a process stood still. */
+/** Whether a transaction was lost to a leader change or a stalled process. */
 const isOver = async (answer: Answer, at: number, id: string): Promise<boolean> => {
   if (answer.status === 200) return false;
-  // A node that did not hear the leader's answer says `unknown` of every step.
+  // A node that misses the leader's response reports `unknown` for any step.
   const isHeard = !/"code":"(?:unreachable|timeout)"/.test(answer.text);
   if (isHeard) assert.match(answer.text, /"applied":"no"/);
   if (answer.status === 409) return true;
@@ -83,7 +81,7 @@ const centsIn = ({ json }: Answer): number => {
   return results[0]?.values[0]?.[0] ?? Number.NaN;
 };
 
-/** Reads both balances, computes here, writes what it computed: whatever is between is lost. */
+/** A client-side read-modify-write of two balances, which would lose updates without isolation. */
 const transfer = async (at: number, source: number, target: number): Promise<'done' | 'lost'> => {
   const id = await open(at);
   const cents: number[] = [];
@@ -104,7 +102,7 @@ const transfer = async (at: number, source: number, target: number): Promise<'do
   return (await isOver(await commit(at, id), at, id)) ? 'lost' : 'done';
 };
 
-/** Of each of six clients. */
+/** Per client; there are six. */
 const transfersEach = 4;
 
 test('transfers through all nodes at once lose no update, and all nodes end equal', async (t) => {
@@ -204,7 +202,7 @@ test('a transaction ends with its writer process, and its later statements do no
   assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot', 'strong'), [[21]]);
 });
 
-test('a change of leaders ends what is open, and a commit is answered by the next leader as by the last', async () => {
+test('a leader change aborts open transactions, and a retried commit gets the same response', async () => {
   const { at: before } = await cluster.leading();
   const done = await open(before);
   await succeeds(run(before, done, 'INSERT INTO transfer(cents) VALUES(5)'));
@@ -239,7 +237,7 @@ test('a change of leaders ends what is open, and a commit is answered by the nex
 /** More with `STOCKADE_TRANSACTION_KILLS=N`. */
 const kills = Number(process.env['STOCKADE_TRANSACTION_KILLS'] ?? '1');
 
-test('whatever becomes of leaders, a commit that is sent until it is answered is there once or not at all, as was said', async (t) => {
+test('when leaders are killed, a retried commit is applied at most once and reports its true outcome', async (t) => {
   await cluster.execute(0, [
     'CREATE TABLE done(id TEXT PRIMARY KEY)',
     'CREATE TABLE counter(n INTEGER)',
@@ -265,7 +263,7 @@ test('whatever becomes of leaders, a commit that is sent until it is answered is
     }
     return eventually('an answer to a commit', async () => {
       asked += 1;
-      // By any node in turn: the one that was asked may be dead.
+      // Rotate through the nodes, because the previous one may be dead.
       const path = `/db/transaction/${id}/commit`;
       const answer = await cluster
         .ask((at + asked) % 3, path, { method: 'POST' })
@@ -308,7 +306,7 @@ test('whatever becomes of leaders, a commit that is sent until it is answered is
   t.diagnostic(`${committed.length} committed, ${refusals} refused, ${asked} commits asked`);
 });
 
-test('a statement that runs too long is killed, its transaction is over, and others write on', async () => {
+test('a statement that runs too long aborts its transaction, and other writes continue', async () => {
   let id = '';
   const long = `UPDATE numbers SET n = n WHERE 0 < (SELECT count(*) FROM ${Array.from(
     { length: 5 },

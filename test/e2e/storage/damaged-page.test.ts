@@ -1,5 +1,5 @@
-// A page of one replica that has rotted: reads and backups there say so, and the node gets a
-// snapshot when a content check meets the page, or a write does.
+// A corrupt page on one replica fails reads and backups there. The node is repaired from a snapshot
+// when a content check or a write hits the page.
 import assert from 'node:assert/strict';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
@@ -10,7 +10,7 @@ import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
 import { waitForLeader } from './cluster.ts';
 
-/** Overwrites the first page of the table `t` of a node that does not run, or does nothing. */
+/** Overwrites the first page of table `t` on a stopped or idle node. */
 const rot = (data: string): void => {
   const path = currentDatabaseFiles(data, systemFiles).database;
   const database = new DatabaseSync(path);
@@ -42,7 +42,7 @@ test('a replica with a damaged page', async (t) => {
     return at;
   };
 
-  await t.test('gives no backup, and a snapshot follows a content check', async () => {
+  await t.test('refuses a backup, and receives a snapshot after a content check', async () => {
     const at = await damaged((leader + 1) % 3);
     const backup = await cluster.ask(at, '/db/backup?noleader');
     assert.match(backup.text, /damaged.*"storage_failed"/);
@@ -53,7 +53,7 @@ test('a replica with a damaged page', async (t) => {
     await reads(at, /\[\[1\]\]/);
   });
 
-  await t.test('gets a snapshot when a write meets it', async () => {
+  await t.test('receives a snapshot when a write hits the page', async () => {
     const at = await damaged((leader + 2) % 3);
     const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
     await waitForLeader(() => cluster.ask(leader, '/db/execute', { body }));
@@ -61,7 +61,7 @@ test('a replica with a damaged page', async (t) => {
   });
 });
 
-test('a leader whose damage keeps a follower from its snapshot gives way, and both are mended', async (t) => {
+test('a leader too damaged to send a snapshot steps down, and both nodes are repaired', async (t) => {
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
@@ -85,7 +85,7 @@ test('a leader whose damage keeps a follower from its snapshot gives way, and bo
   await eventually('the old leader has a snapshot', () => isWhole(leader));
 });
 
-test('a leader whose own execution meets a damaged page gives way, and is repaired', async (t) => {
+test('a leader that hits a damaged page during a write steps down and is repaired', async (t) => {
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);

@@ -1,5 +1,4 @@
-// One node and its data directory: who else may open it, what it may hold, and what readers make of
-// a schema that changes under them.
+// Locking, quota and concurrent schema changes on a single node.
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -19,7 +18,7 @@ test('one node and its directory', async (t) => {
   const write = (...statements: readonly unknown[]) =>
     whenReady(() => cluster.ask(0, '/db/execute', { body: JSON.stringify(statements) }));
 
-  await t.test('all tables of a migration can be used, whoever asked meanwhile', async () => {
+  await t.test('all tables of a migration are usable despite concurrent reads', async () => {
     const tables = Array.from({ length: 40 }, (_, at) => `m${at}`);
     const migration = { isOver: false };
     const asking = (async () => {
@@ -32,7 +31,7 @@ test('one node and its directory', async (t) => {
     assert.deepEqual(await cluster.query(0, 'SELECT * FROM m39'), [[1]]);
   });
 
-  await t.test('DOS-20 beyond its quota it takes no data, until rows are deleted', async () => {
+  await t.test('DOS-20 above its quota it rejects new data until rows are deleted', async () => {
     const row = ['INSERT INTO m0 VALUES (?)', 'x'.repeat(700_000)];
     for (const _ of [1, 2, 3]) assert.equal((await write(row)).status, 200);
     const refused = await eventually('it is refused', async () => {
@@ -46,9 +45,9 @@ test('one node and its directory', async (t) => {
     await eventually('it is taken', async () => (await write(row)).status === 200);
   });
 
-  await t.test('neither a repair nor a second node gets in between two writers', async () => {
+  await t.test('the directory stays locked against recover and a second node while the writer is replaced', async () => {
     const writer = childOf(node.pid, 'stockade-writer') ?? assert.fail();
-    // Stopped, the node starts no other one. Its dead writer stays a zombie, without a lock.
+    // A paused node starts no new writer, and the dead one holds no lock.
     process.kill(node.pid, 'SIGSTOP');
     const gone = endedPid(writer, 'SIGKILL');
     try {

@@ -1,5 +1,4 @@
-// A disk that is slow, fails a sync or turns read-only under a running node: strace makes the
-// kernel's calls do that. And a start on a file system that is mounted read-only.
+// Injects slow, failing and read-only disks with strace, and starts a node on a read-only mount.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,7 +12,7 @@ import { waitForLeader } from './cluster.ts';
 
 const straceProgram = '/usr/bin/strace';
 
-/** From now on `calls` of a process go as `fault` says; undefined where it may not be traced. */
+/** Injects `fault` into the system calls `calls`. Returns undefined if tracing is not permitted. */
 const inject = async (
   pid: number,
   calls: string,
@@ -40,7 +39,7 @@ const mayTrace = async (): Promise<boolean> => {
   return strace !== undefined;
 };
 
-test('a cluster of three outlives what the disk of its leader does', async (t) => {
+test('a cluster of three survives disk faults on its leader', async (t) => {
   if (!(await mayTrace())) return t.skip('needs strace, and the right to trace');
   const cluster = await Cluster.start(3, ['--no-restart']);
   t.after(() => cluster.remove());
@@ -84,7 +83,7 @@ test('a cluster of three outlives what the disk of its leader does', async (t) =
     ['a sync of its log fails once', 'fdatasync', 'EIO:when=1'],
     ['its log can be written no more', 'pwrite64,pwritev', 'EROFS'],
   ] as const) {
-    await t.test(`${what}: the node ends, and catches up when it is started`, async () => {
+    await t.test(`${what}: the node exits, and catches up after a restart`, async () => {
       const { at, other, child } = await leader();
       const closed = once(child, 'close');
       await inject(child.pid ?? 0, calls, `error=${code}`);
@@ -106,7 +105,7 @@ test('a cluster of three outlives what the disk of its leader does', async (t) =
     assert.match(said[at] ?? '', /SQLITE_IOERR_WRITE.*the writer ended/);
   });
 
-  await t.test('its syncs do not return: it says so and hands over, and comes back', async () => {
+  await t.test('fsync hangs: it reports the stall, transfers leadership and recovers', async () => {
     const { at, other, child } = await leader();
     const strace = await inject(child.pid ?? 0, 'fdatasync', 'delay_enter=600s');
     t.after(() => strace?.kill('SIGKILL'));

@@ -1,4 +1,4 @@
-// A disk that others fill up, for real: a small file system of its own, which only root can mount.
+// Fills a real, small file system. Mounting it requires root.
 import assert from 'node:assert/strict';
 import {
   appendFileSync,
@@ -18,7 +18,7 @@ import { mountSmallDisk } from '#test/small-disk.ts';
 
 const mib = 1024 * 1024;
 
-/** Leaves so many bytes free, with a file that is not ours. */
+/** Fills the disk with an unrelated file, leaving the given number of bytes. */
 const leave = (directory: string, freeBytes: number): void => {
   const ballast = join(directory, 'ballast');
   const { bavail, bsize } = statfsSync(directory);
@@ -32,7 +32,7 @@ const levelOf = async (cluster: Cluster): Promise<string> => {
   return (answer.json as { disk: { level: string } }).disk.level;
 };
 
-test('DOS-20 a disk that fills up: writes are refused, rows can be deleted, reads go on, a start still works, and room brings all back', async (t) => {
+test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and recovers when space is freed', async (t) => {
   const disk = mountSmallDisk(t, 400 * mib);
   if (disk === undefined) return t.skip('mounting a small file system needs root');
   let cluster = await Cluster.start(1, [], disk);
@@ -59,7 +59,7 @@ test('DOS-20 a disk that fills up: writes are refused, rows can be deleted, read
   assert.equal((await write('DELETE FROM t WHERE id = 1')).status, 507);
   assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t', 'none'), [[2]]);
 
-  // Nothing is left at all: the node comes up on its reserve, and goes on when there is room.
+  // With no space at all, the node starts by releasing its reserve.
   const reserve = join(cluster.file.nodes[0]?.data ?? '', 'reserve');
   assert.equal(await cluster.stop(), 0);
   assert.ok(existsSync(reserve));
@@ -91,7 +91,7 @@ test('a database that has filled its disk takes writes again when its rows are g
   for (let row = 0; row < 60; row += 1)
     await cluster.execute(0, ['INSERT INTO t VALUES (zeroblob(1000000))']);
   const insert = 'INSERT INTO kept VALUES (1)';
-  // The node gives back and takes tens of MiB meanwhile: SQLite's log is cut, a segment is made.
+  // Free space varies by tens of MiB as the WAL is truncated and segments are allocated.
   const statusWhenLow = (sql: string): Promise<number> => {
     leave(disk, 30 * mib);
     return status(sql).catch(() => 0);
@@ -99,7 +99,7 @@ test('a database that has filled its disk takes writes again when its rows are g
   await eventually('writes are refused', async () => (await statusWhenLow(insert)) === 507);
   await eventually('it is dropped', async () => (await statusWhenLow('DROP TABLE t')) === 200);
   assert.equal(await cluster.stop(), 0);
-  // So small a disk has no room for more of the usual segments.
+  // The disk is too small for more segments of the default size.
   appendFileSync(config, `raft:\n  segmentBytes: ${mib}\n`);
   leave(disk, 30 * mib);
   const first = startNode(t, config);

@@ -1,5 +1,5 @@
-// What a small write costs the disk, seen from outside: calls of the kernel by strace, bytes by
-// /proc/<pid>/io. One client, so that nothing shares a batch.
+// Measures the disk cost of a small write with strace and /proc/<pid>/io. A single client prevents
+// batching.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 const straceProgram = '/usr/bin/strace';
 const writes = 200;
 
-/** A spare segment is filled while the first one is written; this many writes are far from that. */
+/** Few enough that no spare segment is allocated during the measurement. */
 const warmUpWrites = 30;
 
 const childrenOf = (pid: number): readonly number[] =>
@@ -55,13 +55,13 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
     quiet = now === before ? quiet + 1 : 0;
     before = now;
     await new Promise((resolve) => setTimeout(resolve, 300));
-    // Who writes may have stood still.
+    // The writing process may have stalled.
     return quiet >= 10;
   });
   await insert(writes);
   const bytesPerWrite = (writtenBytes(pids) - before) / writes;
   t.diagnostic(`${Math.round(bytesPerWrite)} bytes a write`);
-  // The log's page; two of the database, and now and then a checkpoint.
+  // One log page, two database pages and an occasional checkpoint.
   assert.ok(bytesPerWrite < 4 * 4096, `${bytesPerWrite} bytes a write`);
 
   if (spawnSync(straceProgram, ['-V']).status !== 0)
@@ -89,7 +89,7 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   if (attached === 'refused') return t.diagnostic(`strace may not attach here: ${said}`);
   const sinceMs = performance.now();
   await insert(writes);
-  // Its summary is the last that it says: here when the stream has ended.
+  // strace prints its summary last, so wait for the end of the stream.
   const ended = new Promise((resolve) => strace.once('close', resolve));
   strace.kill('SIGINT');
   await ended;

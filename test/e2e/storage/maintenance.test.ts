@@ -1,5 +1,4 @@
-// Periodic VACUUM and ANALYZE in a real cluster of three: on all nodes at one entry, and they hold
-// the same afterwards.
+// Periodic VACUUM and ANALYZE run at the same log index on all nodes.
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
@@ -12,10 +11,10 @@ import { waitForLeader } from './cluster.ts';
 
 process.umask(0o077);
 
-/** Filled it has 800,000. */
+/** When filled it has 800,000. */
 const compactBytes = 200_000;
 
-/** Behind which entry the database in use was made by a VACUUM; 0: none made it. */
+/** The index of the VACUUM that created the current database, or 0. */
 const vacuumedAt = (directory: string): number => {
   const { database } = currentDatabaseFiles(join(directory, 'data'), systemFiles);
   return Number(/v(\d+)t\d+/.exec(basename(dirname(database)))?.[1] ?? 0);
@@ -36,8 +35,7 @@ test('three nodes vacuum and analyze at the same entries and hold the same after
   const joining = [cluster.join(1, tokens[0] ?? ''), cluster.join(2, tokens[1] ?? '')];
   for (const run of joining) await run.says(/member/);
   await cluster.execute(0, 'CREATE TABLE t(a, b)', 'CREATE INDEX t_a ON t(a)');
-  // Sent as they are: what a write makes by itself is tried out, and a writer that stands still
-  // then is taken for a slow one.
+  // Send literal data: on a stalled machine, generating it in SQL could exceed the time limit.
   const rows = Array.from({ length: 200 }, (_, at) => [
     'INSERT INTO t VALUES(?, ?)',
     at,
@@ -53,7 +51,7 @@ test('three nodes vacuum and analyze at the same entries and hold the same after
   const metrics = async (at: number): Promise<string> => (await cluster.ask(at, '/metrics')).text;
   for (const at of [0, 1, 2]) {
     await eventually(`node ${at} is compact and has statistics`, async () => {
-      // Only n1 is set up for it: it has to lead again if there was another election.
+      // Only n1 is configured for maintenance, so it must be the leader.
       const { leader } = (await cluster.status(0)).store;
       if (leader.node_id !== 'n1') await stockade(['transfer', 'n1', '--data', cluster.data(0)]);
       const stats = await cluster.query(at, 'SELECT count(*) FROM sqlite_stat1', 'none');

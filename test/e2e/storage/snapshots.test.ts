@@ -1,5 +1,4 @@
-// A real cluster whose logs are short: a node that was away gets a snapshot, whatever moment of it
-// is cut short, and a disk that forgot what it promised gets none.
+// Snapshot transfer with a short Raft log, interrupted at every stage.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -8,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
 
-// A data directory that is copied is nobody else's either.
+// Copies of a data directory must be private too.
 process.umask(0o077);
 
 const mib = 1024 * 1024;
@@ -22,7 +21,7 @@ const shortLog = `raft:
 
 const rowsPerRequest = 500;
 
-/** About half a mebibyte, another one each time. */
+/** A distinct write of about 512 KiB. */
 const bulk = (round: number): readonly unknown[] =>
   Array.from({ length: rowsPerRequest }, (_, at) => [
     'INSERT INTO bulk (body) VALUES (?)',
@@ -35,7 +34,7 @@ const startCluster = async (t: TestContext): Promise<Cluster> => {
   return cluster;
 };
 
-/** The node goes on meanwhile: a file that was listed may be gone. */
+/** The node is running, so a listed file may disappear. */
 const bytesIn = (directory: string): number =>
   readdirSync(directory).reduce(
     (sum, name) => sum + (statSync(join(directory, name), { throwIfNoEntry: false })?.size ?? 0),
@@ -44,7 +43,7 @@ const bytesIn = (directory: string): number =>
 
 const killed = (child: ChildProcess): Promise<void> => ended(child, 'SIGKILL');
 
-/** What is in a directory; nothing when there is none (any more). */
+/** Lists a directory; a missing one counts as empty. */
 const list = (directory: string): readonly string[] => {
   try {
     return readdirSync(directory);
@@ -56,13 +55,13 @@ const list = (directory: string): readonly string[] => {
 const currentOf = (data: string): string =>
   readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim();
 
-/** Whether only what is in use lies in the data directory. */
+/** Whether the data directory is free of leftover files. */
 const isClean = (data: string): boolean =>
   list(join(data, 'snapshots')).length === 0 &&
   list(join(data, 'incoming')).length === 0 &&
   list(join(data, 'db')).length === 2;
 
-test('a node that missed what the log has let go of catches up through a snapshot', async (t) => {
+test('a node that missed compacted entries catches up through a snapshot', async (t) => {
   const cluster = await startCluster(t);
   const { nodes } = cluster.file;
   await cluster.execute(0, [
@@ -110,12 +109,13 @@ test('a node that missed what the log has let go of catches up through a snapsho
     await write(40);
     let bytesMax = 0;
     for (let more = 0; more < 10; more++) {
-      // A node that stood still has more until it has caught up.
+      // A stalled node keeps more until it has caught up.
       await eventually('the logs are short again', async () => {
         await write(2);
         const bytes = Math.max(...live.map(({ data }) => bytesIn(join(data, 'raft'))));
         bytesMax = Math.max(bytesMax, bytes);
-        // The window, what came since it was last looked at, the file in use, two spares.
+        // The retained window, entries since the last compaction, the active segment and two
+        // spares.
         return bytes <= 8 * mib;
       });
     }
@@ -155,9 +155,9 @@ test('a node that missed what the log has let go of catches up through a snapsho
   const isReceived = (): boolean => list(join(node.data, 'incoming')).length > 0;
 
   /**
-   * Starts the node, which then needs a snapshot, and gives it when a moment has come. Only the
-   * receiving is over by itself: unseen, it is waited for again, so often and not so long, for each
-   * time takes a busy machine half a minute.
+   * Starts a node that needs a snapshot and returns it at the given stage. The receiving stage can
+   * pass unobserved and is then retried. Retries are limited by count, not time, because each can
+   * take 30 s on a busy machine.
    */
   const startUntil = async (moment: string, hasCome: (before: string) => boolean) => {
     for (let tries = 0; tries < 30; tries++) {
@@ -210,7 +210,7 @@ test('a node that missed what the log has let go of catches up through a snapsho
     await catchesUp();
   });
 
-  await t.test('a node whose disk forgot does not start, and is sent nothing', async () => {
+  await t.test('a node that lost its stored state does not start and is sent nothing', async () => {
     // Not killed: its children would still be closing files while they are copied.
     if (running !== undefined) await ended(running, 'SIGTERM');
     const [data, kept] = [node.data, join(cluster.directory, 'kept')];
@@ -226,9 +226,9 @@ test('a node that missed what the log has let go of catches up through a snapsho
       assert.notEqual(code, 0);
       return stderr;
     };
-    // The log says that there was more than an empty database holds.
+    // The log shows that the database should not be empty.
     assert.match(await refusedBy(['db']), /the log begins behind entry/);
-    // Without the log nobody knows whom it voted for: the same with and without its database.
+    // Without the log its votes are lost, whether or not the database exists.
     assert.match(await refusedBy(['db', 'raft']), /forgot its votes/);
     rmSync(data, { recursive: true });
     cpSync(kept, data, { recursive: true });

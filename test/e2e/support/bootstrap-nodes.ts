@@ -1,6 +1,5 @@
-// Nodes with certificates and empty disks that are to form a cluster by meeting: directories as
-// `stockade up` makes them, without its creator. Node i (from 0) has HTTPS on base + 10 i, peers on
-// the next port.
+// Nodes with certificates and empty data directories, for tests of automatic bootstrap. Node i
+// (from 0) has HTTPS on base + 10 i and its peer port on the next port.
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
@@ -17,7 +16,6 @@ interface MeetingAnswer {
   readonly text: string;
 }
 
-/** See the head of this file. */
 export class MeetingNodes {
   readonly directory: string;
   readonly portBase: number;
@@ -45,7 +43,6 @@ export class MeetingNodes {
     return nodes;
   }
 
-  /** The directory of node `at`. */
   directoryOf(at: number): string {
     return join(this.directory, `n${at + 1}`);
   }
@@ -58,7 +55,7 @@ export class MeetingNodes {
     return `127.0.0.1:${this.portBase + 10 * at + 1}`;
   }
 
-  /** Node `at` loses its disk and gets an empty one. */
+  /** Replaces the data directory of node `at` with an empty one. */
   emptyDisk(at: number): void {
     const path = join(this.data(at), 'identity.json');
     const identity = JSON.parse(readFileSync(path, 'utf8')) as object;
@@ -69,7 +66,7 @@ export class MeetingNodes {
     writeFileSync(path, text, { mode: 0o600 });
   }
 
-  /** Where the nodes `all` are. */
+  /** The peer addresses of the nodes `all`. */
   join(all: readonly number[]): readonly string[] {
     return ['--cluster.join', all.map((at) => this.peer(at)).join(',')];
   }
@@ -87,7 +84,7 @@ export class MeetingNodes {
     return run;
   }
 
-  /** One request to node `at`, or to another port, as the administrator; when somebody leads. */
+  /** Sends a request as the administrator to node `at` or another port, waiting for a leader. */
   async ask(at: number, path: string, body?: string, port?: number): Promise<string> {
     const there = port ?? this.portBase + 10 * at;
     return (await waitForLeader(() => this.#askOnce(there, path, body))).text;
@@ -124,12 +121,12 @@ export class MeetingNodes {
     });
   }
 
-  /** Ends all that runs. */
+  /** Stops all nodes. */
   async stop(): Promise<void> {
     await Promise.all(this.#running.splice(0).map((run) => run.stop()));
   }
 
-  /** Ends all and removes the directories. */
+  /** Stops all nodes and removes the directories. */
   async remove(): Promise<void> {
     await this.stop();
     removeDirectory(join(this.directory, '..'));

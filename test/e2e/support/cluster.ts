@@ -1,5 +1,4 @@
-// A real cluster for end-to-end tests: `stockade up` as a process of its own, its nodes as real
-// processes, HTTPS with the CA it made. Everything is bounded and removed afterwards.
+// Runs a real cluster with `stockade up` for end-to-end tests, and provides polling helpers.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -14,7 +13,7 @@ import { cryptoRandom } from '#io/random.ts';
 import { stockadeProgram } from '#test/programs.ts';
 import { type Answer, type AskOptions, askNode } from './request.ts';
 
-/** Patience for anything that must happen; far above what it takes on an idle machine. */
+/** The timeout for expected events. It is generous, to allow for overloaded machines. */
 export const patienceMs = 180_000;
 
 /** cluster.json, as far as tests need it. */
@@ -39,14 +38,14 @@ export interface ClusterFile {
   }[];
 }
 
-/** How a command of `stockade` ended. */
+/** The exit code and output of a command. */
 export interface Ended {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** Runs `stockade` to its end, in the directory `cwd`. */
+/** Runs `stockade` to completion in `cwd`. */
 export const stockade = (words: readonly string[], cwd = process.cwd()): Promise<Ended> =>
   new Promise((resolve) => {
     const child = spawn(process.execPath, [stockadeProgram, ...words], {
@@ -65,7 +64,7 @@ export const stockade = (words: readonly string[], cwd = process.cwd()): Promise
     child.on('close', (code) => resolve({ code, stdout, stderr }));
   });
 
-/** Listens on a port of this machine; undefined when somebody has it. */
+/** Listens on a port. Resolves to undefined if it is in use. */
 const listening = (port: number): Promise<Server | undefined> =>
   new Promise((resolve) => {
     const server = createServer();
@@ -83,8 +82,8 @@ const isFree = async (port: number): Promise<boolean> => {
 };
 
 /**
- * A port base whose ports for `nodes` nodes are free now. The hundred ports from it on are of this
- * process until it ends, also those that nobody listens on yet: it holds the last one as a sign.
+ * Finds free ports for `nodes` nodes. Reserves a block of 100 ports against other tests by
+ * listening on the last one until this process exits.
  */
 export const freePortBase = async (nodes: number): Promise<number> => {
   for (let attempt = 0; attempt < 1000; attempt++) {
@@ -102,14 +101,11 @@ export const freePortBase = async (nodes: number): Promise<number> => {
   throw new Error('no free ports on this machine');
 };
 
-/**
- * Removes the directory of nodes. A process of theirs may still be making files there, be it that
- * the node was killed or that it ends with the test: then it is removed again.
- */
+/** Removes a directory, with retries because an exiting process may still create files in it. */
 export const removeDirectory = (path: string): void =>
   rmSync(path, { recursive: true, force: true, maxRetries: 50, retryDelay: 20 });
 
-/** Waits until `condition` gives something; fails after `patienceMs`. */
+/** Polls until `condition` returns a value. Fails after `patienceMs`. */
 export const eventually = async <T>(
   what: string,
   condition: () => Promise<T | undefined | false>,
@@ -119,23 +115,23 @@ export const eventually = async <T>(
     const since = performance.now();
     const value = await condition();
     if (value !== undefined && value !== false) return value;
-    // Asking must not take the processor from what is waited for.
+    // Polling must not starve the awaited process of CPU.
     const pauseMs = Math.min(200, 20 + 2 * (performance.now() - since));
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   throw new Error(`waited in vain: ${what}`);
 };
 
-/** Codes of answers that concern who leads, or a node that has no time, not what was asked. */
+/** Transient error codes, caused by elections or overload rather than by the request. */
 const notNow = /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout)"/;
 
-/** What a linearizable read is answered when nobody could confirm it. */
+/** The errors of a linearizable read that no quorum confirmed. */
 export const unanswered =
   /"code":"(?:not_leader|no_leader|timeout|unreachable|stale_read)"|"error":"[^"]*timeout/;
 
 /**
- * Asks until the answer is another one than that nothing was done because leadership changes hands:
- * a node waits three seconds for that, and a busy machine may need longer to elect.
+ * Retries a request that was not applied because of a leader change. A node waits three seconds for
+ * a leader, and an election on a busy machine may take longer.
  */
 export const waitForLeader = <Told extends Pick<Answer, 'status' | 'text'>>(
   ask: () => Promise<Told>,
@@ -146,13 +142,10 @@ export const waitForLeader = <Told extends Pick<Answer, 'status' | 'text'>>(
     return isTold || /"applied":"(?:yes|unknown)"/.test(answer.text) ? answer : undefined;
   });
 
-/**
- * What a node says while its database is late: its writer is being replaced, or an entry was under
- * way when the machine stood still.
- */
+/** The errors of a node whose database lags after a writer restart or a machine stall. */
 const isLate = /"code":"not_ready".*"applied":"no"|"error":"index \d+: timeout waiting for fsm"/;
 
-/** `waitForLeader`, and asked again while the database is late. */
+/** Like `waitForLeader`, but also retries while the database lags. */
 export const whenReady = <Told extends Pick<Answer, 'status' | 'text'>>(
   ask: () => Promise<Told>,
 ): Promise<Told> =>
@@ -161,10 +154,10 @@ export const whenReady = <Told extends Pick<Answer, 'status' | 'text'>>(
     return isLate.test(answer.text) ? undefined : answer;
   });
 
-/** For tests in which the leader is to stay though it, or a follower, stands still for a while. */
+/** An election timeout long enough to keep the leader through short stalls. */
 export const steadyElectionMs = 4000;
 
-/** Who leads, and since which election. */
+/** The leader and its term. */
 export interface Leadership {
   readonly at: number;
   readonly term: number;
@@ -173,9 +166,7 @@ export interface Leadership {
 const newDirectory = (parent = mkdtempSync(join(tmpdir(), 'stockade-e2e-'))): string =>
   join(parent, 'cluster');
 
-/**
- * As `stockade up` does, with the cheapest hash: every API server of every test compares with it.
- */
+/** Prepares a directory like `stockade up`, with the lowest bcrypt cost to keep logins fast. */
 const prepare = async (root: string, count: number): Promise<number> => {
   const portBase = await freePortBase(count);
   const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
@@ -211,7 +202,7 @@ export class Cluster {
     this.#agent = new Agent({ ca: this.#ca, keepAlive: true, maxSockets: 64 });
   }
 
-  /** Starts `stockade up` and waits until it says that all nodes serve. */
+  /** Starts `stockade up` and waits until all nodes are ready. */
   static async start(
     nodes = 3,
     options: readonly string[] = [],
@@ -221,7 +212,7 @@ export class Cluster {
     return Cluster.resume(directory, await prepare(directory, nodes), nodes, options);
   }
 
-  /** The same as a joining node does it: `stockade up` makes the directory itself. */
+  /** Lets `stockade up` create the directory itself, as a new user would. */
   static async startFromNothing(nodes: number): Promise<Cluster> {
     const portBase = await freePortBase(nodes);
     const options = ['--nodes', String(nodes), '--port-base', String(portBase)];
@@ -237,7 +228,7 @@ export class Cluster {
     return Cluster.resume(directory, portBase, count, options);
   }
 
-  /** Three nodes whose leader stays: see `steadyElectionMs`. */
+  /** Three nodes with a stable leader; see `steadyElectionMs`. */
   static startSteady(options: readonly string[] = []): Promise<Cluster> {
     return Cluster.startWith(`raft:\n  electionMs: ${steadyElectionMs}\n`, options);
   }
@@ -264,7 +255,7 @@ export class Cluster {
       if (up.exitCode !== null) throw new Error(`stockade up ended: ${stderr}`);
       return Promise.resolve(stdout.includes('Ctrl-C stops everything'));
     }).catch((error: unknown) => {
-      // Its nodes end with it: they would only make what comes next slower.
+      // This also stops its nodes, which would slow down later tests.
       up.kill('SIGKILL');
       throw error;
     });
@@ -276,13 +267,13 @@ export class Cluster {
     return JSON.parse(readFileSync(join(this.directory, 'cluster.json'), 'utf8')) as ClusterFile;
   }
 
-  /** One request to node `at` (from 0), as the administrator unless said otherwise. */
+  /** Sends a request to node `at` (from 0), by default as the administrator. */
   ask(at: number, path: string, options: AskOptions = {}): Promise<Answer> {
     const user = 'user' in options ? options.user : { name: 'admin', password: this.password };
     return askNode(this.#agent, this.portBase + 10 * at, path, { ...options, user });
   }
 
-  /** Executes statements on node `at`; fails unless the answer is 200 without any error. */
+  /** Executes statements on node `at` and asserts that all succeed. */
   async execute(at: number, statements: readonly unknown[], query = ''): Promise<unknown> {
     const body = JSON.stringify(statements);
     const answer = await whenReady(() => this.ask(at, `/db/execute${query}`, { body }));
@@ -301,7 +292,7 @@ export class Cluster {
     return body.results[0]?.values ?? [];
   }
 
-  /** Who leads, as node `ask` sees it; undefined when nobody does. */
+  /** The leader and term according to the given node, if there is a leader. */
   async leadership(ask = 0): Promise<Leadership | undefined> {
     const answer = await this.ask(ask, '/status', { timeoutMs: 5000 }).catch(() => undefined);
     const { store } = (answer?.json ?? {}) as {
@@ -316,12 +307,12 @@ export class Cluster {
       : { at: Number(name.slice(1)) - 1, term: store?.raft?.term ?? 0 };
   }
 
-  /** Number (from 0) of the node that leads, as node `ask` sees it; undefined when none does. */
+  /** The leader's number (from 0) according to the given node, if there is a leader. */
   async leader(ask = 0): Promise<number | undefined> {
     return (await this.leadership(ask))?.at;
   }
 
-  /** Waits until somebody leads, as node `ask` sees it, and was elected after the term `since`. */
+  /** Waits until the given node knows a leader elected after the term `since`. */
   leading(ask = 0, since = 0): Promise<Leadership> {
     return eventually('somebody leads', async () => {
       const leadership = await this.leadership(ask);

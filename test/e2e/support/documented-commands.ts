@@ -1,4 +1,4 @@
-// Commands as docs/DISASTERS.md gives them, so that what the page says is what is tested.
+// Extracts commands from docs/DISASTERS.md, so that tests run exactly what is documented.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,7 +8,7 @@ const text = readFileSync(
   'utf8',
 );
 
-/** Every block of the page that is marked to be run, by its name. */
+/** The code blocks marked as runnable, by name. */
 export const pageCommands: ReadonlyMap<string, string> = new Map(
   [...text.matchAll(/^```sh run=(\S+)\n([^\n]*)\n```$/gm)].map(([, name = '', line = '']) => [
     name,
@@ -16,7 +16,7 @@ export const pageCommands: ReadonlyMap<string, string> = new Map(
   ]),
 );
 
-/** The words behind `stockade` of a block, with what stands for something put in. */
+/** The `stockade` arguments of a block, with its placeholders substituted. */
 export const pageWords = (
   name: string,
   values: Readonly<Record<string, string>>,

@@ -1,6 +1,5 @@
-// A cluster that is formed as an operator forms one: `init --admit` in one directory, `join` in
-// others, each a process of its own on ports of its own. Node i (from 0) has its directory
-// `n<i+1>`, HTTPS on base + 10 i, peers on the next port, joining nodes on the one behind.
+// A cluster formed with `init --admit` and `join`, as in production. Node i (from 0) uses the
+// directory `n<i+1>` and three consecutive ports from base + 10 i: HTTPS, peer and join.
 import { mkdtempSync, readFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
@@ -8,7 +7,6 @@ import { join } from 'node:path';
 import { eventually, freePortBase, removeDirectory, whenReady } from './cluster.ts';
 import { Running } from './running.ts';
 
-/** An HTTP answer. */
 interface FormedAnswer {
   readonly status: number;
   readonly text: string;
@@ -24,7 +22,6 @@ export interface FormedStatus {
   readonly processes: { readonly node: number };
 }
 
-/** See the head of this file. */
 export class FormedCluster {
   readonly directory: string;
   readonly portBase: number;
@@ -35,13 +32,13 @@ export class FormedCluster {
     this.portBase = portBase;
   }
 
-  /** A directory and ports; nothing runs yet. */
+  /** Allocates a directory and ports without starting anything. */
   static async prepare(): Promise<FormedCluster> {
     const directory = mkdtempSync(join(tmpdir(), 'stockade-join-'));
     return new FormedCluster(directory, await freePortBase(6));
   }
 
-  /** The first node with a signer for `names`, which serves; its join lines in order. */
+  /** Starts the first node and admits `names`. Returns their tokens in order. */
   async init(names: readonly string[], more: readonly string[] = []): Promise<readonly string[]> {
     const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
     const run = this.start([...words, '--admit', names.join(','), ...more, ...this.options(0)]);
@@ -54,12 +51,11 @@ export class FormedCluster {
     return [...['--data', data], ...['--http-port', String(port), '--peer-port', String(port + 1)]];
   }
 
-  /** The directory of node `at`. */
   data(at: number): string {
     return join(this.directory, `n${at + 1}`);
   }
 
-  /** Starts a command that goes on running, to be stopped with the cluster. */
+  /** Starts a long-running command that is stopped with the cluster. */
   start(words: readonly string[], input?: string): Running {
     const run = new Running(words, input === undefined ? {} : { input });
     this.#running.push(run);
@@ -99,7 +95,7 @@ export class FormedCluster {
           port: this.portBase + 10 * at,
           path,
           method: body === undefined ? 'GET' : 'POST',
-          // Each node's certificate leads to the same CA, whichever machine the copy is from.
+          // All nodes have the same CA certificate.
           ca: readFileSync(join(this.data(0), 'certs', 'client-ca.crt')),
           auth: `admin:${password}`,
           headers:
@@ -129,13 +125,13 @@ export class FormedCluster {
     });
   }
 
-  /** Executes statements, when somebody leads; the answer's text. */
+  /** Executes statements, waiting for a leader, and returns the response body. */
   async execute(at: number, ...statements: readonly string[]): Promise<string> {
     const body = JSON.stringify(statements);
     return (await whenReady(() => this.ask(at, '/db/execute', body))).text;
   }
 
-  /** One query's answer as text, when somebody leads. */
+  /** Runs a query, waiting for a leader, and returns the response body. */
   async query(at: number, sql: string, level = 'linearizable'): Promise<string> {
     const path = `/db/query?level=${level}&q=${encodeURIComponent(sql)}`;
     return (await whenReady(() => this.ask(at, path))).text;
@@ -145,7 +141,7 @@ export class FormedCluster {
     return JSON.parse((await this.ask(at, '/status')).text) as FormedStatus;
   }
 
-  /** Hashes of all that the nodes hold, when each of so many has told its own. */
+  /** The content hashes, once the given number of nodes have reported. */
   digests(count: number): Promise<readonly string[]> {
     return eventually('all nodes tell what they hold', async () => {
       const { content } = JSON.parse((await this.ask(0, '/consistency', '')).text) as {
@@ -168,7 +164,7 @@ export class FormedCluster {
   }
 }
 
-/** A file of a node that runs; empty when it is gone by now. */
+/** Reads a file of a running node. Empty if it has disappeared. */
 export const contentOf = (path: string): string => {
   try {
     return readFileSync(path, 'latin1');
@@ -181,7 +177,7 @@ export const contentOf = (path: string): string => {
 /** Waits for the join lines of a command and gives their tokens. */
 const tokensOf = async (run: Running, count: number): Promise<readonly string[]> => {
   await run.says(/waiting for /);
-  // That is said on another stream, which may be read before the one with the lines.
+  // That message is on standard error, which may be read before standard output.
   await run.says(new RegExp(`(?:^stockade join STK1-[^\\n]+\\n){${count}}`, 'm'));
   const lines = run.stdout.match(/^stockade join STK1-[^\n]+$/gm) ?? [];
   if (lines.length !== count) throw new Error(`${lines.length} join lines:\n${run.stdout}`);

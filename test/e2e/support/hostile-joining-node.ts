@@ -1,4 +1,4 @@
-// A joining node that says whatever a test wants: an attacker with a token, or with the ear of one.
+// A client of the join protocol that sends arbitrary requests, like an attacker with a token.
 
 import { X509Certificate } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
@@ -22,14 +22,13 @@ import { joinDialOptions } from '#tls/tls-options.ts';
 import { frameOf } from '#transport/frame-link.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 
-/** A key of the attacker's and the certificate that it signed for itself. */
+/** The attacker's key and self-signed certificate. */
 export interface HostileKey {
   readonly key: string;
   readonly certificate: string;
   readonly keyPin: string;
 }
 
-/** A new one. */
 export const hostileKey = ({ cluster, name }: JoinToken): HostileKey => {
   const { key } = newKeyPair();
   const identity = { kind: 'node', cluster, name } as const;
@@ -42,9 +41,7 @@ export const hostileKey = ({ cluster, name }: JoinToken): HostileKey => {
   return { key, certificate, keyPin: keyPinOf(new X509Certificate(certificate)) };
 };
 
-/**
- * What an honest joining node with this key would claim, at a peer address that shows its probe.
- */
+/** The claim that a legitimate node with this key would send. */
 export const claimOf = (token: JoinToken, key: string, peerAddress: string): JoinClaim => {
   const { cluster, name } = token;
   const hosts = ['127.0.0.1'];
@@ -64,7 +61,7 @@ export const claimOf = (token: JoinToken, key: string, peerAddress: string): Joi
 /** An open connection to a join listener. */
 export interface HostileConnection {
   readonly binding: Buffer;
-  /** Sends a request and gives the refusal's sentence; an answer gives `let in`. */
+  /** Sends a request and returns the error message, or `let in` on success. */
   send(request: JoinRequest): Promise<string>;
 }
 
@@ -104,7 +101,7 @@ const exchange = (socket: TLSSocket, request: JoinRequest): Promise<string> =>
     socket.write(frameOf(joinFrame.request, encodeRequest(request)));
   });
 
-/** A claim with the proof that the token's key makes of it on a connection. */
+/** Signs a claim for one connection with the token's key. */
 export const signed = (
   token: JoinToken,
   claim: JoinClaim,

@@ -1,16 +1,14 @@
-// The network between the nodes of a cluster, as a proxy on loopback: every connection to a peer
-// port goes through it, its bytes untouched (TLS ends at the nodes). It can cut, stall, delay and
-// reset connections, for each direction between two nodes on its own.
+// A TCP proxy for all peer connections of a cluster. It can cut, stall, delay and reset traffic in
+// each direction between two nodes. TLS passes through unchanged.
 //
-// Who dials does not show in the bytes. On Linux the kernel tells which process holds the other end
-// of a connection; elsewhere there is no such proxy.
+// Linux only: the connecting node is identified through /proc.
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
-/** Whether this machine can tell who dials. */
+/** Whether the connecting process can be identified on this platform. */
 export const canTellDiallers = process.platform === 'linux';
 
-/** Bytes that wait for their time or for the end of a stall, per direction of a connection. */
+/** The limit on delayed or stalled bytes, per direction of a connection. */
 const waitingBytesMax = 4 << 20;
 
 /** What happens to bytes from one node to another. */
@@ -48,7 +46,7 @@ class Pump {
     target.on('drain', () => this.flush());
   }
 
-  /** Passes on what may be passed on now. The end of a stalled connection is stalled too. */
+  /** Forwards the chunks that are due. A stall also holds back the end of the stream. */
   flush(): void {
     clearTimeout(this.#timer);
     if (this.#rule.stalled) return;
@@ -89,22 +87,22 @@ interface Connection {
 export interface Passage {
   readonly from: number;
   readonly to: number;
-  /** Of the connection that carries them, counted from 1. */
+  /** The connection number, from 1. */
   readonly connection: number;
   readonly bytes: number;
 }
 
-/** What the proxy did, for the record of a test. */
+/** Counters for test diagnostics. */
 export interface ProxyCounts {
   connections: number;
   refused: number;
   reset: number;
 }
 
-/** See the head of this file. Nodes are numbered from 0. */
+/** Nodes are numbered from 0. */
 export class PeerProxy {
   readonly counts: ProxyCounts = { connections: 0, refused: 0, reset: 0 };
-  /** Told of bytes when they arrive, with the connection that they are of. */
+  /** Called for each chunk that arrives. */
   onBytes: (passage: Passage) => void = () => undefined;
   readonly #pids: () => readonly number[];
   readonly #servers: Server[] = [];
@@ -146,28 +144,28 @@ export class PeerProxy {
     return new Set([...this.#connections].map(({ from, to }) => `${from}>${to}`));
   }
 
-  /** Connections from one node to another end, and no new one is let through. */
+  /** Closes and refuses connections from one node to another. */
   cut(from: number, to: number): void {
     this.#rule(from, to).cut = true;
     this.#reset((connection) => connection.from === from && connection.to === to);
   }
 
-  /** Nothing that one node sends arrives at another, and neither hears that it is so. */
+  /** Silently holds back all traffic from one node to another. */
   stall(from: number, to: number): void {
     this.#rule(from, to).stalled = true;
   }
 
-  /** What one node sends to another comes late: connections overtake each other. */
+  /** Delays traffic from one node to another, which reorders it across connections. */
   delay(from: number, to: number, msMax: number): void {
     this.#rule(from, to).delayMsMax = msMax;
   }
 
-  /** Ends some of the connections at once, in the middle of whatever they carry. */
+  /** Resets some connections in mid-stream. */
   shake(chance: number): void {
     this.#reset(() => Math.random() < chance);
   }
 
-  /** Everything gets through again; what was stalled arrives now. */
+  /** Removes all faults and delivers stalled traffic. */
   heal(): void {
     for (const rule of this.#rules.values()) {
       Object.assign(rule, { cut: false, stalled: false, delayMsMax: 0 });
@@ -237,8 +235,8 @@ export class PeerProxy {
 }
 
 /**
- * Ends a connection with a reset. Where an end is on its way it is only closed: Node.js loses a
- * socket that is reset then, and this process would not end any more.
+ * Resets a connection. One that is already ending is only closed, because Node.js would leak the
+ * socket and the process would never exit.
  */
 const reset = (socket: Socket): void => {
   if (socket.writableEnded) socket.destroy();
@@ -259,7 +257,7 @@ const inodeOf = (local: number, remote: number): string | undefined =>
     )?.[9];
 
 const holdsSocket = (pid: number, inode: string): boolean => {
-  // A process may end, and a descriptor be closed, while this looks.
+  // Processes and descriptors may disappear during the scan.
   try {
     return readdirSync(`/proc/${pid}/fd`).some((name) => {
       try {

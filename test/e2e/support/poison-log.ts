@@ -1,5 +1,4 @@
-// Puts an entry into the logs of stopped nodes that no node would have proposed: past the guard, as
-// a fault of the guard would.
+// Appends an entry directly to the logs of stopped nodes, bypassing the checks before the log.
 
 import { systemEffects } from '#io/effects.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -9,13 +8,13 @@ import { indexAfter } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { openStoppedNode } from '#server/recovery/stopped-node.ts';
 
-/** Never ends, and writes nothing meanwhile. */
+/** A statement that never finishes and writes nothing. */
 export const endless =
   'INSERT INTO t (a) WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 
 /**
- * Ends every log with the same entry, after what the longest of them holds; gives its index. The
- * logs are of nodes that agreed and were stopped one after the other.
+ * Appends the same entry to every log, after the end of the longest, and returns its index. The
+ * logs must not have diverged.
  */
 export const poisonLogs = async (directories: readonly string[], text: string): Promise<number> => {
   const nodes = await Promise.all(

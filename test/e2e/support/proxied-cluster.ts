@@ -1,5 +1,5 @@
-// A cluster of `stockade up` whose nodes reach each other through a proxy only: the addresses in
-// the first entry, and those that nodes tell of themselves, are the proxy's.
+// A `stockade up` cluster whose nodes advertise a proxy's addresses, so that all peer traffic
+// passes through it.
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -58,7 +58,7 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
   };
 };
 
-/** The process with this word on its command line; 0 when there is none. */
+/** The ID of the process with this argument, or 0. */
 const pidWith = (word: string): number => {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   const found = pids.find((pid) => {

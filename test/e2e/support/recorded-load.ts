@@ -1,9 +1,8 @@
-// Clients that write and read registers and lists on all nodes of a real cluster at once, and write
-// down what they saw; afterwards the judge of the simulator looks for an order of everything that
-// one copy could have given.
+// Concurrent clients that read and write registers and lists on all nodes, and record a history for
+// the simulator's linearizability checker.
 //
-// Every write adds its id to a table in the same transaction, so that in the end it is known of
-// each whether it took effect, also of those whose client heard nothing.
+// Every write also inserts its ID in the same transaction, so its outcome can be determined even if
+// the response was lost.
 import assert from 'node:assert/strict';
 import { isLinearizable, type Operation } from '#test/sim/linearizability.ts';
 import { type Input, modelFor } from '#test/sim/workload.ts';
@@ -12,9 +11,9 @@ import type { Answer } from './request.ts';
 
 const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 
-/** A client gives up on an answer then; above every time-out of the server. */
+/** Longer than every server timeout. */
 const answerMsMax = 30_000;
-/** Between two operations of a client, so that a run's history can be judged in a moment. */
+/** The pause between operations keeps the history small enough to check quickly. */
 const pauseMs = 15;
 
 interface Written {
@@ -25,11 +24,11 @@ interface Written {
 interface Recorded {
   readonly key: string;
   readonly operation: Operation<Input, string>;
-  /** Of writes. */
+  /** Writes only. */
   readonly id: string | undefined;
 }
 
-/** What the clients did, for the record of a test. */
+/** Counters for test diagnostics. */
 export interface LoadCounts {
   acknowledged: number;
   read: number;
@@ -54,7 +53,7 @@ export class RecordedLoad {
     this.#clients = clients.map((at) => this.#client(at % cluster.nodeCount));
   }
 
-  /** Makes the tables and starts clients, as many at every node. */
+  /** Creates the tables and starts the same number of clients on every node. */
   static async start(cluster: Cluster, clientsPerNode: number): Promise<RecordedLoad> {
     await cluster.execute(0, [
       'CREATE TABLE cells (k TEXT PRIMARY KEY, v TEXT NOT NULL)',
@@ -74,13 +73,13 @@ export class RecordedLoad {
     );
   }
 
-  /** No client begins anything more; resolves when all have their last answer. */
+  /** Starts no further operations and waits for those in flight. */
   async stop(): Promise<void> {
     this.#running = false;
     await Promise.all(this.#clients);
   }
 
-  /** Stops, and fails unless everything that was seen is what one copy could have answered. */
+  /** Stops the clients and asserts that the history is linearizable. */
   async judge(): Promise<void> {
     await this.stop();
     const done = await this.#idsDone();
@@ -97,7 +96,7 @@ export class RecordedLoad {
     }
   }
 
-  /** What took effect, in the order in which it did. */
+  /** The applied writes, in order. */
   async #idsDone(): Promise<readonly string[]> {
     const rows = await this.#cluster.query(0, 'SELECT id FROM done ORDER BY rowid', 'linearizable');
     return rows.map(([id]) => String(id));
@@ -109,7 +108,7 @@ export class RecordedLoad {
       .filter((one) => one.key === key)
       .flatMap(({ operation, id }) => {
         if (operation.returned !== undefined || id === undefined) return [operation];
-        // Nobody heard of it: it took effect by now, or never will.
+        // The outcome was unknown. By now the write has been applied or never will be.
         return wasDone.has(id) ? [{ ...operation, returned: { at: end, output: undefined } }] : [];
       });
   }
@@ -128,7 +127,7 @@ export class RecordedLoad {
     const body = JSON.stringify([['SELECT v FROM cells WHERE k = ?', key]]);
     const answer = await this.#ask(at, '/db/query?level=linearizable', body);
     const output = valueIn(answer);
-    // A read that nobody heard of changed nothing and tells nothing.
+    // A read without a response does not constrain the history.
     if (output === undefined) return;
     this.counts.read += 1;
     const returned = { at: ++this.#clock, output };

@@ -1,16 +1,14 @@
 // One HTTPS request to a node on loopback, for end-to-end tests.
 import { type Agent, request } from 'node:https';
 
-/** An HTTP answer. */
 export interface Answer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly text: string;
-  /** The body as JSON; undefined when it is none. */
+  /** The parsed body, or undefined if it is not JSON. */
   readonly json: unknown;
 }
 
-/** What a request may carry. */
 export interface AskOptions {
   readonly method?: string;
   readonly body?: string | Buffer;

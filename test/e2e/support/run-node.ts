@@ -1,10 +1,10 @@
-// A node that a test starts and stops by itself, beside a cluster that leaves dead nodes dead.
+// Starts and stops individual nodes of a cluster that runs with --no-restart.
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { TestContext } from 'node:test';
 import { stockadeProgram } from '#test/programs.ts';
 import { eventually } from './cluster.ts';
 
-/** Starts the node of a configuration; it ends with the test. */
+/** Starts a node that is stopped when the test ends. */
 export const startNode = (
   t: Pick<TestContext, 'after'>,
   config: string,
@@ -19,7 +19,7 @@ export const startNode = (
   return child;
 };
 
-/** Ends it with a signal and waits until it is gone. */
+/** Signals a child process and waits for it to exit. */
 export const ended = async (child: ChildProcess, signal: NodeJS.Signals): Promise<void> => {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const gone = new Promise((resolve) => child.once('exit', resolve));
@@ -27,7 +27,7 @@ export const ended = async (child: ChildProcess, signal: NodeJS.Signals): Promis
   await gone;
 };
 
-/** Ends a process that somebody else started and waits until it is gone. */
+/** Signals a process by ID and waits for it to exit. */
 export const endedPid = async (pid: number, signal: NodeJS.Signals): Promise<void> => {
   process.kill(pid, signal);
   await eventually(`process ${pid} is gone`, () => {

@@ -1,9 +1,8 @@
-// A command of `stockade` that goes on running: what it says so far, and a way to wait for more.
+// Runs a long-lived `stockade` command and captures its output.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { stockadeProgram } from '#test/programs.ts';
 import { eventually } from './cluster.ts';
 
-/** A process; `stop` it, or it ends by itself. */
 export class Running {
   readonly #child: ChildProcess;
   readonly #ended: Promise<number | null>;
@@ -24,7 +23,7 @@ export class Running {
       ['--disable-warning=ExperimentalWarning', stockadeProgram, ...words],
       {
         stdio: ['pipe', 'pipe', 'pipe'],
-        // Nothing of this environment: some of it a node refuses to run with.
+        // Do not inherit the environment: a node refuses some variables.
         env: { PATH: '/usr/bin:/bin', ...options.environment },
         ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
       },
@@ -57,12 +56,12 @@ export class Running {
     return this.#stderr;
   }
 
-  /** The exit code; undefined until it has ended and all that it said is here. */
+  /** Undefined until the process has exited and all its output has been read. */
   get code(): number | null | undefined {
     return this.#isOver ? this.#child.exitCode : undefined;
   }
 
-  /** Waits until it says something; fails when it ends before. */
+  /** Waits for matching output. Fails if the process exits first. */
   says(pattern: RegExp): Promise<RegExpExecArray> {
     return eventually(`${String(pattern)} is said`, () => {
       const found = pattern.exec(this.#stdout) ?? pattern.exec(this.#stderr);
@@ -75,17 +74,16 @@ export class Running {
     });
   }
 
-  /** Waits for its end and gives the exit code. */
+  /** Waits for the exit code. */
   ended(): Promise<number | null> {
     return this.#ended;
   }
 
-  /** Sends a signal. */
   kill(signal: NodeJS.Signals): void {
     this.#child.kill(signal);
   }
 
-  /** Ends it and gives the exit code. */
+  /** Stops the process and returns its exit code. */
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
     if (this.#child.exitCode === null && this.#child.signalCode === null) this.#child.kill(signal);
     return this.#ended;

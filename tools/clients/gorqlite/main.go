@@ -1,5 +1,5 @@
-// gorqlite, unchanged, against a running cluster: the argument is the URL of a follower with user
-// and password. What the client cannot do is checked too, for docs/RQLITE.md says so.
+// Runs gorqlite unmodified. The argument is a follower's URL with credentials. Also checks the
+// limitations listed in docs/RQLITE.md.
 package main
 
 import (

@@ -3,7 +3,14 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
-import { executed, queried, readerIn, temporaryDirectory, authorization, writerIn } from './support.ts';
+import {
+  authorization,
+  executed,
+  queried,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from './support.ts';
 
 const opened = (t: TestContext) => {
   const directory = temporaryDirectory(t);
@@ -188,7 +195,7 @@ test('SQL-27 an edit of sqlite_schema that could damage a table or hide code cha
   assert.equal(send("UPDATE sqlite_schema SET sql = '' WHERE name LIKE '%stockade%'"), '[{}]');
 });
 
-test('an FTS4 table keeps to the rowid limit, and reveals which table it shows', (t) => {
+test('an FTS4 table has the rowid limit and reports its content table', (t) => {
   const { reader, send } = opened(t);
   send(
     'CREATE TABLE secret(a); CREATE VIRTUAL TABLE f USING fts4(a); CREATE VIRTUAL TABLE g USING fts4(a, CONTENT="Secret")',

@@ -1,4 +1,4 @@
-// What the tests of the database share: directories, entries, and results as values.
+// Shared fixtures for database tests: directories, writers, readers and log entries.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -19,7 +19,7 @@ import { encodeCommand } from '#protocol/command-codec.ts';
 import { decodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 
-/** A test, or whatever else tidies up at its end. */
+/** A test context, or anything else that runs cleanup callbacks. */
 export interface Ending {
   after(tidy: () => void): unknown;
 }
@@ -27,7 +27,7 @@ export interface Ending {
 /** The real disk, clock and generator. */
 export const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
 
-/** Settings of a writer that captures what entries change; what it cannot fails the test. */
+/** Writer settings for change capture. A capture error fails the test. */
 export const capturing = {
   keptBytes: 256 * 1024 * 1024,
   onProblem: (error: unknown): never => {
@@ -72,17 +72,17 @@ export const writerIn = (
 /** A statement as a test writes it: a text, or a text with its parameters. */
 export type Written = string | readonly [text: string, ...values: readonly Value[]];
 
-/** What a command is made of besides its statements. */
+/** The fields of a command other than its statements. */
 export interface CommandOptions {
   readonly transaction?: boolean;
   readonly schemaIndex?: number;
   readonly render?: number;
   readonly timeMs?: number;
   readonly user?: string;
-  /** As an API server says it that has judged them. */
+  /** Normally set by the API server from the authorization result. */
   readonly changesSchema?: boolean;
   readonly foreignKeys?: boolean;
-  /** A key under which this may be sent again; the digest is of the statements. */
+  /** An idempotency key. Its digest is computed from the statements. */
   readonly key?: string | undefined;
   readonly interactive?: Interactive;
 }
@@ -227,7 +227,7 @@ export const queried = (
   return `[${json.toString('utf8')}]${error === '' ? '' : ` error: ${error}`}`;
 };
 
-/** What the guard says of one text. */
+/** Authorizes a single text. */
 export const authorization = (reader: Reader, text: string): AuthorizationResult => {
   const [only] = reader.authorize({ texts: [text] }).authorizations;
   assert.ok(only);

@@ -1,7 +1,13 @@
-// Which LIMITs in a write are told: those whose rows nothing fixes but the query plan.
+// The warning for writes whose LIMIT selects rows that depend on the query plan.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
+import {
+  authorization,
+  executed,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
 const unordered: readonly string[] = [
   'INSERT INTO log SELECT a FROM t LIMIT 1',
@@ -44,7 +50,7 @@ const ordered: readonly string[] = [
   'DELETE FROM t WHERE id IN (SELECT id FROM t WHERE a > 1 ORDER BY a, id LIMIT 10)',
 ];
 
-test('a write that takes rows by LIMIT without ORDER BY on a unique key is told apart', (t) => {
+test('a write with LIMIT is flagged unless it is ordered by a unique key', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a, x UNIQUE, sure NOT NULL UNIQUE, part NOT NULL, maybe)',

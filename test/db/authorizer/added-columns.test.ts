@@ -1,8 +1,14 @@
-// ALTER TABLE ADD COLUMN where SQLite looks through the rows that are there: in a STRICT table, or
-// with a CHECK, as Django, Rails and SQLAlchemy write them for JSON, enumerations and booleans.
+// ADD COLUMN makes SQLite check existing rows if the table is STRICT or the column has a CHECK.
+// Django, Rails and SQLAlchemy use such checks for JSON, enumerations and booleans.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
+import {
+  authorization,
+  executed,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
 const added = [
   'ALTER TABLE "t" ADD COLUMN "data" text NULL CHECK ((JSON_VALID("data") OR "data" IS NULL))',
@@ -11,7 +17,7 @@ const added = [
   'ALTER TABLE strict ADD COLUMN twice INTEGER NOT NULL AS (2 * id)',
 ];
 
-test('a column with a CHECK, or of a STRICT table, can be added; a row that breaks it is an error', (t) => {
+test('ADD COLUMN works with CHECK and STRICT, and fails if a row violates the check', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, [

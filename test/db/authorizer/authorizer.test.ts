@@ -1,4 +1,4 @@
-// What the guard refuses, in every disguise, and what it lets through.
+// Statements that the authorizer refuses, however they are spelt, and those that it allows.
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -39,7 +39,7 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['SQL-01 ATTACH', "ATTACH '/etc/passwd' AS x"],
   ['SQL-01 ATTACH by a parameter', 'ATTACH ? AS x'],
   ['SQL-01 ATTACH of memory', "ATTACH ':memory:' AS x"],
-  ['SQL-01 ATTACH behind a query', "SELECT 1; ATTACH 'x' AS y"],
+  ['SQL-01 ATTACH after a query', "SELECT 1; ATTACH 'x' AS y"],
   ['SQL-01 EXPLAIN ATTACH', "EXPLAIN ATTACH 'x' AS y"],
   ['SQL-02 DETACH', 'DETACH x'],
   ['SQL-13 VACUUM INTO', "VACUUM INTO '/tmp/stolen'"],
@@ -60,12 +60,12 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['SQL-18 pragma_optimize writes', 'SELECT * FROM pragma_optimize'],
   ['SQL-18 pragma_optimize in a view', 'CREATE VIEW w AS SELECT * FROM pragma_optimize'],
   ['SQL-20 a setting', 'PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 behind semicolons', ';;PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 behind a comment', '/**/PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 behind a line comment', '-- x\nPRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 after semicolons', ';;PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 after a comment', '/**/PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 after a line comment', '-- x\nPRAGMA ignore_check_constraints=ON'],
   ['SQL-20 a comment for a space', 'PRAGMA/**/ignore_check_constraints=ON'],
-  ['SQL-20 behind a form feed', '\fPRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 behind a byte order mark', '\ufeffPRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 after a form feed', '\fPRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 after a byte order mark', '\ufeffPRAGMA ignore_check_constraints=ON'],
   ['SQL-20 of a schema', 'PRAGMA main.ignore_check_constraints=ON'],
   ['SQL-20 in quotes', 'PRAGMA "ignore_check_constraints"=ON'],
   ['SQL-20 in brackets, as a call', 'PRAGMA [ignore_check_constraints](ON)'],
@@ -73,7 +73,7 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['SQL-20 under EXPLAIN', 'EXPLAIN PRAGMA ignore_check_constraints=ON'],
   ['SQL-20 under EXPLAIN QUERY PLAN', 'EXPLAIN QUERY PLAN PRAGMA ignore_check_constraints=ON'],
   ['SQL-20 before a NUL', 'PRAGMA ignore_check_constraints=ON\0'],
-  ['SQL-20 behind a NUL', 'SELECT 1;\0PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 after a NUL', 'SELECT 1;\0PRAGMA ignore_check_constraints=ON'],
   ['SQL-20 in a schema that is attached', 'PRAGMA other.table_info(t)'],
   ['SQL-25 temp_store_directory', "PRAGMA temp_store_directory='/tmp'"],
   ['SQL-27 a root page', 'UPDATE sqlite_schema SET rootpage = 2'],
@@ -99,7 +99,7 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
     'CREATE VIRTUAL TABLE x USING fts4(a, compress=hex, uncompress=hex)',
   ],
   [
-    'our tables as the content of FTS4',
+    'internal tables as the content of FTS4',
     'CREATE VIRTUAL TABLE x USING fts4(a, content=_stockade_meta)',
   ],
   ['a rowid of the sequences', 'UPDATE sqlite_sequence SET rowid = 9223372036854775807'],
@@ -107,35 +107,32 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
     'the schema in the statistics',
     'INSERT INTO sqlite_stat1 SELECT 1, 2, rootpage FROM sqlite_schema',
   ],
-  ['our tables read', 'SELECT * FROM _stockade_meta'],
-  ['our tables read in quotes', 'SELECT * FROM "_STOCKADE_meta"'],
-  ['our tables written', 'DELETE FROM _stockade_meta'],
-  ['our tables dropped', 'DROP TABLE _stockade_state'],
-  ['our names taken', 'CREATE TABLE _stockade_x(a)'],
+  ['internal tables read', 'SELECT * FROM _stockade_meta'],
+  ['internal tables read in quotes', 'SELECT * FROM "_STOCKADE_meta"'],
+  ['internal tables written', 'DELETE FROM _stockade_meta'],
+  ['internal tables dropped', 'DROP TABLE _stockade_state'],
+  ['a reserved name', 'CREATE TABLE _stockade_x(a)'],
   [
-    'our tables as the content of an index',
+    'internal tables as the content of an index',
     "CREATE VIRTUAL TABLE x USING fts5(a, content='_stockade_meta')",
   ],
   ['an unknown module', 'CREATE VIRTUAL TABLE x USING csv(filename)'],
   ['the module dbstat', 'CREATE VIRTUAL TABLE x USING dbstat'],
   ['a function that differs by version, in a write', 'INSERT INTO t(a) SELECT sqlite_version()'],
   ['total_changes in a write', 'INSERT INTO t(a) VALUES(total_changes())'],
-  ['what the build offers, in a write', 'INSERT INTO t(a) SELECT name FROM pragma_function_list'],
+  ['the function list, in a write', 'INSERT INTO t(a) SELECT name FROM pragma_function_list'],
   ['compile options, in a write', 'INSERT INTO t(a) SELECT * FROM pragma_compile_options'],
   [
     'the order of indexes in memory, in a write',
     "DELETE FROM t WHERE a IN (SELECT name FROM pragma_index_list('t'))",
   ],
-  ['the tables of this version, in a write', 'INSERT INTO t(a) SELECT rootpage FROM sqlite_schema'],
-  [
-    'the tables of this version, in a new table',
-    'CREATE TABLE x AS SELECT name FROM sqlite_master',
-  ],
-  ['the build, in a new table', 'CREATE TABLE x AS SELECT name FROM pragma_module_list'],
-  ['how an index stores its text, in a write', 'INSERT INTO t(a) SELECT block FROM ft_data'],
-  ['how an index stores its text, in quotes', 'UPDATE t SET a = (SELECT max(id) FROM "FT_data")'],
-  ['how an index stores its text, behind a view', 'INSERT INTO t(a) SELECT block FROM stored'],
-  ['how an index stores its text, in a trigger', 'INSERT INTO telltale VALUES(1)'],
+  ['sqlite_schema, in a write', 'INSERT INTO t(a) SELECT rootpage FROM sqlite_schema'],
+  ['sqlite_schema, in a new table', 'CREATE TABLE x AS SELECT name FROM sqlite_master'],
+  ['the module list, in a new table', 'CREATE TABLE x AS SELECT name FROM pragma_module_list'],
+  ['a shadow table, in a write', 'INSERT INTO t(a) SELECT block FROM ft_data'],
+  ['a shadow table, in quotes', 'UPDATE t SET a = (SELECT max(id) FROM "FT_data")'],
+  ['a shadow table, through a view', 'INSERT INTO t(a) SELECT block FROM stored'],
+  ['a shadow table, in a trigger', 'INSERT INTO telltale VALUES(1)'],
   ['fts5_locale draws random bytes', "INSERT INTO ft VALUES(fts5_locale('en', 'x'))"],
   ['a default that differs', 'CREATE TABLE x(a DEFAULT (sqlite_source_id()))'],
   ['a repeated column name', 'CREATE TABLE x AS SELECT a, a, a, a, a, A FROM t'],
@@ -150,7 +147,7 @@ for (const [why, text] of refusedTexts) {
     const found = authorization(reader, text);
     assert.equal(found.kind, 'refused', JSON.stringify(found));
     if (found.kind === 'refused') assert.ok(found.hint.length > 0);
-    // The layers behind the guard, by themselves.
+    // The reader must also reject it without the authorizer.
     assert.match(queried(reader, [text]), /^\[\{"error"/);
     assert.equal(reader.intact(), true);
     assert.deepEqual(filesIn(directory), files);
@@ -320,7 +317,7 @@ const allowedTexts: readonly Expected[] = [
 ];
 
 for (const { text, access, rows = false, parameters = 0, reads, writes } of allowedTexts) {
-  test(`allowed, and known what it touches: ${text}`, (t) => {
+  test(`allowed, with the accessed tables reported: ${text}`, (t) => {
     const { reader } = openAuthorizer(t);
     const found = authorization(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));
@@ -337,8 +334,8 @@ for (const { text, access, rows = false, parameters = 0, reads, writes } of allo
   });
 }
 
-test('what SQLite cannot prepare is an error in its words, and a text that only fails stands for it', (t) => {
-  const { reader, directory } = openAuthorizer(t);
+test("a text that cannot be prepared is replaced by one that fails with SQLite's error", (t) => {
+  const { reader } = openAuthorizer(t);
   const texts = {
     'SELECT * FROM nope': 'no such table: nope',
     nonsense: 'near "nonsense": syntax error',
@@ -354,10 +351,9 @@ test('what SQLite cannot prepare is an error in its words, and a text that only 
     assert.equal(found.message, message);
     assert.equal(executed(writer, [found.instead]), JSON.stringify([{ error: message }]));
   }
-  assert.ok(directory);
 });
 
-test('schema statements are in force for later texts of the same request, and for no other', (t) => {
+test('DDL applies only to later texts of the same request', (t) => {
   const { reader } = openAuthorizer(t);
   const texts = ['CREATE TABLE n(a)', 'INSERT INTO n VALUES(1)', 'DROP TABLE n', 'SELECT * FROM n'];
   const kinds = reader.authorize({ texts }).authorizations.map(({ kind }) => kind);
@@ -365,7 +361,7 @@ test('schema statements are in force for later texts of the same request, and fo
   assert.equal(authorization(reader, 'SELECT * FROM n').kind, 'error');
 });
 
-test('verdicts follow the schema that the writer changes', (t) => {
+test('authorization follows schema changes by the writer', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
@@ -377,7 +373,7 @@ test('verdicts follow the schema that the writer changes', (t) => {
   assert.equal(authorizations[0]?.kind, 'allowed');
 });
 
-test('a schema that the guard cannot load is not judged: everything is refused, with its name', () => {
+test('if the schema cannot be loaded, the refusal names the invalid object', () => {
   const schema = [{ type: 'table', name: 'odd', sql: 'CREATE TABLE odd(a) NONSENSE' }];
   const authorizer = new Authorizer(schema);
   const [found] = authorizer.authorize({ texts: ['SELECT 1'] });
@@ -386,7 +382,7 @@ test('a schema that the guard cannot load is not judged: everything is refused, 
   assert.match(found.reason, /odd/);
 });
 
-test('full-text and R-tree tables, sequences and statistics load into the guard', (t) => {
+test('the authorizer loads full-text and R-tree tables, sequences and statistics', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, [
@@ -408,11 +404,11 @@ test('full-text and R-tree tables, sequences and statistics load into the guard'
     assert.equal(authorization(reader, text).kind, 'allowed', text);
   }
   assert.equal(authorization(reader, 'SELECT * FROM late').kind, 'error');
-  // What belongs to the full-text index itself is written by nobody else.
+  // Only the index itself may write to its shadow tables.
   assert.notEqual(authorization(reader, 'DELETE FROM ft_data').kind, 'allowed');
 });
 
-test('what SQLAlchemy asks of a new connection and of a table is answered as by SQLite, and leaves the reader as it was', (t) => {
+test("SQLAlchemy's introspection pragmas work and leave the reader unchanged", (t) => {
   const { reader } = openAuthorizer(t);
   assert.equal(
     queried(reader, ['PRAGMA read_uncommitted']),

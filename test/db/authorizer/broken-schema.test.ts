@@ -1,13 +1,19 @@
-// A schema that the guard cannot make stops everything: nothing may bring one about, and there is a
-// way out of one that is there.
+// A schema that the authorizer cannot load blocks all statements. It must be impossible to create
+// one, and possible to repair one that exists.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
+import {
+  authorization,
+  executed,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
-test('a table that has the name of what an index without content would keep is no harm', (t) => {
+test('a table with the name of an unused shadow table is harmless', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  // As an earlier version let through; since then every statement was refused, DROP as well.
+  // Sent directly to the writer, because the authorizer would refuse it.
   executed(writer, [
     'CREATE TABLE ft_content(a)',
     "CREATE VIRTUAL TABLE ft USING fts5(a, content='')",
@@ -20,7 +26,7 @@ test('a table that has the name of what an index without content would keep is n
   }
 });
 
-test('a virtual table may not take a table of a user for its own', (t) => {
+test('a virtual table cannot claim a user table as a shadow table', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), [
     'CREATE TABLE ft_content(a)',
@@ -39,7 +45,7 @@ test('a virtual table may not take a table of a user for its own', (t) => {
 
 const doubled = (at: number): string => `c${at} AS (c${at - 1} + c${at - 1})`;
 
-test('columns upon columns are refused before their table cannot be read any longer', (t) => {
+test('nested generated columns are refused before their table becomes unreadable', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(c0)', 'CREATE TABLE u(a)']);
@@ -52,7 +58,7 @@ test('columns upon columns are refused before their table cannot be read any lon
     ).join('; ');
   assert.equal(authorization(reader, add(13, 13)).kind, 'allowed');
   assert.equal(authorization(reader, add(13, 17)).kind, 'refused');
-  // Whoever has such a table gets rid of it, and can do nothing else before.
+  // If such a table exists, dropping it is the only statement allowed.
   for (let at = 13; at < 23; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
   for (const text of ['SELECT * FROM u', 'DROP TABLE u', 'DROP TABLE t; DROP TABLE u']) {
     const found = authorization(reader, text);

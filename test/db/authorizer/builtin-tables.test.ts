@@ -1,16 +1,16 @@
-// A table of a user would hide SQLite's table-valued function of the same name, from this program
-// too: CREATE TABLE pragma_table_info(x) stopped every writer. Behind `temp.` nothing can hide one.
+// A user table hides the table-valued function of the same name, also from internal queries: CREATE
+// TABLE pragma_table_info(x) could stop every writer. The `temp.` prefix avoids this.
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import {
+  authorization,
   capturing,
   executed,
   queried,
   readerIn,
   temporaryDirectory,
-  authorization,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -24,7 +24,7 @@ const names = [
   'json_each',
 ];
 
-test('the guard lets nothing take such a name', (t) => {
+test('the names of table-valued functions are reserved', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), ['CREATE TABLE t(a)']);
   const reader = readerIn(t, directory);
@@ -42,7 +42,7 @@ test('the guard lets nothing take such a name', (t) => {
   assert.equal(authorization(reader, uses).kind, 'allowed');
 });
 
-test('a log that has such tables already is applied, read and hashed, and they can go', (t) => {
+test('existing tables with reserved names do not break writes, reads, hashing or DROP', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory, { changes: capturing });
   const tables = [...names, 't'].map((name) => `CREATE TABLE ${name}(a)`);
@@ -62,9 +62,9 @@ test('a log that has such tables already is applied, read and hashed, and they c
   }
 });
 
-test('the sources ask for each of them behind `temp.`', () => {
+test('internal queries qualify table-valued functions with `temp.`', () => {
   const bare = /(?:FROM|JOIN|,)\s+(?:pragma_\w+|jsonb?_(?:each|tree)\()/;
-  const files = globSync(join(import.meta.dirname, '../../src/db/**/*.ts'));
+  const files = globSync(join(import.meta.dirname, '../../../src/db/**/*.ts'));
   assert.ok(files.length > 0);
   for (const file of files)
     assert.equal(bare.exec(readFileSync(file, 'utf8'))?.[0], undefined, file);

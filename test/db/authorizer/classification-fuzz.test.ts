@@ -1,4 +1,4 @@
-// Random statements against the classifier, judged by the authorizer of SQLite itself.
+// Compares the classification of random statements with SQLite's authorizer callback.
 import assert from 'node:assert/strict';
 import { constants, DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import { fc } from '#test/steady-draws.ts';
 const schema = `CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE TABLE u(a UNIQUE);
   CREATE VIEW v AS SELECT a FROM t; CREATE INDEX i ON t(a);`;
 
-// Words of statements, allowed and not: what stands between them is drawn.
+// Each space is replaced by a random separator.
 const samples: readonly string[] = [
   'SELECT a FROM t WHERE id = ?',
   'SELECT * FROM v , u WHERE "t" . a = :n',
@@ -104,8 +104,8 @@ const never = new Set<number>([
   constants.SQLITE_SAVEPOINT,
 ]);
 
-/** What SQLite itself says a text does; undefined when it cannot be prepared. */
-const actionsOf = (database: DatabaseSync, parsed: string): readonly number[] | undefined => {
+/** The actions that SQLite reports for a text; undefined if it cannot be prepared. */
+const actionsOf = (database: DatabaseSync, sql: string): readonly number[] | undefined => {
   const actions: number[] = [];
   database.setAuthorizer((action, _first, second) => {
     actions.push(action);
@@ -113,7 +113,7 @@ const actionsOf = (database: DatabaseSync, parsed: string): readonly number[] | 
     return constants.SQLITE_OK;
   });
   try {
-    database.prepare(parsed);
+    database.prepare(sql);
     return actions;
   } catch {
     return undefined;
@@ -135,7 +135,7 @@ const check = (
   if (parsed.explained && statementRuleOf(parsed.verb)?.access === 'connection') return true;
   if (parsed.verb !== 'PRAGMA')
     assert.ok(!actions.some((action) => never.has(action)), parsed.text);
-  // Throws when the text holds more statements than this one: then it was split wrongly.
+  // Throws if the text was split wrongly and contains a second statement.
   const statement = engine.prepare(parsed.text);
   if (parsed.access === 'read') {
     assert.ok((statement.readonly || parsed.explained) && statement.reader, parsed.text);
@@ -149,7 +149,7 @@ const check = (
     );
   }
   assert.notEqual(parsed.access, 'unknown', parsed.text);
-  // As many parameters as SQLite counts: it binds exactly these.
+  // Binding fails unless SQLite found the same parameters.
   const values: Record<string, number> = {};
   let anonymous = 0;
   for (const name of parsed.parameters) {
@@ -162,7 +162,7 @@ const check = (
   return true;
 };
 
-test('SQL-40 what the tokens say of a statement is never less than what SQLite does with it', (t) => {
+test('SQL-40 classification never understates what a statement does', (t) => {
   const oracle = new DatabaseSync(':memory:');
   oracle.exec(schema);
   const engine = new Database(':memory:');
@@ -182,6 +182,6 @@ test('SQL-40 what the tokens say of a statement is never less than what SQLite d
     }),
     { numRuns: 20_000 },
   );
-  // The fuzz is worth something only while a good part of what it draws is accepted.
+  // The test is meaningful only if many statements are accepted.
   assert.ok(accepted > 2000, String(accepted));
 });

@@ -1,9 +1,15 @@
-// A full-text index with `content=` shows what is in another table: reading it is reading that one.
+// Table access through full-text indexes with external content.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
+import {
+  authorization,
+  executed,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
-test('who reads a full-text index reads the table or the view that it takes its text from', (t) => {
+test('reading a full-text index counts as reading its content table or view', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), [
     'CREATE TABLE secret(id INTEGER PRIMARY KEY, text)',
@@ -14,7 +20,7 @@ test('who reads a full-text index reads the table or the view that it takes its 
     "CREATE VIRTUAL TABLE ft USING fts5(text, content='Secret', content_rowid='id')",
     'CREATE VIRTUAL TABLE bare USING fts5(text, content=secret, content_rowid=id)',
     'CREATE VIRTUAL TABLE seen USING FTS5(text, Content = "some view", content_rowid=id)',
-    // SQLite takes the beginning of the word.
+    // FTS5 accepts a prefix of the option name.
     'CREATE VIRTUAL TABLE short USING fts5(text, c=secret, content_rowid=id)',
     'CREATE VIEW over AS SELECT text FROM ft',
   ]);

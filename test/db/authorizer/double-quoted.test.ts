@@ -1,5 +1,4 @@
-// The switch for strings in double quotes: what becomes a string, what stays a name, and that the
-// judged text is the one that runs.
+// The doubleQuotedStrings option: which tokens become strings and which remain identifiers.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
@@ -15,7 +14,11 @@ const opened = (t: TestContext): { readonly reader: Reader; readonly writer: Wri
   return { writer, reader: readerIn(t, directory) };
 };
 
-const authorized = (reader: Reader, text: string, doubleQuotedStrings = true): AuthorizationResult => {
+const authorized = (
+  reader: Reader,
+  text: string,
+  doubleQuotedStrings = true,
+): AuthorizationResult => {
   const [authorization] = reader.authorize({ texts: [text], doubleQuotedStrings }).authorizations;
   assert.ok(authorization);
   return authorization;
@@ -28,7 +31,7 @@ const strings: readonly (readonly [text: string, instead: string])[] = [
   ['UPDATE t SET a = "x" WHERE "b" = "y"', "UPDATE t SET a = 'x' WHERE \"b\" = 'y'"],
   ['SELECT "zz", "zz" FROM t', "SELECT 'zz', 'zz' FROM t"],
   ['SELECT a, "x" AS "x" FROM t', 'SELECT a, \'x\' AS "x" FROM t'],
-  // One word, a text in one place and a column in another.
+  // The same word is a string in one place and a column in another.
   ['SELECT "x", (SELECT "x" FROM u) FROM t', 'SELECT \'x\', (SELECT "x" FROM u) FROM t'],
   ['DELETE FROM t WHERE a = ""', "DELETE FROM t WHERE a = ''"],
   ['INSERT INTO t VALUES(?, "é;--")', "INSERT INTO t VALUES(?, 'é;--')"],
@@ -48,12 +51,12 @@ const strings: readonly (readonly [text: string, instead: string])[] = [
 ];
 
 for (const [text, instead] of strings) {
-  test(`with the switch on ${text} is judged and proposed as ${instead}`, (t) => {
+  test(`${text} is rewritten to ${instead}`, (t) => {
     const { reader } = opened(t);
     const found = authorized(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));
     assert.equal(found.instead, instead);
-    // What goes into the log needs no switch.
+    // The logged text does not depend on the option.
     assert.equal(authorized(reader, instead, false).kind, 'allowed');
     assert.equal(authorized(reader, text, false).kind, 'error');
   });
@@ -70,7 +73,7 @@ const errors = [
 ];
 
 for (const text of errors) {
-  test(`with the switch on it is what it was without: ${text.slice(0, 80)}`, (t) => {
+  test(`the option does not change the error for: ${text.slice(0, 80)}`, (t) => {
     const { reader } = opened(t);
     const found = authorized(reader, text);
     assert.deepEqual(found, authorized(reader, text, false));
@@ -78,7 +81,7 @@ for (const text of errors) {
   });
 }
 
-test('texts that prepare as they are stay as they are', (t) => {
+test('valid texts are not rewritten', (t) => {
   const { reader } = opened(t);
   for (const text of ['SELECT "a" FROM t', "SELECT 'x'", 'SELECT a AS "zz" FROM t ORDER BY "zz"']) {
     const found = authorized(reader, text);
@@ -87,7 +90,7 @@ test('texts that prepare as they are stay as they are', (t) => {
   }
 });
 
-test('what a string hides is judged again: no name that is denied comes through', (t) => {
+test('rewriting does not bypass authorization', (t) => {
   const { reader } = opened(t);
   for (const text of [
     'SELECT "x" FROM _stockade_meta',
@@ -113,7 +116,7 @@ test('strings in views, triggers and added columns are stored with single quotes
   }
 });
 
-test('the error of a statement with a string is its real one', (t) => {
+test('an unrelated error is reported instead of the double-quoted string', (t) => {
   const found = authorized(opened(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
   assert.equal(found.kind === 'error' && found.message, 'no such column: nope');
 });

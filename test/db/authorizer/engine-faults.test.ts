@@ -1,15 +1,15 @@
-// Faults of SQLite by which statements spoil a sound file, or compute with the wrong functions.
+// SQLite bugs that corrupt a valid file or bypass the deterministic functions.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import {
+  authorization,
   effects,
   executed,
   queried,
   readerIn,
   temporaryDirectory,
-  authorization,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -29,7 +29,7 @@ const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE, b); CREATE TABLE
 const trigger = (when: string, body: string): string =>
   `CREATE TRIGGER "${when}" ${when} BEGIN ${body}; END`;
 
-test('an upsert whose BEFORE trigger may take its row away is refused: it broke the tree', (t) => {
+test('an upsert is refused if a BEFORE trigger may delete or move its row', (t) => {
   for (const body of [
     'DELETE FROM t WHERE id = old.id',
     'DELETE FROM t',
@@ -42,7 +42,7 @@ test('an upsert whose BEFORE trigger may take its row away is refused: it broke 
   }
 });
 
-test('not one with triggers that check, stamp and log', (t) => {
+test('an upsert is allowed if its triggers neither delete nor move rows of its table', (t) => {
   const { kindOf } = opened(t, [
     table,
     trigger('BEFORE UPDATE ON t', "SELECT RAISE(ABORT, 'no') WHERE new.b < 0; DELETE FROM u"),
@@ -51,7 +51,7 @@ test('not one with triggers that check, stamp and log', (t) => {
   assert.equal(kindOf(upsert), 'allowed');
 });
 
-test('what SQLite would check with its own functions, or could not fill, is refused', (t) => {
+test('DDL that would use built-in functions or store inconsistent values is refused', (t) => {
   const { kindOf } = opened(t, [table, 'CREATE TABLE g(a, e AS (exp(a)))']);
   for (const text of [
     'ALTER TABLE t ADD CHECK (random() > 0)',
@@ -75,7 +75,7 @@ test('what SQLite would check with its own functions, or could not fill, is refu
   }
 });
 
-test('the CHECK of an added column has the random numbers of its entry', (t) => {
+test('random() in the CHECK of an added column is deterministic', (t) => {
   const results = Array.from({ length: 12 }, () => {
     const { writer } = opened(t, ['CREATE TABLE t(a); INSERT INTO t VALUES (1)']);
     return executed(writer, ['ALTER TABLE t ADD b CHECK (random() > 0)']);
@@ -83,7 +83,7 @@ test('the CHECK of an added column has the random numbers of its entry', (t) => 
   assert.equal(new Set(results).size, 1);
 });
 
-/** The action of the foreign key changes the row that is updated; its entry outlives it. */
+/** The foreign key action changes the row being updated, which leaves a stale index entry. */
 const staleIndex = [
   `CREATE TABLE t(id INTEGER PRIMARY KEY, name UNIQUE, parent REFERENCES t ON DELETE SET NULL, x);
    CREATE INDEX i ON t(x) WHERE parent IS NULL; CREATE TABLE u(a)`,
@@ -91,29 +91,31 @@ const staleIndex = [
   "UPDATE OR REPLACE t SET name = 'a' WHERE id = 2",
   'DELETE FROM t WHERE id = 2',
 ];
-const meetsIt = 'INSERT INTO u SELECT name FROM t WHERE x = 0 AND parent IS NULL';
+const readsStaleEntry = 'INSERT INTO u SELECT name FROM t WHERE x = 0 AND parent IS NULL';
 
-test('a request that meets a stale index in a sound file is refused, and REINDEX repairs it', (t) => {
+test('a request that finds a stale index entry is refused, and REINDEX repairs the index', (t) => {
   const { writer } = opened(t, staleIndex);
   executed(writer, ['INSERT INTO u VALUES (1)']);
-  for (const texts of [['DELETE FROM u', meetsIt], [meetsIt]]) {
+  for (const texts of [['DELETE FROM u', readsStaleEntry], [readsStaleEntry]]) {
     assert.throws(() => executed(writer, texts), { code: 'statement_refused', message: /index/ });
   }
-  const mended = executed(writer, ['REINDEX t', meetsIt, 'DELETE FROM u']);
-  assert.equal(mended, '[{},{},{"rows_affected":2}]');
+  const repaired = executed(writer, ['REINDEX t', readsStaleEntry, 'DELETE FROM u']);
+  assert.equal(repaired, '[{},{},{"rows_affected":2}]');
 });
 
-test('where a page is damaged as well, the writer stops as ever', (t) => {
+test('the writer stops if a page is corrupt as well as the index', (t) => {
   const { directory, writer } = opened(t, [...staleIndex, "CREATE TABLE v AS SELECT 'in ' || 'v'"]);
   writer.close();
   const path = currentDatabaseFiles(directory, effects.files).database;
   const bytes = readFileSync(path);
   const page = bytes.indexOf('in v') & ~4095;
   writeFileSync(path, bytes.fill(0xff, page, page + 4096));
-  assert.throws(() => executed(writerIn(t, directory), [meetsIt]), { code: 'storage_failed' });
+  assert.throws(() => executed(writerIn(t, directory), [readsStaleEntry]), {
+    code: 'storage_failed',
+  });
 });
 
-test('a REPLACE whose foreign keys write to its own table is refused where SQLite cannot do it', (t) => {
+test('a REPLACE is refused if its foreign key actions would invalidate its cursor', (t) => {
   const schema = [table, 'CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)'];
   const replace = 'REPLACE INTO t(a) VALUES (1), (2)';
   const texts = [
@@ -131,7 +133,7 @@ test('a REPLACE whose foreign keys write to its own table is refused where SQLit
   assert.equal(kindsWith('DELETE FROM u'), 'allowed allowed allowed allowed');
 });
 
-test('a frequent DELETE that misses an entry of an index leaves nothing, as a rare one', (t) => {
+test('a cached DELETE that fails on a missing index entry is rolled back completely', (t) => {
   const { directory, writer } = opened(t, [
     `${table}; CREATE INDEX i ON t(b); CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)`,
     trigger('AFTER DELETE ON c', 'UPDATE t SET b = 1'),
@@ -146,7 +148,7 @@ test('a frequent DELETE that misses an entry of an index leaves nothing, as a ra
   assert.match(found, /\[\[2\]\]/);
 });
 
-test('an UPDATE that replaces the parent of its own row is refused, without any trigger too', (t) => {
+test('an UPDATE that replaces its own parent row is refused, even without triggers', (t) => {
   for (const [or, clause, kind] of [
     ['OR REPLACE', '', ''],
     ['OR REPLACE', '', 'WITHOUT ROWID'],
@@ -168,7 +170,7 @@ test('an UPDATE that replaces the parent of its own row is refused, without any 
   }
 });
 
-test('of added columns, those are refused whose index would not survive a DROP COLUMN', (t) => {
+test('an added column is refused exactly if DROP COLUMN would corrupt its index', (t) => {
   const wide = '9007199254740993';
   for (const column of [
     ...[wide, `-${wide}`, `' ${wide}'`, `"${wide}"`, '0x20000000000001', '9_007_199_254_740_993']
@@ -190,7 +192,7 @@ test('of added columns, those are refused whose index would not survive a DROP C
   }
 });
 
-test('no REPLACE meets what a computed condition has left in a partial UNIQUE index', (t) => {
+test('REPLACE is refused on a partial UNIQUE index with a computed condition', (t) => {
   const replace = 'REPLACE INTO s(id, a, u, h) VALUES (2, 7, 9, 0.5)';
   const texts = [
     replace,
@@ -201,15 +203,18 @@ test('no REPLACE meets what a computed condition has left in a partial UNIQUE in
     "UPDATE s SET t = replace(t, 'a', 'b'), u = 2",
   ];
   const computed = [
-    ...[
-      "typeof(h) = 'real'",
-      "h || '' = '1.0'",
-      'h / 2 > 0',
-      'g > 0',
-      'a > 0 AND s."G" > 0',
-      "s.'g'",
-    ],
-    ...['t IN (h)', '+h = t', '-h < 0', "h LIKE '%.0'", 'CAST(h AS TEXT) = t', 'rowid > 1'],
+    "typeof(h) = 'real'",
+    "h || '' = '1.0'",
+    'h / 2 > 0',
+    'g > 0',
+    'a > 0 AND s."G" > 0',
+    "s.'g'",
+    't IN (h)',
+    '+h = t',
+    '-h < 0',
+    "h LIKE '%.0'",
+    'CAST(h AS TEXT) = t',
+    'rowid > 1',
   ];
   const plain = [
     'h IS NOT NULL',

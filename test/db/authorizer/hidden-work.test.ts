@@ -1,7 +1,13 @@
-// What a full-text index does for a write without SQLite's authorizer reporting it.
+// Work of full-text indexes that SQLite's authorizer callback does not report.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
+import {
+  authorization,
+  executed,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
 const kindsUnder = (t: TestContext, schema: readonly string[]): ((text: string) => string) => {
   const directory = temporaryDirectory(t);
@@ -10,7 +16,7 @@ const kindsUnder = (t: TestContext, schema: readonly string[]): ((text: string) 
   return (text) => authorization(reader, text).kind;
 };
 
-test('an index of another index does not fetch the number of its cursor for a write', (t) => {
+test('a write cannot read a cursor id through the external content of another index', (t) => {
   const kind = kindsUnder(t, [
     'CREATE TABLE sink(a)',
     'CREATE VIRTUAL TABLE f USING fts5(x)',
@@ -28,7 +34,7 @@ test('an index of another index does not fetch the number of its cursor for a wr
   assert.equal(kind('INSERT INTO sink SELECT x FROM honest'), 'allowed');
 });
 
-test('what would leave a full-text index different on replicas is refused', (t) => {
+test('full-text writes that would differ between replicas are refused', (t) => {
   const kind = kindsUnder(t, [
     'CREATE TABLE o(a)',
     'CREATE VIRTUAL TABLE f USING fts5(a)',

@@ -1,10 +1,16 @@
-// Names that passed the guard and then stopped writers, made replicas differ or spoilt snapshots.
+// Names that could stop writers, make replicas differ or invalidate snapshots.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
-import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
+import {
+  authorization,
+  executed,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
 const opened = (t: TestContext, schema: string) => {
   const directory = temporaryDirectory(t);
@@ -13,7 +19,7 @@ const opened = (t: TestContext, schema: string) => {
   return { writer, reader: readerIn(t, directory) };
 };
 
-test('a trigger that has the name of a table is judged with the writes that fire it', (t) => {
+test('a trigger named after a table is authorized with the writes that fire it', (t) => {
   const { reader } = opened(
     t,
     `CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT);
@@ -23,7 +29,7 @@ test('a trigger that has the name of a table is judged with the writes that fire
   assert.equal(authorization(reader, 'DROP TRIGGER t').kind, 'allowed');
 });
 
-const authorizations = [
+const cases = [
   ['refused', 'ALTER TABLE t ADD "true" DEFAULT 0'],
   ['refused', "ALTER TABLE t RENAME a TO 'FALSE'"],
   ['allowed', 'ALTER TABLE t ADD COLUMN b DEFAULT true'],
@@ -37,7 +43,7 @@ const authorizations = [
   ['refused', 'CREATE TABLE u AS SELECT g.* FROM t z, (t a, t b, t c, t d, t e, t f, t g)'],
 ] as const;
 
-for (const [kind, text] of authorizations) {
+for (const [kind, text] of cases) {
   test(`${kind}: ${text}`, (t) => {
     const { reader } = opened(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, É)');
     assert.equal(authorization(reader, text).kind, kind);
@@ -45,14 +51,14 @@ for (const [kind, text] of authorizations) {
   });
 }
 
-test('a view named as a shadow table does not take the guard off rowids', (t) => {
+test('a view named like a shadow table does not disable the rowid limit', (t) => {
   const schema =
     'CREATE VIEW f_docsize AS SELECT 1; CREATE VIRTUAL TABLE f USING fts5(a, columnsize=0)';
   const insert = 'INSERT INTO f(rowid) VALUES(9223372036854775807)';
   assert.match(executed(opened(t, schema).writer, [insert]), /rowid_space_exhausted/);
 });
 
-test('a snapshot may hold a view whose tables came to share the name of a column', (t) => {
+test('a snapshot may contain a view whose tables now share a column name', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   t.after(() => engine.close());
   engine.execute(`CREATE TABLE t(a); CREATE TABLE u(b); CREATE VIEW v AS SELECT * FROM t, u;

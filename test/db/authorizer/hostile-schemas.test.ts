@@ -1,4 +1,4 @@
-// Schemas and requests that got past the guard, or that passed it and spoilt something else.
+// Schemas and requests that try to evade the authorizer, or to break hashing and backups.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -6,7 +6,7 @@ import { eventsIn } from '#test/db/changes/events.ts';
 import { Replicas } from '#test/db/fuzz/replicas.ts';
 import { fuzzSchema } from '#test/db/fuzz/schema-fuzz.ts';
 import { converted, fileOf } from '#test/db/load/support.ts';
-import { queried, authorization } from '#test/db/support.ts';
+import { authorization, queried } from '#test/db/support.ts';
 
 const made = (t: TestContext, ...requests: readonly string[]): Replicas => {
   const replicas = new Replicas(t, true);
@@ -25,7 +25,7 @@ const child = 'CREATE TABLE p(a PRIMARY KEY); CREATE TABLE c(a REFERENCES p ON D
 const onCascade = `${child}; CREATE TRIGGER g AFTER DELETE ON c BEGIN
   INSERT INTO t SELECT rootpage FROM sqlite_schema; END`;
 
-const sound: Readonly<Record<string, readonly string[]>> = {
+const validSchemas: Readonly<Record<string, readonly string[]>> = {
   'a generated column that fails': [
     'CREATE INDEX i ON t(a); ALTER TABLE t ADD c TEXT AS (json(a))',
   ],
@@ -59,7 +59,7 @@ const sound: Readonly<Record<string, readonly string[]>> = {
   'a child whose name comes first': [child, 'INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)'],
 };
 
-for (const [name, requests] of Object.entries(sound)) {
+for (const [name, requests] of Object.entries(validSchemas)) {
   test(`hash, snapshot, backup and dump work with ${name}`, (t) => made(t, ...requests).check());
 }
 
@@ -88,7 +88,7 @@ for (const [before, text, why] of refusals) {
   });
 }
 
-test('what fails on the schema-only database behind a foreign key or an index does not run', (t) => {
+test('a statement fails if a cascaded trigger or a content view cannot be prepared', (t) => {
   const { reader } = made(
     t,
     `${child}; CREATE TRIGGER g AFTER DELETE ON c BEGIN SELECT 1 FROM missing; END`,
@@ -103,13 +103,13 @@ for (const [options, damage] of [
   ["a, c=''", "UPDATE f_data SET block = x'00000000ffffffff' WHERE id = 10"],
   ['a, c=t', 'DELETE FROM f_data WHERE id > 10'],
 ] as const) {
-  test(`a file is not loaded behind ${damage}`, (t) => {
+  test(`loading a file fails after ${damage}`, (t) => {
     const filled = `CREATE TABLE t(a); ${index(options)}; INSERT INTO f(rowid, a) VALUES (1, 'x')`;
     assert.throws(() => converted(t, fileOf(t, `${filled}; ${damage}`)), { code: 'bad_request' });
   });
 }
 
-test('a dump fills an index of a view', (t) => {
+test('a dump rebuilds a full-text index whose content is a view', (t) => {
   const view = "CREATE VIEW v AS SELECT t.rowid AS rowid, a FROM t, json_each('[1]')";
   const replicas = new Replicas(t);
   const dump = made(t, view, index('a, c=v')).dump();
@@ -122,8 +122,8 @@ test('a dump that would not load is refused', (t) => {
   assert.throws(() => made(t, 'ALTER TABLE t ADD c AS (json(a))').dump(), /generated column/);
 });
 
-test('views that take for ever to prepare hold up nobody who does not use them', (t) => {
-  // From the top down: each is of what is not there yet.
+test('views that are slow to prepare do not delay unrelated statements', (t) => {
+  // Created from the top down, so that each refers to a view that does not exist yet.
   const views = times(
     15,
     (at) => `CREATE VIEW v${at} AS SELECT x.a FROM v${at + 1} x, v${at + 1} y`,
@@ -161,8 +161,10 @@ for (const [end, reads] of [
   ['nonsense', ['mine', 't']],
   ['DETACH x', ['t']],
 ] as const) {
-  test(`later texts see only what will run of a text that ends in ${end}`, (t) => {
-    const { authorizations } = made(t).reader.authorize({ texts: [`${swap}; ${end}`, 'SELECT a FROM t'] });
+  test(`later texts see only the DDL that will run from a text ending in ${end}`, (t) => {
+    const { authorizations } = made(t).reader.authorize({
+      texts: [`${swap}; ${end}`, 'SELECT a FROM t'],
+    });
     assert.deepEqual(authorizations[1]?.kind === 'allowed' && authorizations[1].reads, reads);
   });
 }
@@ -171,7 +173,7 @@ for (const first of [
   'CREATE TABLE v AS SELECT json(a) AS a FROM t',
   'UPDATE t SET a = json(a); CREATE TABLE v(a)',
 ]) {
-  test(`nothing runs behind a change of the schema that is not made: ${first}`, (t) => {
+  test(`no statement runs after DDL that failed or was skipped: ${first}`, (t) => {
     const replicas = made(t);
     const view = 'CREATE VIEW IF NOT EXISTS v AS SELECT rootpage AS a FROM sqlite_schema';
     const results = replicas.send([first, view, 'INSERT INTO t SELECT a FROM v']);
@@ -180,21 +182,21 @@ for (const first of [
   });
 }
 
-test('other failures stop nothing', (t) => {
+test('failures that do not affect authorization do not stop the request', (t) => {
   const texts = ['CREATE TABLE t(a)', 'UPDATE t SET a = json(a)', 'CREATE TABLE u(a)'];
   assert.match(made(t).send(texts), /already exists"\},\{"error":"malformed JSON"\},\{\}\]/);
 });
 
-test('rowids of a full-text index stay guarded behind ALTER TABLE in one transaction', (t) => {
+test('the rowid limit of a full-text index holds after ALTER TABLE in the same transaction', (t) => {
   const texts = ['ALTER TABLE t ADD b', 'INSERT INTO f(rowid) VALUES (9223372036854775807)'];
   assert.match(made(t, index('a')).send(texts, true), /rowid_space_exhausted/);
 });
 
-test('random schemas of hostile names', async () => {
+test('replicas and backups stay consistent under random schemas with hostile names', async () => {
   for (let seed = 1; seed <= 8; seed += 1) assert.equal(await fuzzSchema(seed), undefined);
 });
 
-test('what honest applications send stays allowed', (t) => {
+test('typical application statements remain allowed', (t) => {
   const replicas = made(
     t,
     'CREATE TABLE p(a INTEGER PRIMARY KEY); CREATE TABLE c(a REFERENCES p DEFERRABLE INITIALLY DEFERRED)',
@@ -215,7 +217,7 @@ test('what honest applications send stays allowed', (t) => {
   }
 });
 
-test('a counter that was used up spoils no backup and no dump', async (t) => {
+test('an exhausted AUTOINCREMENT sequence does not break backups or dumps', async (t) => {
   const replicas = made(t, 'CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)');
   replicas.send(
     times(

@@ -1,4 +1,4 @@
-// Plain CREATEs spare the writer its looks at the whole schema: nothing may show that.
+// The writer skips its full schema scan after a plain CREATE. This must not affect results.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rowidEnd } from '#db/determinism/rowid-space.ts';
@@ -24,7 +24,7 @@ const statements = [
   `INSERT INTO t(id) VALUES (${rowidEnd})`,
 ];
 
-test('CREATEs in a row come to what they do with a restart behind each', (context) => {
+test('consecutive CREATEs give the same results with and without restarts between them', (context) => {
   const [together, apart] = [temporaryDirectory(context), temporaryDirectory(context)];
   const results = executed(writerIn(context, together), statements);
   const each = statements.map((statement) => {
@@ -39,7 +39,7 @@ test('CREATEs in a row come to what they do with a restart behind each', (contex
   assert.equal(hashOf(together), hashOf(apart));
 });
 
-test('a table has its guards at once, also where one of its name was undone', (context) => {
+test('a new table has the rowid limit at once, even if one of that name was rolled back', (context) => {
   const writer = writerIn(context, temporaryDirectory(context));
   for (const columns of ['a', 'rowid, b']) {
     const both = [`CREATE TABLE t(${columns})`, `INSERT INTO t(oid) VALUES (${rowidEnd})`];

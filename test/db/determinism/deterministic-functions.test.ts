@@ -1,4 +1,4 @@
-// Functions whose answer depends on more than their arguments: fixed vectors for all replicas.
+// The writer's replacements for time, random and math functions.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
@@ -57,7 +57,7 @@ const vectors = {
   stream: 'b5a18cdbb12f851a9860e2355635fc6c8003b4f46ed788b9d36dc568de7b4d4ec1a66f364a2304d0',
 };
 
-test('random numbers are a function of seed, statement and call: fixed vectors of version 1', (t) => {
+test('random() and randomblob() match fixed vectors for seed, statement and call', (t) => {
   const { row } = deterministic(t);
   const hex = (value: SqlValue | undefined): string =>
     value instanceof Uint8Array ? Buffer.from(value).toString('hex') : String(value);
@@ -69,12 +69,12 @@ test('random numbers are a function of seed, statement and call: fixed vectors o
   assert.equal(hex(row("SELECT randomblob('3x')")[0]), vectors.block.slice(0, 6));
 });
 
-test('randomblob beyond the largest value is an error of the statement', (t) => {
+test('an oversized randomblob() fails with SQLITE_TOOBIG', (t) => {
   const { row } = deterministic(t);
   assert.throws(() => row('SELECT randomblob(3000000000)'), { code: 'SQLITE_TOOBIG' });
 });
 
-test('total_changes() is an error: it differs by what a connection did before', (t) => {
+test('total_changes() fails because it differs between nodes', (t) => {
   const { row } = deterministic(t);
   assert.throws(() => row('SELECT total_changes()'), /differs between nodes/);
 });
@@ -86,7 +86,7 @@ const sameAs: readonly (readonly [overridden: string, asNative: string])[] = [
   ["datetime('NOW', 'subsec')", `datetime('${now}', 'subsec')`],
   ['datetime()', `datetime('${now}')`],
   ["datetime(x'6e6f77')", `datetime('${now}')`],
-  // SQLite reads a word to the first NUL, which a parameter may hold.
+  // SQLite stops reading at the first NUL, which a parameter may contain.
   ["datetime('now' || char(0))", `datetime('${now}')`],
   ["datetime('now' || char(0, 120), 'localtime' || char(0))", `datetime('${now}')`],
   ["datetime(x'6e6f7700')", `datetime('${now}')`],
@@ -123,7 +123,7 @@ const sameAs: readonly (readonly [overridden: string, asNative: string])[] = [
 ];
 
 for (const [overridden, asNative] of sameAs) {
-  test(`time functions mean the entry's time: ${overridden} is ${asNative}`, (t) => {
+  test(`time functions use the entry's time: ${overridden} is ${asNative}`, (t) => {
     const { row } = deterministic(t);
     assert.deepEqual(
       row(`SELECT ${overridden}, typeof(${overridden})`),
@@ -168,7 +168,7 @@ const operands = [
   "'1e2'",
 ];
 
-test('mathematics agrees with the C library to the last bits, and on what is NULL', (t) => {
+test('math functions match the built-in ones within rounding error, including NULL results', (t) => {
   const { row } = deterministic(t);
   const calls = mathematics.flatMap((name) => operands.map((operand) => `${name}(${operand})`));
   const pairs = ['pow', 'power', 'atan2', 'log'].flatMap((name) =>
@@ -195,7 +195,7 @@ test('every function of the engine is classified', () => {
   );
 });
 
-test('values do not depend on the time zone or the locale of the process', (t) => {
+test('results do not depend on the time zone, the locale or CPU features', () => {
   const program = join(directory, 'print-functions-main.ts');
   const run = (env: Record<string, string>): string => {
     const { stdout, stderr } = spawnSync(process.execPath, [program], { env, encoding: 'utf8' });
@@ -209,10 +209,9 @@ test('values do not depend on the time zone or the locale of the process', (t) =
     run({ TZ: 'Asia/Kathmandu', GLIBC_TUNABLES: 'glibc.cpu.hwcaps=-AVX2,-FMA,-AVX512F' }),
     plain,
   );
-  assert.ok(t.name);
 });
 
-test('a log time that is no time of SQLite is the nearest one that is', (t) => {
+test("an entry time outside SQLite's range is clamped", (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const functions = defineDeterministicFunctions(engine);
   t.after(() => {
@@ -227,7 +226,7 @@ test('a log time that is no time of SQLite is the nearest one that is', (t) => {
   assert.equal(nowAt(0), '1970-01-01 00:00:00');
 });
 
-test('logarithms of powers, and powers with huge exponents, are in a write what a query says', (t) => {
+test('exact logarithms and huge exponents give the same results in writes and queries', (t) => {
   const directory = temporaryDirectory(t);
   const exact = `log10(1000) = 3 AND log(1e15) = 15 AND log2(1 << 29) = 29
     AND pow(2, -1e308) = 0 AND pow(-1, 1e308) = 1`;

@@ -1,4 +1,4 @@
-// Prints what the replaced functions give, bit by bit: a test compares processes of other settings.
+// Prints the exact results of the replaced functions, for comparison across environments.
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { entryTimeMs, seedOf } from '#test/db/support.ts';

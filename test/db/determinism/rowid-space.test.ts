@@ -1,4 +1,4 @@
-// The end of the rowid space: SQLite would draw random rowids there.
+// The rowid limit, without which SQLite would choose random rowids after the maximum.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Writer } from '#db/writer/writer.ts';
@@ -88,7 +88,7 @@ const cases: readonly Case[] = [
     table: 't',
   },
   {
-    name: 'a trigger that would fail by the random rowid behind it',
+    name: 'a trigger that would fail depending on the next, random rowid',
     schema: [
       'CREATE TABLE t(id INTEGER PRIMARY KEY CHECK (id % 2 = 1))',
       "CREATE TRIGGER g AFTER INSERT ON t WHEN new.id % 3 = 0 BEGIN SELECT RAISE(ABORT, 'x'); END",
@@ -146,7 +146,7 @@ const cases: readonly Case[] = [
 
 for (const { name, schema, statement, table } of cases) {
   for (const transaction of [false, true]) {
-    test(`a rowid near the end is refused and undone${transaction ? ' in a transaction' : ''}: ${name}`, (t) => {
+    test(`a rowid above the limit is rolled back${transaction ? ' in a transaction' : ''}: ${name}`, (t) => {
       const directory = temporaryDirectory(t);
       const writer = writerIn(t, directory);
       executed(writer, schema);
@@ -159,7 +159,7 @@ for (const { name, schema, statement, table } of cases) {
   }
 }
 
-test('an ignored row near the end does not use up an AUTOINCREMENT sequence, which would stop every node', (t) => {
+test('an ignored row above the limit does not exhaust an AUTOINCREMENT sequence', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   const results = executed(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, u UNIQUE)',
@@ -171,7 +171,7 @@ test('an ignored row near the end does not use up an AUTOINCREMENT sequence, whi
   assert.match(results, /"error":"rowid_space.*"error":"rowid_space.*"last_insert_id":2/);
 });
 
-test('the guards follow the schema: within a command, through renames, after a rollback and a restart', (t) => {
+test('the limit holds within a command and after renames, a rollback and a restart', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   const steps = [
@@ -200,14 +200,14 @@ test('the guards follow the schema: within a command, through renames, after a r
   assert.equal(executed(writerIn(t, directory), attempts), `[${exhausted},${exhausted}]`);
 });
 
-test('an UPDATE to a rowid near the end is refused, the row keeps its own', (t) => {
+test('an UPDATE to a rowid above the limit fails and leaves the row unchanged', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
   assert.equal(executed(writer, [['UPDATE t SET id = ?', max]]), `[${exhausted}]`);
   assert.match(executed(writer, ['SELECT id FROM t'], { render: 17 }), /\[\[1\]\]/);
 });
 
-test('an insert that SQLite gives a rowid near the end is refused, those before it stand', (t) => {
+test('an automatic rowid above the limit fails only its own statement', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v)']);
   const results = executed(writer, [
@@ -222,7 +222,7 @@ test('an insert that SQLite gives a rowid near the end is refused, those before 
   );
 });
 
-test('a failing statement that keeps its first rows does not keep a rowid near the end', (t) => {
+test('INSERT OR FAIL does not keep a row above the limit', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, u UNIQUE)',
@@ -233,7 +233,7 @@ test('a failing statement that keeps its first rows does not keep a rowid near t
   assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[2\]\]/);
 });
 
-test('what a writer looks up for itself does not show in changes(), also right after it was opened', (t) => {
+test('the internal queries of a newly opened writer do not affect changes()', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, [

@@ -1,7 +1,6 @@
-// Texts that once passed the guard and should not have: each
-// is judged, and run when it is allowed, with every test run.
+// Regression cases found by fuzzing. Each is authorized and, if allowed, executed.
 
-/** Texts, with what was wrong. */
+/** Each text with the fault that it exposed. */
 export const findings: readonly (readonly [why: string, text: string])[] = [
   ['stored the build', 'INSERT INTO t(a) SELECT name FROM pragma_function_list'],
   ['stored the build', 'INSERT INTO t(a) SELECT compile_options FROM pragma_compile_options'],

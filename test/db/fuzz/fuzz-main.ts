@@ -1,10 +1,10 @@
-// Draws many texts against the guard and prints what escaped.
+// Fuzzes the authorizer and prints every sandbox escape.
 //
 //   node test/db/fuzz/fuzz-main.ts [--cases N] [--seed S] [--last FILE] [--writer | --schemas]
 //
-// `--writer`: they are applied by a writer, a database for each thousand; it must never stop.
-// `--schemas`: each case is a database, made of hostile names; see replicas.ts for what must hold.
-// `--last`: the text under way is written there, to be found when the run hangs or crashes.
+// `--writer`: apply the texts, 1,000 per database, and check that the writer never stops.
+// `--schemas`: each case is a database with hostile names, checked by replicas.ts.
+// `--last`: write the current text to FILE, to diagnose a hang or a crash.
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -26,7 +26,7 @@ const { values } = parseArgs({
   },
 });
 const [cases, seed] = [Number(values.cases), Number(values.seed)];
-/** A database that lives longer holds little that random texts still fit. */
+/** After more texts than this, few random statements still match the schema. */
 const textsPerDatabase = 1000;
 const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
@@ -56,7 +56,7 @@ if (values.writer) {
   process.exit();
 }
 
-/** Texts between two lines about how it goes. */
+/** Texts between progress reports. */
 const chunk = 10_000;
 
 const directory = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
@@ -82,7 +82,7 @@ oracle.close();
 rmSync(directory, { recursive: true });
 const seconds = (performance.now() - startedMs) / 1000;
 print(
-  `${cases} texts in ${seconds.toFixed(0)} s: ${counts.allowed} allowed (${counts.notRun} of them not small, so not run), ${counts.refused} refused, ${counts.errors} errors of SQLite`,
+  `${cases} texts in ${seconds.toFixed(0)} s: ${counts.allowed} allowed (${counts.notRun} of them not run because they may be slow), ${counts.refused} refused, ${counts.errors} errors of SQLite`,
 );
 print(`${escapes} escapes`);
 process.exitCode = escapes === 0 ? 0 : 1;

@@ -1,4 +1,4 @@
-// The guard against random SQL; `node test/db/fuzz/fuzz-main.ts --cases 400000` draws many more.
+// A short fuzz run. For a longer one, use `node test/db/fuzz/fuzz-main.ts --cases 400000`.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,17 +22,17 @@ const openOracle = (t: TestContext): Oracle => {
   return oracle;
 };
 
-test('SQL-41 nothing that the guard allows reaches beyond its verdict when it is run', (t) => {
+test('SQL-41 an allowed statement does no more than its authorization result says', (t) => {
   const escapes: string[] = [];
   const counts = fuzz(openOracle(t), drawFrom(1), cases, {
     onEscape: (text, why) => escapes.push(`${why}: ${JSON.stringify(text)}`),
   });
   assert.deepEqual(escapes, []);
-  // It is worth something only while a good part of what it draws is allowed.
+  // The test is meaningful only if many texts are allowed.
   assert.ok(counts.allowed > cases / 10, JSON.stringify(counts));
 });
 
-test('nothing that the guard allows stops a writer, or the reader that judges what comes next', () => {
+test('allowed statements never stop the writer or the reader', () => {
   for (const seed of [10, 11]) {
     const { applied, problem } = applyTexts(seed, 600);
     assert.equal(problem, undefined, `seed ${seed}`);
@@ -40,7 +40,7 @@ test('nothing that the guard allows stops a writer, or the reader that judges wh
   }
 });
 
-test('SQL-41 what was found once stays refused, or is harmless when it is run', (t) => {
+test('SQL-41 earlier findings are still refused or harmless', (t) => {
   const oracle = openOracle(t);
   for (const [why, text] of findings) {
     const authorization = oracle.authorize(text);
@@ -51,7 +51,7 @@ test('SQL-41 what was found once stays refused, or is harmless when it is run', 
   }
 });
 
-test('SQL-41 the oracle sees what the guard would have to miss', (t) => {
+test('SQL-41 the oracle detects statements that were wrongly allowed', (t) => {
   const oracle = openOracle(t);
   const careless = (text: string): string | undefined =>
     oracle.violationOf(text, {

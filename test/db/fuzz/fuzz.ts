@@ -1,9 +1,9 @@
-// The fuzz: draws texts, asks the guard, runs what it allows.
+// The fuzz loop: generates texts, authorizes them and runs those that are allowed.
 import type { Draw } from '../invariance/draw.ts';
 import { drawText } from './hostile-text.ts';
 import { mayRunLong, type Oracle } from './oracle.ts';
 
-/** How a run went. */
+/** The number of texts with each outcome. */
 export interface FuzzCounts {
   allowed: number;
   refused: number;
@@ -12,7 +12,7 @@ export interface FuzzCounts {
   notRun: number;
 }
 
-/** Runs `cases` texts; gives each that escaped to `onEscape`, with what it did. */
+/** Runs `cases` texts and calls `onEscape` for each that exceeds its authorization. */
 export const fuzz = (
   oracle: Oracle,
   draw: Draw,

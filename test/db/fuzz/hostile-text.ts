@@ -1,6 +1,5 @@
-// Random SQL text: statements of every kind that SQLite knows, allowed or not, with names quoted in
-// all ways, odd white space, and then some of their words dropped, doubled or exchanged. Most of
-// what comes out is refused or an error; what passes the guard is what the fuzz is about.
+// Generates random SQL of every kind, with varied quoting, unusual white space and mutated words.
+// Most of it is refused or invalid; the fuzzer examines the rest.
 import type { Draw } from '../invariance/draw.ts';
 
 const tables = ['t', 't', 't', 'u', 'w', 'v', 's', 'logged', 'ft', 'rt', 'n1', 'nope'];

@@ -1,6 +1,5 @@
-// What a statement really does, whatever the guard says of it: it is run, under SQLite's own
-// authorizer on one engine, and on the engine of the writer with everything looked at that it could
-// have changed besides rows.
+// Observes what a statement does, independently of our authorizer. It runs once under SQLite's
+// authorizer callback, and once on the writer's engine with connection state and files compared.
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { constants, DatabaseSync } from 'node:sqlite';
@@ -16,7 +15,7 @@ import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { commandEntry, effects } from '../support.ts';
 
-/** What random texts are written for. */
+/** The schema that generated texts refer to. */
 export const schema = [
   'CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)',
   'CREATE TABLE u(a UNIQUE, b)',
@@ -61,10 +60,10 @@ const neverCalled = new Set([
   'readfile',
   'writefile',
 ]);
-/** Full-text and R-tree tables look at these by themselves. */
+/** Pragmas that full-text and R-tree tables run internally. */
 const ownPragmas = new Set(['data_version', 'page_size']);
 
-/** Everything that a statement could change for those behind it. */
+/** Selects the state through which a statement could affect later requests. */
 const stateText = `SELECT
   (SELECT group_concat(seq || name || file, char(10)) FROM pragma_database_list),
   (SELECT journal_mode FROM pragma_journal_mode),
@@ -85,7 +84,7 @@ const stateText = `SELECT
 
 type Allowed = Extract<AuthorizationResult, { readonly kind: 'allowed' }>;
 
-/** Finds out what texts do. */
+/** Checks authorization results by running the statements. */
 export class Oracle {
   readonly #directory: string;
   readonly #reader: Reader;
@@ -96,7 +95,7 @@ export class Oracle {
   readonly #close: () => void;
   #reports: (readonly [action: number, first: string, second: string])[] = [];
 
-  /** `directory` is empty, and watched. */
+  /** `directory` must be empty. It is watched for new files. */
   constructor(directory: string) {
     this.#directory = directory;
     const dataDirectory = join(directory, 'data');
@@ -123,14 +122,13 @@ export class Oracle {
     this.#files = this.#filesNow();
   }
 
-  /** What the guard says. */
   authorize(text: string): AuthorizationResult {
     const [authorization] = this.#reader.authorize({ texts: [text] }).authorizations;
     if (authorization === undefined) throw new Error('no authorization');
     return authorization;
   }
 
-  /** Runs what was allowed; why it should not have been, or undefined. */
+  /** Runs an allowed text. Describes how it exceeded its authorization, if it did. */
   violationOf(text: string, authorization: Allowed): string | undefined {
     const { statements } = parseText(authorization.instead ?? text);
     this.#watched.exec('BEGIN');
@@ -145,7 +143,7 @@ export class Oracle {
           this.#runWatched(parsed, authorization) ?? this.#runOnEngine(parsed, authorization);
         if (found !== undefined) return found;
         if (this.#engine.inTransaction) continue;
-        // It may end the one it has for itself; behind that error the writer runs no more of it.
+        // A ROLLBACK conflict clause may end the transaction. The writer then skips the rest.
         return /rollback/i.test(text) ? undefined : `the transaction ended: ${parsed.text}`;
       }
       return undefined;
@@ -154,7 +152,7 @@ export class Oracle {
     }
   }
 
-  /** A look at the reader itself, now and then. */
+  /** Whether the reader's connection and the set of files are unchanged. */
   intact(): boolean {
     return this.#reader.intact() && this.#filesNow() === this.#files;
   }
@@ -186,7 +184,7 @@ export class Oracle {
         else statement.all();
       }
     } catch {
-      // An error is no escape; what was reported before it counts.
+      // An error is not an escape, but the reports before it still count.
     }
     for (const [action, first, second] of this.#reports) {
       const found = this.#checkReport(action, first, second, parsed, authorization);
@@ -242,7 +240,7 @@ export class Oracle {
       if (error === undefined) throw thrown;
       if (isMachineError(error.code)) return `${error.code}: ${parsed.text}`;
     }
-    // SQLite has one program for asking and for setting it; a change of it is seen below.
+    // SQLite never marks journal_mode as read-only. An actual change is detected below.
     const asksMode = parsed.verb === 'PRAGMA' && /journal_mode/i.test(parsed.text);
     const mayLookSo =
       parsed.explained ||

@@ -1,4 +1,4 @@
-// Two replicas behind a guard, and all that has to work with whatever the guard lets them make.
+// Two replicas fed through the authorizer, and the checks that any allowed schema must pass.
 import assert from 'node:assert/strict';
 import { contentOfFile, takenStateOf } from '#db/backup/backup-state.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
@@ -12,17 +12,17 @@ import { CodedError } from '#errors.ts';
 import { bytesOf, cluster, filledWriter, snapshotOf, take } from '#test/db/snapshot/support.ts';
 import { applySteps, built, converted, fileWith, stepsOf } from '../load/support.ts';
 import {
+  authorization,
   capturing,
   type Ending,
   effects,
   executed,
   readerIn,
   temporaryDirectory,
-  authorization,
   writerIn,
 } from '../support.ts';
 
-/** Gives the database of a directory to `look`. */
+/** Calls `look` with a read-only connection to the database in `directory`. */
 const inDatabase = <Result>(directory: string, look: (engine: Engine) => Result): Result => {
   const { database } = currentDatabaseFiles(directory, effects.files);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs: 0 });
@@ -42,16 +42,15 @@ const checkKinds = (engine: Engine): void => {
   assert.deepEqual(ours.toSorted(), listed.toSorted(), 'kinds of tables');
 };
 
-/** A load leaves statistics behind, and rows may come in the order of an index. */
+/** Normalises a dump: internal tables and row order may differ after a load. */
 const linesOf = (dump: string): readonly string[] =>
   dump
     .split(/;\n(?!--)/)
     .filter((line) => !/"sqlite_\w+"/.test(line))
     .toSorted();
 
-/** See the head of this file. */
 export class Replicas {
-  /** Of the replica that captures changes. */
+  /** The data directory of the replica that captures changes. */
   readonly directory: string;
   readonly reader: Reader;
   readonly #context: Ending;
@@ -72,7 +71,7 @@ export class Replicas {
     this.reader = readerIn(context, this.directory);
   }
 
-  /** Judges and applies a request as an API server does; its results, or `refused: ` and why. */
+  /** Authorizes and applies a request. Returns its results, or `refused: ` and the reason. */
   send(sent: readonly string[], transaction = false): string {
     const { authorizations } = this.reader.authorize({ texts: sent });
     const texts: string[] = [];
@@ -80,12 +79,14 @@ export class Replicas {
       if (one.kind === 'refused') return `refused: ${one.reason}`;
       texts.push(one.instead ?? sent[at] ?? '');
     }
-    const changesSchema = authorizations.some((one) => one.kind === 'allowed' && one.access === 'schema');
+    const changesSchema = authorizations.some(
+      (one) => one.kind === 'allowed' && one.access === 'schema',
+    );
     executed(this.#other, texts, { transaction, changesSchema });
     return executed(this.#writer, texts, { transaction, changesSchema });
   }
 
-  /** Of one of them. */
+  /** Restarts the second replica. */
   restart(): void {
     this.#other.close();
     this.#other = writerIn(this.#context, this.#otherDirectory, this.#settings);
@@ -96,7 +97,7 @@ export class Replicas {
     return inDatabase(directory, (engine) => [...dumpSql(engine, [])].join(''));
   }
 
-  /** They agree, restart and judge; a snapshot is taken, and backups of both kinds load. */
+  /** Checks that the replicas match after a restart, and that snapshot, backup and dump load. */
   async check(): Promise<void> {
     this.restart();
     const other = readerIn(this.#context, this.#otherDirectory);

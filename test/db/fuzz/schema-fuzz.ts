@@ -1,4 +1,4 @@
-// Requests of hostile-schema.ts against replicas.ts, and the fewest of them that still go wrong.
+// Sends random schema changes to two replicas, and shrinks a failing sequence.
 import { drawFrom } from '../invariance/draw.ts';
 import { hostileSchema } from './hostile-schema.ts';
 import { Replicas } from './replicas.ts';
@@ -42,7 +42,7 @@ const shrunk = async (
   return requests;
 };
 
-/** What goes wrong with the requests of a seed; even seeds have foreign keys. */
+/** Returns a description of the failure, if any. Even seeds enforce foreign keys. */
 export const fuzzSchema = async (seed: number): Promise<string | undefined> => {
   const draw = drawFrom(seed);
   const text = hostileSchema(draw);

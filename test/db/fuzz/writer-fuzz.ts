@@ -1,6 +1,5 @@
-// Random texts on their whole way: judged, then applied by a writer, which is opened again now and
-// then. What they leave behind is what the next ones meet: tables that are gone, views of them,
-// indexes of odd things.
+// Authorizes random texts and applies them on a writer that is occasionally reopened. Effects
+// accumulate, so later texts encounter dropped tables, invalid views and unusual indexes.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,7 +12,7 @@ import { commandEntry, effects } from '../support.ts';
 import { drawText } from './hostile-text.ts';
 import { mayRunLong, schema } from './oracle.ts';
 
-/** Judges a text and applies it when it is a small write; whether it did. */
+/** Applies a text if it is an allowed, short-running write. Returns whether it did. */
 const applyText = (reader: Reader, writer: Writer, text: string, transaction: boolean): boolean => {
   const { schemaIndex, authorizations } = reader.authorize({ texts: [text] });
   const [authorization] = authorizations;
@@ -25,7 +24,7 @@ const applyText = (reader: Reader, writer: Writer, text: string, transaction: bo
   return true;
 };
 
-/** Applies the texts of a seed; how many there were, and what stopped the writer or the reader. */
+/** Returns the number of texts applied, and the error if the writer or the reader failed. */
 export const applyTexts = (
   seed: number,
   cases: number,

@@ -1,4 +1,4 @@
-// The content hash: equal for equal content whatever the files look like, another for any other.
+// The content hash depends on all logical content and not on the file layout.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
@@ -16,7 +16,7 @@ import {
 import { startReaderProcess } from '#workers/reader/reader-process.ts';
 import { hashContent, snapshotOpen } from '#workers/reader/reader-rpc.ts';
 
-/** The hash of a database in which each of the statements was a command of its own. */
+/** Executes each statement as a separate command and hashes the database. */
 const hashAfter = (t: TestContext, statements: readonly Written[]): ContentHash => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
@@ -28,7 +28,7 @@ const hashAfter = (t: TestContext, statements: readonly Written[]): ContentHash 
 
 const table = 'CREATE TABLE t(a, b)';
 
-test('any difference in value, type, rowid, order of columns or schema is another hash', (t) => {
+test('any difference in value, type, rowid, column order or schema changes the hash', (t) => {
   const variants: readonly (readonly Written[])[] = [
     [table],
     [table, 'INSERT INTO t VALUES(1, NULL)'],
@@ -56,7 +56,7 @@ test('any difference in value, type, rowid, order of columns or schema is anothe
   assert.equal(new Set(digests).size, variants.length, digests.join('\n'));
 });
 
-test('a fixed database has the digest that the page of the format describes', (t) => {
+test('the digest follows the documented format', (t) => {
   const { tables, schemaDigest, digest } = hashAfter(t, [
     table,
     "INSERT INTO t VALUES(-2, 'é'), (0.5, x'ff')",
@@ -92,7 +92,7 @@ test('a fixed database has the digest that the page of the format describes', (t
   );
 });
 
-test('the same log in other batches is the same hash, full-text index and R-tree included', (t) => {
+test('batching does not affect the hash, even with full-text and R-tree tables', (t) => {
   const schema = commandEntry(1, [
     'CREATE VIRTUAL TABLE words USING fts5(body)',
     'CREATE VIRTUAL TABLE boxes USING rtree(id, x0, x1)',
@@ -143,7 +143,7 @@ test('the same log in other batches is the same hash, full-text index and R-tree
   assert.deepEqual(hashOf(17), one);
 });
 
-test('a reader process answers with the hash at its index, beside a writer that goes on', async (t) => {
+test('a reader process returns the hash at its applied index while the writer is open', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, [table]);
@@ -162,9 +162,9 @@ test('a reader process answers with the hash at its index, beside a writer that 
   t.after(() => reader.kill());
   await ready.promise;
   const hashed = async () => {
-    const answer = await reader.channel.ask(hashContent, undefined);
-    assert.ok(answer.kind === 'content');
-    return answer.content;
+    const response = await reader.channel.ask(hashContent, undefined);
+    assert.ok(response.kind === 'content');
+    return response.content;
   };
   const snapshots: number[] = [];
   reader.channel.hear(snapshotOpen, ({ appliedIndex }) => snapshots.push(appliedIndex));

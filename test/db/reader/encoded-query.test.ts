@@ -1,4 +1,4 @@
-// A query that has run often, whose rows SQLite encodes, against the same at its first run.
+// Compares the JSON that SQLite encodes for a frequent query with that of its first run.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
@@ -28,13 +28,13 @@ const opened = (t: TestContext, rows: number) => {
     queried(reader, [[text, id]], { rowsMax: 10_000, ...options });
   return {
     write,
-    /** A text of its own that has run often enough. */
+    /** Makes the text unique and runs it often enough to qualify for encoding. */
     warm: (text: string): string => {
       const own = `/*${texts++}*/${text}`;
       for (let run = 0; run < 3; run++) read(own);
       return own;
     },
-    /** Asserts that the result is right; whether SQLite encoded it. */
+    /** Asserts that the result is correct, and returns whether SQLite encoded it. */
     encodes: (text: string, id?: bigint, options?: Options): boolean => {
       const expected = read(`/*${texts++}*/${text}`, id, options);
       const before = mock.callCount() - all.callCount();
@@ -76,7 +76,7 @@ const fitValues = [
 const unfitValues = ['1.5', '1e300', '-1e999', '1e-7', "x''", "x'00'", "jsonb('[1]')", "x'ff'"];
 
 for (const rows of [170, 6000]) {
-  test(`of ${rows} rows: the same rows in the same order, whatever the query`, (t) => {
+  test(`${rows} rows: encoding preserves rows and their order`, (t) => {
     const { warm, encodes } = opened(t, rows);
     for (const text of [...fit, ...unfit]) {
       assert.equal(encodes(warm(text)), fit.includes(text), text);
@@ -85,7 +85,7 @@ for (const rows of [170, 6000]) {
     assert.equal(encodes(warm(range), 6000n), rows < 5000);
   });
 
-  test(`of ${rows} rows: whatever value comes later`, (t) => {
+  test(`${rows} rows: an unsuitable value written later causes a fallback`, (t) => {
     const { write, warm, encodes } = opened(t, rows);
     for (const value of [...fitValues, ...unfitValues]) {
       const text = warm(range);
@@ -97,7 +97,7 @@ for (const rows of [170, 6000]) {
   });
 }
 
-test('bounds, other shapes of results and a new schema are heeded', (t) => {
+test('result limits, associative output, errors and schema changes cause a fallback', (t) => {
   const { write, warm, encodes } = opened(t, 170);
   const render = 1 | renderBits.associative;
   for (const options of [{ rowsMax: 169 }, { bytesMax: 500 }, { render }]) {
@@ -113,7 +113,7 @@ test('bounds, other shapes of results and a new schema are heeded', (t) => {
   assert.equal(encodes(text), false);
 });
 
-test('ties keep their order when statistics let the plan follow a parameter', (t) => {
+test('ties keep their order when the plan depends on a parameter', (t) => {
   const { write, warm, encodes } = opened(t, 1);
   write(`CREATE TABLE p(id INTEGER PRIMARY KEY, price INT, stars INT);
     CREATE INDEX pp ON p(price); CREATE INDEX ps ON p(stars);

@@ -1,5 +1,4 @@
-// What texts leave behind in memory is bounded, whatever they are: kept texts by their characters,
-// statements by calls of the collector, because V8 does not see SQLite's memory.
+// A reader's memory use is bounded by the size of its text cache and by forced garbage collection.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
@@ -7,7 +6,7 @@ import { openEngine } from '#db/sqlite/connection.ts';
 import { TextCache } from '#db/sqlite/text-cache.ts';
 import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-test('long texts push others out of the memory of texts, short ones do not', (t) => {
+test('the text cache evicts entries by total length', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   t.after(() => engine.close());
   const cache = new TextCache(engine);
@@ -20,12 +19,12 @@ test('long texts push others out of the memory of texts, short ones do not', (t)
     const before = cache.get(text);
     return cache.get(text) === before && first.includes(before);
   });
-  assert.equal(kept.length, 0, 'the short ones made room');
+  assert.equal(kept.length, 0, 'the short ones were evicted');
   const one = cache.get(long.at(-1) ?? '');
   assert.equal(cache.get(long.at(-1) ?? ''), one);
 });
 
-test('the collector is called when so many characters were judged or read again, and only then', (t) => {
+test('garbage collection runs only after enough SQL has been authorized or prepared', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
   let collected = 0;

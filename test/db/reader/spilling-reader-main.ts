@@ -1,4 +1,4 @@
-// Sorts more than fits into memory on a reader, and prints the result: under limits of a test.
+// Runs a sort that spills to disk and prints the result. The test sets the resource limits.
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { effects, tableOf } from '#test/db/support.ts';
 

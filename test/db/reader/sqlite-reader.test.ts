@@ -1,4 +1,4 @@
-// A reader on real SQLite: each layer of its sandbox tried by itself.
+// Query results of a reader, and each layer of its sandbox in isolation.
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,7 +37,7 @@ test('a directory without a database, and a file without our tables, are refused
   assert.throws(() => openReader({ dataDirectory, ...effects }), refused);
 });
 
-test('each statement has a result of its own, errors in the words of SQLite', (t) => {
+test('each statement has its own result or SQLite error', (t) => {
   const { reader } = opened(t);
   assert.equal(
     queried(reader, [
@@ -51,7 +51,7 @@ test('each statement has a result of its own, errors in the words of SQLite', (t
   assert.equal(queried(reader, ['-- nothing', ';']), '[{},{}]');
 });
 
-test('errors of associative queries have empty rows; of the unified endpoint only those at run time', (t) => {
+test('associative errors include empty rows; on the unified endpoint only run-time errors do', (t) => {
   const { reader } = opened(t);
   const statements = ['SELECT * FROM nope', 'SELECT abs(a - 9223372036854775807 - 2) FROM t'];
   const render = renderBits.wanted | renderBits.associative;
@@ -65,7 +65,7 @@ test('errors of associative queries have empty rows; of the unified endpoint onl
   );
 });
 
-test('a value behind names takes the place that it has among all parameters', (t) => {
+test('named values count towards the position of a positional value', (t) => {
   const { reader } = opened(t);
   const values = (text: string, places: readonly number[], ...positional: bigint[]): string => {
     const statement = { text: 0, positional, named: [['a', 1n] as const], places };
@@ -75,7 +75,7 @@ test('a value behind names takes the place that it has among all parameters', (t
   };
   assert.match(values('SELECT :a, ?', [2], 2n), /"values":\[\[1,2\]\]/);
   assert.match(values('SELECT ?, :a, ?', [1, 3], 7n, 8n), /"values":\[\[7,1,8\]\]/);
-  // Two texts: what the first used up does not count for the second.
+  // The second statement skips the values that the first one consumed.
   assert.match(values('SELECT :a; SELECT ?', [2], 2n), /\[\[2\]\]/);
   assert.match(
     values('SELECT :a, ?, ?', [2], 2n),
@@ -83,7 +83,7 @@ test('a value behind names takes the place that it has among all parameters', (t
   );
 });
 
-test('too few parameters are an error, extra ones are ignored, names fill all their places', (t) => {
+test('missing parameters are an error, extra ones are ignored, and a name binds every occurrence', (t) => {
   const { reader } = opened(t);
   assert.equal(
     queried(reader, [
@@ -111,7 +111,7 @@ test('too few parameters are an error, extra ones are ignored, names fill all th
   );
 });
 
-test('whatever changes the database is refused, and changes nothing', (t) => {
+test('writes are refused and change nothing', (t) => {
   const { reader, writer } = opened(t);
   const refused = '[{"error":"attempt to change database via query operation"}]';
   for (const text of [
@@ -132,7 +132,7 @@ test('whatever changes the database is refused, and changes nothing', (t) => {
   assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[2\]\]/);
 });
 
-test('of several queries in one text the last one is the result', (t) => {
+test('a text with several queries returns the result of the last', (t) => {
   const { reader } = opened(t);
   assert.equal(
     queried(reader, [['SELECT ?; SELECT ? AS n; -- done', 1n, 2n], 'SELECT nope; SELECT 1']),
@@ -140,14 +140,14 @@ test('of several queries in one text the last one is the result', (t) => {
   );
 });
 
-test('rows and bytes beyond a bound are an error, never a cut result', (t) => {
+test('exceeding the row or byte limit is an error, not a truncated result', (t) => {
   const { reader } = opened(t);
   assert.equal(
     queried(reader, ['SELECT a FROM t', 'SELECT 1 AS one'], { rowsMax: 1 }),
     '[{"error":"result too large: more than 1 rows; select less, or raise db.maxRows"},{"columns":["one"],"types":["integer"],"values":[[1]]}]',
   );
   assert.match(queried(reader, ['SELECT a FROM t'], { rowsMax: 2 }), /\[\[1\],\[2\]\]/);
-  // Bytes are those of UTF-8: three for each of these.
+  // The limit counts UTF-8 bytes, three for each of these characters.
   const text = "SELECT '漢漢漢漢漢漢漢漢漢漢' AS s";
   const whole = queried(reader, [text]);
   const bytes = Buffer.byteLength(whole) - 2;
@@ -155,7 +155,7 @@ test('rows and bytes beyond a bound are an error, never a cut result', (t) => {
   assert.match(queried(reader, [text], { bytesMax: bytes - 1 }), /^\[\{"error":"result too large/);
 });
 
-test('a request sees one snapshot and says which; the next one sees the writes between', (t) => {
+test('a read reports its applied index, and the next read sees later writes', (t) => {
   const { reader, writer } = opened(t);
   const request = {
     texts: ['SELECT count(*) AS n FROM t'],
@@ -172,7 +172,7 @@ test('a request sees one snapshot and says which; the next one sees the writes b
   assert.match(second.json.toString('utf8'), /\[\[3\]\]/);
 });
 
-test('a changed schema shows in the columns and types of a text that ran before', (t) => {
+test('a schema change updates the columns and types of a cached query', (t) => {
   const { reader, writer } = opened(t);
   assert.match(queried(reader, ['SELECT * FROM t']), /"columns":\["a","b"\]/);
   executed(writer, ['ALTER TABLE t ADD COLUMN c REAL DEFAULT 2.5']);
@@ -190,7 +190,7 @@ test('integers beyond 2^53 are exact however often a text has run before', (t) =
   }
 });
 
-test('queries about the schema show what users made, not our own tables', (t) => {
+test('schema queries hide internal tables', (t) => {
   const { reader } = opened(t);
   const names = '[{"columns":["name"],"types":["text"],"values":[["t"]]}]';
   for (const text of [
@@ -207,14 +207,14 @@ test('queries about the schema show what users made, not our own tables', (t) =>
   ]) {
     assert.equal(queried(reader, [text]), names, text);
   }
-  // On which page it begins depends on this program's own tables.
+  // The root page depends on the internal tables.
   assert.equal(
     queried(reader, ['SELECT * FROM sqlite_schema']).replace(/"t",\d+,/, '"t",0,'),
     '[{"columns":["type","name","tbl_name","rootpage","sql"],"types":["text","text","text","int","text"],"values":[["table","t","t",0,"CREATE TABLE t(a INTEGER, b TEXT)"]]}]',
   );
   const exists = "EXISTS(SELECT 1 FROM sqlite_master WHERE name = 't')";
   assert.ok(queried(reader, [`SELECT ${exists}`]).startsWith(`[{"columns":["${exists}"]`));
-  // Names that only look like it, and rowids, which a common table has not.
+  // Strings, aliases and queries for the rowid must keep working.
   assert.match(
     queried(reader, ["SELECT 'sqlite_schema' AS sqlite_master"]),
     /"columns":\["sqlite_master"\].*\[\["sqlite_schema"\]\]/,
@@ -244,7 +244,7 @@ test('tools that look for temporary objects find none, and are not refused', (t)
   assert.equal(write.kind, 'refused');
 });
 
-test('the list of tables shows what users made, whichever way it is asked for', (t) => {
+test('every form of table_list hides internal tables', (t) => {
   const { reader } = opened(t);
   const main = '["main","t","table",2,0,0]';
   const others =
@@ -268,7 +268,7 @@ test('the list of tables shows what users made, whichever way it is asked for', 
   assert.equal(reader.intact(), true);
 });
 
-test('EXPLAIN of a write and a look at a setting are queries', (t) => {
+test('EXPLAIN of a write and reading a pragma count as queries', (t) => {
   const { reader } = opened(t);
   const plan = queried(reader, ['EXPLAIN QUERY PLAN DELETE FROM t WHERE a = 1']);
   assert.match(plan, /"values":\[\[\d+,0,\d+,"SCAN t"\]\]/);
@@ -278,7 +278,7 @@ test('EXPLAIN of a write and a look at a setting are queries', (t) => {
   assert.equal(reader.intact(), true);
 });
 
-test('a column is named by the text of its expression, a comment behind it included', (t) => {
+test('the name of an expression column includes a trailing comment', (t) => {
   const { reader } = opened(t);
   for (const [text, name] of [
     ['SELECT 1 /* b */', '1 /* b */'],
@@ -289,7 +289,7 @@ test('a column is named by the text of its expression, a comment behind it inclu
   }
 });
 
-/** The connection alone, for texts that the guard never lets come this far. */
+/** A bare connection, for texts that the authorizer would refuse. */
 const connectionOf = (
   t: TestContext,
 ): { readonly directory: string; readonly connection: QueryConnection } => {
@@ -303,7 +303,7 @@ const connectionOf = (
   return { directory, connection };
 };
 
-test('SQL-01 SQL-13 filled slots by themselves stop ATTACH and VACUUM INTO, within a snapshot and outside', (t) => {
+test('SQL-01 SQL-13 occupied slots alone stop ATTACH and VACUUM INTO, inside and outside a transaction', (t) => {
   const { directory, connection } = connectionOf(t);
   const file = join(directory, 'new.sqlite');
   const attempt = (): void => {
@@ -325,7 +325,7 @@ test('SQL-01 SQL-13 filled slots by themselves stop ATTACH and VACUUM INTO, with
   assert.equal(connection.unchanged(), true);
 });
 
-test('SQL-02 within a snapshot DETACH fails by itself', (t) => {
+test('SQL-02 DETACH fails inside a read transaction', (t) => {
   const { connection } = connectionOf(t);
   const slot = connection.engine.value(
     "SELECT name FROM pragma_database_list WHERE name LIKE 'slot%'",
@@ -374,13 +374,13 @@ const changes: readonly string[] = [
 ];
 
 for (const text of changes) {
-  test(`SQL-20 a connection that is not as it was is noticed: ${text}`, (t) => {
+  test(`SQL-20 a changed connection is detected: ${text}`, (t) => {
     const { connection } = connectionOf(t);
     assert.equal(connection.unchanged(), true);
     try {
       connection.engine.execute(text);
     } catch {
-      // Refused by another layer: then nothing may have changed.
+      // Another layer refused it, so nothing may have changed.
       assert.equal(connection.unchanged(), true);
       return;
     }
@@ -388,7 +388,7 @@ for (const text of changes) {
   });
 }
 
-test('reads that came together share a snapshot for 2 ms; whoever comes later sees what was written', (t) => {
+test('batched reads share a transaction for 2 ms, and later reads see new writes', (t) => {
   const dataDirectory = temporaryDirectory(t);
   const writer = writerIn(t, dataDirectory);
   executed(writer, ['CREATE TABLE t(a)']);
@@ -403,7 +403,7 @@ test('reads that came together share a snapshot for 2 ms; whoever comes later se
     executed(writer, ['INSERT INTO t VALUES(1)']);
   };
   reader.together(() => {
-    // Behind a text that is new the connection is looked at, in no transaction.
+    // A newly prepared text ends the transaction, so that the connection can be checked.
     for (let count = 0; count < 3; count++) countAndWrite();
     nowMs += 2;
     for (let count = 0; count < 3; count++) countAndWrite();
@@ -414,7 +414,7 @@ test('reads that came together share a snapshot for 2 ms; whoever comes later se
   assert.equal(seen.join(' '), '0 1 1 1 4 4 6 7 8');
 });
 
-test('the limits of a result are those that are asked for, also above the defaults', (t) => {
+test('result limits can be raised above the defaults', (t) => {
   const text = "SELECT printf('%.*c', 20000000, 'a')";
   assert.ok(queried(opened(t).reader, [text], { bytesMax: 30_000_000 }).length > 20_000_000);
 });

@@ -1,4 +1,4 @@
-// Applies batches of ten inserts until the writer gives up, then says why and how far it came.
+// Applies batches of ten inserts until the writer fails, then prints the code and applied index.
 
 import { openWriter } from '#db/writer/open-writer.ts';
 import { CodedError } from '#errors.ts';

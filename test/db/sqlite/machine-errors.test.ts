@@ -1,4 +1,4 @@
-// Errors of this machine are never the result of a command.
+// Machine errors never become the result of a command.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 
-test('the extended code decides whether an error is of this machine or of the statement', () => {
+test('the extended result code separates machine errors from statement errors', () => {
   const machine = [
     'SQLITE_FULL',
     'SQLITE_IOERR',
@@ -42,12 +42,12 @@ test('the extended code decides whether an error is of this machine or of the st
   for (const code of statement) assert.equal(isMachineError(code), false, code);
 });
 
-test("an error of the disk stops the writer at the last entry that fits, and is no entry's result", (t) => {
+test('a disk error stops the writer after the last entry that fits', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory);
   executed(first, ['CREATE TABLE t(a)']);
   first.close();
-  // A file may not grow beyond 400 blocks of 1 kB, whatever the disk has room for.
+  // A file size limit stands in for a full disk.
   const program = join(import.meta.dirname, 'fill-disk-main.ts');
   const shell = 'trap \'\' XFSZ; ulimit -f 400; exec "$0" "$@"';
   const limited = spawnSync('sh', ['-c', shell, process.execPath, program, directory], {
@@ -61,7 +61,7 @@ test("an error of the disk stops the writer at the last entry that fits, and is 
   );
   assert.ok(report.code === 'storage_failed' || report.code === 'disk_full', limited.stdout);
   const applied = Number(report.applied);
-  // In a batch of ten those before the one that does not fit are applied, each by itself.
+  // The entries of the failed batch that fit are applied individually.
   assert.ok(applied > 1 && applied % 10 !== 1, limited.stdout);
   const writer = writerIn(t, directory);
   assert.equal(writer.state.appliedIndex, applied);
@@ -71,7 +71,7 @@ test("an error of the disk stops the writer at the last entry that fits, and is 
   );
 });
 
-test('a writer that the disk fails names the entry and the reason, whatever else was on its way to it', async (t) => {
+test('after a disk error the writer reports the entry and the cause, even with more entries queued', async (t) => {
   const directory = temporaryDirectory(t);
   const child = spawnChild({
     file: fileURLToPath(import.meta.resolve('#workers/writer/writer-main.ts')),

@@ -1,4 +1,4 @@
-// Rows that are written all at once are the bytes of those that are written one by one.
+// Compares the bulk encoding of rows with the row-by-row encoding.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -20,7 +20,7 @@ const drawn = fc.record({
   bounds: fc.record({ rowsMax: fc.nat(20), bytesMax: fc.nat(400) }),
 });
 
-test('all rows at once give the text or the error that row after row gives', () => {
+test('addAll gives the same text or error as repeated add', () => {
   const same = fc.property(drawn, ({ type, rows, render, bounds }) => {
     const shape = shapeOf(['a', 'b'].map((name) => ({ name, type, column: name, table: 't' })));
     const written = (add: (text: RowsText) => void): string => {

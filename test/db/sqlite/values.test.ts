@@ -1,4 +1,4 @@
-// Every kind of value in and out, as rqlite writes it.
+// Round trips of every kind of value, in rqlite's JSON format.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Reader } from '#db/reader/reader.ts';
@@ -33,7 +33,7 @@ const gives = ({ writer, reader }: Opened, query: Written, expected: string, ren
   assert.equal(executed(writer, [query], { render: wanted | rows | render }), `[${expected}]`);
 };
 
-test('integers are exact to 64 bits, REALs the shortest text, integral ones without a point', (t) => {
+test('integers are exact to 64 bits and REALs use their shortest form', (t) => {
   const opened = openWith(t, [
     'CREATE TABLE t(n INTEGER PRIMARY KEY, i INTEGER, x)',
     ['INSERT INTO t(i, x) VALUES(?, ?)', 9223372036854775807n, 9223372036854775807n],
@@ -87,7 +87,7 @@ test('types are the declared ones in lower case, else those of the first row', (
   gives(opened, 'SELECT a, f FROM t WHERE 0', '{"columns":["a","f"],"types":["integer",""]}');
 });
 
-test('booleans, as declared: 0 and 1 are false and true, other values stay as they are', (t) => {
+test('a BOOLEAN column returns 0 and 1 as booleans, and other values unchanged', (t) => {
   const opened = openWith(t, [
     'CREATE TABLE t(b BOOLEAN, o BOOL)',
     ['INSERT INTO t VALUES(?, ?)', true, true],
@@ -113,13 +113,13 @@ test('without a declared type a blob is base64, whatever the first row holds', (
   gives(opened, 'SELECT v FROM t WHERE n > 2', shown('[null],["QUI="]', ''));
 });
 
-test('blobs are text where the declared type is text and they are UTF-8, base64 or arrays elsewhere', (t) => {
+test('UTF-8 blobs in text columns are returned as text, other blobs as base64 or arrays', (t) => {
   const opened = openWith(t, [
-    'CREATE TABLE t(b BLOB, none, tx TEXT, vc VARCHAR(10), nu NUMERIC, js JSON, im SNAPSHOT)',
+    'CREATE TABLE t(b BLOB, none, tx TEXT, vc VARCHAR(10), nu NUMERIC, js JSON, im IMAGE)',
     "INSERT INTO t VALUES(x'0001ff', x'4142', x'4344', x'4546', x'4748', x'7b7d', x'494a')",
     "INSERT INTO t(b, none, tx) VALUES(x'', x'', x''), ('text', x'ff80', x'e282')",
   ]);
-  const types = '"types":["blob","blob","text","varchar(10)","numeric","json","snapshot"]';
+  const types = '"types":["blob","blob","text","varchar(10)","numeric","json","image"]';
   const columns = '"columns":["b","none","tx","vc","nu","js","im"]';
   gives(
     opened,
@@ -179,7 +179,7 @@ test('with raw values no declared type changes a value', (t) => {
   );
 });
 
-test('text is escaped as Go does: markup and line separators as numbers, the rest as it is', (t) => {
+test('markup and line separators are escaped as in Go', (t) => {
   const opened = openWith(t, []);
   gives(
     opened,
@@ -193,7 +193,7 @@ test('text is escaped as Go does: markup and line separators as numbers, the res
   );
 });
 
-test('associative rows have sorted keys, of equal names the last, and an empty list without rows', (t) => {
+test('associative rows have sorted keys, and the last duplicate column wins', (t) => {
   const opened = openWith(t, []);
   gives(
     opened,
@@ -204,7 +204,7 @@ test('associative rows have sorted keys, of equal names the last, and an empty l
   gives(opened, 'SELECT 1 AS z WHERE 0', '{"types":{"z":""},"rows":[]}', associative);
 });
 
-test('a text without a statement reads nothing, which associative answers say with an empty list', (t) => {
+test('a text without a statement has an empty result', (t) => {
   const opened = openWith(t, []);
   for (const text of [' ', ';', '-- nothing']) {
     gives(opened, text, '{}');
@@ -224,7 +224,7 @@ test('qualified columns name the table a column comes from, not its alias', (t) 
   );
 });
 
-test('writes show what they inserted and changed, zeros left out', (t) => {
+test('write results omit a zero last_insert_id or rows_affected', (t) => {
   const { writer } = openWith(t, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v)']);
   const cases: readonly (readonly [Written, string])[] = [
     ['INSERT INTO t(id, v) VALUES(500, 1)', '{"last_insert_id":500,"rows_affected":1}'],
@@ -257,7 +257,7 @@ test('writes show what they inserted and changed, zeros left out', (t) => {
   );
 });
 
-test('RETURNING gives its rows with and without the wish for rows', (t) => {
+test('RETURNING returns rows whether or not the rows flag is set', (t) => {
   const { writer } = openWith(t, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   const row = '{"columns":["id","v"],"types":["integer","text"],"values":[[1,"a"]]}';
   assert.equal(executed(writer, ["INSERT INTO t(v) VALUES('a') RETURNING *"]), `[${row}]`);

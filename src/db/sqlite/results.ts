@@ -18,8 +18,10 @@ const tooLargeCode = 'RESPONSE_TOO_LARGE';
 
 const isHrana = (render: number): boolean => (render & renderBits.hrana) !== 0;
 
+const limitSettings = { rows: 'db.maxRows', bytes: 'db.maxBytes' };
+
 const tooLarge = (limit: number, unit: 'rows' | 'bytes', isSetting = false): string =>
-  `result too large: more than ${limit} ${unit}${isSetting ? `; select less, or raise db.${unit}Max` : ''}`;
+  `result too large: more than ${limit} ${unit}${isSetting ? `; select less, or raise ${limitSettings[unit]}` : ''}`;
 
 /** The element, or an error in its place when it is longer than `bytesMax` in UTF-8. */
 export const withinBytes = (

@@ -12,7 +12,7 @@ import {
 } from '#db/sqlite/connection.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
-import { definitionsOf, refuseUnsteady } from '#sql/generated-columns.ts';
+import { definitionsOf, refuseUnstableColumns } from '#sql/generated-columns.ts';
 import { literal } from '#sql/names.ts';
 import { closeOf, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
 import { type ParsedStatement, parseUserText } from '#sql/statement-text.ts';
@@ -74,7 +74,7 @@ const isSafeEdit = (name: string, before: string, after: string): boolean => {
   const [parsed] = parseUserText(after).statements;
   if (parsed?.text !== after.trimEnd() || parsed.tokens.some(({ kind }) => kind === 'illegal'))
     return false;
-  if ((parsed.refusal ?? refuseSchemaText(parsed) ?? refuseUnsteady(parsed)) !== undefined)
+  if ((parsed.refusal ?? refuseSchemaText(parsed) ?? refuseUnstableColumns(parsed)) !== undefined)
     return false;
   return fixedPartsOf(before) === fixedPartsOf(after) && keyOf(name, before) === keyOf(name, after);
 };

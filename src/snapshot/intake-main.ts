@@ -1,6 +1,5 @@
-// The main program of the process that takes one snapshot in: bytes from a peer are written,
-// unpacked and opened here and nowhere else. It ends when the node lets go of it, or is gone; what
-// is not a generation by then is removed.
+// The process that receives one snapshot. Only here is a peer's file written, decompressed and
+// validated. It removes its temporary files and exits when the node releases it or dies.
 
 import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -14,7 +13,7 @@ const channel = serveJob(() => intake?.clear());
 
 standBack();
 
-/** Runs a step; why it did not work, or nothing. */
+/** Runs a step. `reason` is empty on success. */
 const tried = (step: () => void): { readonly reason: string } => {
   try {
     step();

@@ -1,5 +1,5 @@
-// The main program of the process that makes one snapshot and hands out its bytes. It ends when the
-// node lets go of it, or is gone, and leaves nothing on the disk.
+// The process that creates one snapshot and serves its chunks. It removes its files and exits when
+// the node releases it or dies.
 
 import { type MadeSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
 import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';

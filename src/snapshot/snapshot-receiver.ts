@@ -1,6 +1,6 @@
-// Snapshots on a follower: one at a time from the leader, checked in a process of its own, then
-// handed to consensus, which decides whether the log starts again behind it. When that is durable,
-// and not before, the database in use is replaced. Meanwhile this node votes and logs as always.
+// Receives snapshots on a follower, one at a time. A child process validates each, and Raft decides
+// whether to restart the log after it. The database is replaced only once that decision is durable.
+// Meanwhile the node keeps voting and appending.
 import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
 import type { NodeName } from '#identity/node-name.ts';
@@ -25,16 +25,15 @@ import {
   takeBytes,
 } from './snapshot-rpc.ts';
 
-/** Snapshots that take the place of data that is wrong, while the log stays as it is. */
+/** Lets a snapshot replace diverged data without changing the log. */
 export interface SnapshotRepairs {
-  /** The data here differs from the others', and may be replaced now. */
+  /** The local data has diverged and may be replaced now. */
   readonly isWanted: () => boolean;
   /** Entries up to here are no longer in the log. */
   readonly compactedIndex: () => number;
   readonly onTaken: (index: number) => void;
 }
 
-/** What receiving needs of the node. */
 export interface SnapshotReceiverOptions {
   readonly directory: string;
   readonly cluster: string;
@@ -42,26 +41,26 @@ export interface SnapshotReceiverOptions {
   readonly log: Logger;
   readonly raft: Raft;
   readonly supervisor: WriterSupervisor;
-  /** Hands a message to the core and works off what it says. */
+  /** Passes a message to Raft and processes its output. */
   readonly step: (message: Message) => void;
-  /** The log starts again behind this snapshot; the old database is not fed any more. */
+  /** The log restarts after this snapshot. No more entries go to the old database. */
   readonly onRestart: (received: TakenSnapshot) => void;
   readonly repairs: SnapshotRepairs;
-  /** What is here may be the only copy of what clients were promised: no snapshot replaces it. */
+  /** The local data may be the only copy of acknowledged writes, and must not be replaced. */
   readonly isKept: () => boolean;
-  /** The new database cannot be opened: the process must end; the next start tries again. */
+  /** The new database cannot be opened. The process must exit; the next start retries. */
   readonly onFailed: (error: Error) => void;
 }
 
 const kept = 'this node has another history (alarm history_lost)';
 
-/** See the head of this file. */
+/** Accepts, validates and installs the snapshots that peers offer. */
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
   #intake: SnapshotIntakeProcess | undefined;
-  /** Handed to the core. */
+  /** The snapshot that Raft is deciding on. */
   #deciding: TakenSnapshot | undefined;
-  /** The core has adopted it; its record is not durable yet, or the new writer not up. */
+  /** Accepted by Raft, and waiting for its log record or the new writer. */
   #adopting: TakenSnapshot | undefined;
 
   constructor(options: SnapshotReceiverOptions) {
@@ -73,17 +72,17 @@ export class SnapshotReceiver {
     const { raft, directory, cluster, log } = this.#options;
     const refusal = this.#refusalOf(from, received);
     if (refusal !== undefined) {
-      log.warn({ from, refusal }, 'a snapshot is not wanted');
+      log.warn({ from, refusal }, 'snapshot offer refused');
       incoming.refuse(refusal);
       return;
     }
     if (received.index <= raft.commitIndex && !this.#options.repairs.isWanted()) {
-      // The sender does not know yet what this node has; the answer of the core tells it.
+      // The sender's view of this node is stale. Raft's response corrects it.
       this.#step(from, received, raft.membership);
       incoming.taken();
       return;
     }
-    log.info({ from, ...received }, 'a snapshot is received');
+    log.info({ from, ...received }, 'receiving a snapshot');
     const intake = new SnapshotIntakeProcess({
       directory,
       cluster,
@@ -100,25 +99,25 @@ export class SnapshotReceiver {
     });
   }
 
-  /** The core has adopted a snapshot: a record in the log says so next. */
+  /** Called when Raft has accepted a snapshot, before its log record is written. */
   restarted(snapshot: { readonly index: number }): void {
     const received = this.#deciding;
-    invariant(received?.index === snapshot.index, 'the core adopts snapshots that it was handed');
+    invariant(received?.index === snapshot.index, 'Raft accepts only the snapshot it was offered');
     this.#adopting = received;
-    // Nothing of the old database is wanted any more, and it must not be written to from now on.
+    // The old database must not be written to from now on.
     this.#options.supervisor.retire();
     this.#options.onRestart(received);
   }
 
-  /** The record is durable: from here on every start ends with the snapshot in use. */
+  /** Called when the log record is durable. Any restart now completes the installation. */
   durable(): void {
     const received = this.#adopting;
-    invariant(received !== undefined, 'the record of a snapshot comes with a snapshot');
+    invariant(received !== undefined, 'a snapshot is being installed');
     this.#options.supervisor.adopt(received.generation).then(
       () => {
         this.#options.log.info(
           { index: received.index, term: received.term },
-          'a snapshot is in use',
+          'snapshot installed',
         );
         this.#adopting = undefined;
       },
@@ -128,23 +127,23 @@ export class SnapshotReceiver {
     );
   }
 
-  /** Gives up what is under way. */
+  /** Aborts the current transfer. */
   stop(): void {
     this.#intake?.release();
   }
 
   #refusalOf(from: NodeName, received: SnapshotAnnouncement): string | undefined {
     if (this.#intake !== undefined || this.#adopting !== undefined) {
-      return 'another snapshot is under way here';
+      return 'another snapshot is being received';
     }
     if (this.#options.isKept()) return kept;
     if (received.formatVersion !== snapshotFormatVersion) {
       return `this node reads snapshots of version ${snapshotFormatVersion}`;
     }
     const { term: ownTerm, leader } = this.#options.raft.softState;
-    if (received.senderTerm < ownTerm) return 'it is of an earlier term';
+    if (received.senderTerm < ownTerm) return 'the sender is in an earlier term';
     if (received.senderTerm === ownTerm && leader !== undefined && leader !== nodeId(from)) {
-      return 'another node leads';
+      return 'the sender is not the leader';
     }
     return undefined;
   }
@@ -157,15 +156,16 @@ export class SnapshotReceiver {
     finished: SnapshotFinished,
   ): void {
     if (finished.kind === 'failed') {
-      this.#options.log.error({ from, reason: finished.reason }, 'a snapshot was not taken');
+      this.#options.log.error({ from, reason: finished.reason }, 'receiving a snapshot failed');
       intake.release();
-      // A check that was under way may still make a generation of it.
+      // A running validation may still create the generation.
       void intake.ended.then(() => this.#options.supervisor.removeLeftovers(false));
       incoming.refuse(finished.reason);
       return;
     }
     const { active } = finished;
-    if (active.length > 0) this.#options.log.info({ active }, 'the snapshot runs these by itself');
+    if (active.length > 0)
+      this.#options.log.info({ active }, 'snapshot has triggers, views or virtual tables');
     if (this.#mayRepair(finished)) {
       intake.release();
       incoming.taken();
@@ -181,7 +181,7 @@ export class SnapshotReceiver {
       return;
     }
     intake.discard();
-    // Its entries came another way meanwhile, or its sender is not believed.
+    // Either the entries arrived meanwhile, or the sender was rejected.
     if (this.#options.raft.commitIndex >= offer.index) incoming.taken();
     else incoming.refuse('it was not adopted');
   }
@@ -199,7 +199,7 @@ export class SnapshotReceiver {
     supervisor.retire();
     supervisor.adopt(received.generation).then(
       () => {
-        log.info({ index: received.index }, 'a snapshot has replaced data that differed');
+        log.info({ index: received.index }, 'snapshot replaced diverged data');
         this.#adopting = undefined;
       },
       (error: unknown) => onFailed(error instanceof Error ? error : new Error(String(error))),
@@ -219,24 +219,20 @@ export class SnapshotReceiver {
   }
 }
 
-// One snapshot on its way into this node: its bytes go from the connection to the process that
-// writes and checks them, never faster than that writes.
-
 const gone = 'the process that checks the snapshot ended';
 const notStarted = 'the process that checks the snapshot did not start in time';
 
-/** What an intake is opened with. */
-export interface SnapshotIntakeOptions {
+interface SnapshotIntakeOptions {
   readonly directory: string;
   readonly cluster: string;
   readonly offer: SnapshotOffer;
   readonly incoming: IncomingSnapshot;
-  /** The snapshot is whole and checked, or it is over. Called once. */
+  /** Called once, when the snapshot is validated or has failed. */
   readonly onFinished: (finished: SnapshotFinished) => void;
 }
 
-/** See the head of this file. */
-export class SnapshotIntakeProcess implements SnapshotSink {
+/** Streams one snapshot from the connection to the intake process, with backpressure. */
+class SnapshotIntakeProcess implements SnapshotSink {
   readonly ended: Promise<unknown>;
   readonly #options: SnapshotIntakeOptions;
   readonly #process: Job;
@@ -276,12 +272,12 @@ export class SnapshotIntakeProcess implements SnapshotSink {
     this.#fail(`the connection ended: ${reason}`);
   }
 
-  /** The generation is not wanted: removes it, then ends the process. */
+  /** Removes the generation, then ends the process. */
   discard(): void {
     this.#process.channel.call(discardIntake, undefined, () => this.#process.release());
   }
 
-  /** Ends the process; what is a generation by now stays. */
+  /** Ends the process. A finished generation stays. */
   release(): void {
     this.#process.release();
   }

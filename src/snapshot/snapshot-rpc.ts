@@ -1,36 +1,35 @@
-// What the node says to the processes that make a snapshot and take one in.
+// The node's IPC methods for the processes that create and receive snapshots, and their limits.
 import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { bytesCodec, type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 
-/** What did not work, with a reason for the log and the peer. */
+/** A failure, with a reason for the log and the peer. */
 export interface SnapshotFailed {
   readonly kind: 'failed';
   readonly reason: string;
 }
 
-/** A made snapshot, readable as long as its process lives. */
+/** A created snapshot is readable for as long as its process lives. */
 export type SnapshotMade =
   | { readonly kind: 'made'; readonly offer: SnapshotOffer; readonly readMs: number }
   | SnapshotFailed;
 
-/** A chunk of a snapshot. */
+/** A byte range of a file. */
 export interface ChunkRange {
   readonly position: number;
   readonly bytes: number;
 }
 
-/** What a process needs to take a snapshot in. */
 export interface SnapshotIntakeStart {
   readonly directory: string;
   readonly cluster: string;
   readonly offer: SnapshotOffer;
 }
 
-/** What came of a whole snapshot. */
+/** The result of receiving and validating a snapshot. */
 export type SnapshotFinished = ({ readonly kind: 'taken' } & TakenSnapshot) | SnapshotFailed;
 
-/** A place in a file and how many bytes from there. */
+/** Two little-endian doubles. */
 export const chunkRangeCodec: ChannelCodec<ChunkRange> = {
   encode: ({ position, bytes }) => {
     const out = Buffer.alloc(16);
@@ -41,83 +40,74 @@ export const chunkRangeCodec: ChannelCodec<ChunkRange> = {
   decode: (bytes) => ({ position: bytes.readDoubleLE(0), bytes: bytes.readDoubleLE(8) }),
 };
 
-/** Of which data directory; `checks`: the pages of the copy are checked first. */
+/** The data directory to copy. With `checks`, the copy's pages are verified. */
 export interface SnapshotOrder {
   readonly directory: string;
   readonly checks: boolean;
 }
 
-/** Makes a snapshot of the data directory's current state; the only request of its kind. */
+/** Creates a snapshot of the committed state. Called once per process. */
 export const makeSnapshotOf: Method<SnapshotOrder, SnapshotMade> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** A chunk of the made snapshot; shorter than asked for at its end. */
+/** Reads a chunk, which is shorter than requested at the end of the file. */
 export const readSnapshot: Method<ChunkRange, Uint8Array> = {
   kind: 2,
   request: chunkRangeCodec,
   reply: bytesCodec,
 };
 
-/** Prepares for a snapshot; an empty `reason`: its bytes may come. */
+/** Prepares to receive a snapshot. `reason` is empty on success. */
 export const startIntake: Method<SnapshotIntakeStart, { readonly reason: string }> = {
   kind: 3,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** The next bytes; the answer comes when they are written. */
+/** Appends a chunk, and responds once it is written. */
 export const takeBytes: Method<Uint8Array, { readonly reason: string }> = {
   kind: 4,
   request: { encode: (bytes) => bytes, decode: (bytes) => bytes },
   reply: jsonCodec(),
 };
 
-/** All bytes are there: checks them and makes a generation of them that is not in use yet. */
+/** Validates the complete snapshot and stores it as a generation that is not current yet. */
 export const finishIntake: Method<undefined, SnapshotFinished> = {
   kind: 5,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** The generation is not wanted after all. */
+/** Removes that generation. */
 export const discardIntake: Method<undefined, undefined> = {
   kind: 6,
   request: emptyCodec,
   reply: emptyCodec,
 };
 
-// Bounds of sending and taking snapshots, each with its reason.
 
-/**
- * Snapshots on their way out at once: each costs the leader a process, CPU and a share of its link.
- */
+/** Concurrent outgoing transfers. Each costs the leader CPU and bandwidth. */
 export const snapshotsOutMax = 2;
 
-/** Making a snapshot of a very large database on a slow disk; beyond it something hangs. */
+/** Long enough to create a snapshot of a very large database on a slow disk. */
 export const makeDeadlineMs = 30 * 60_000;
 
-/**
- * Waits before a follower that did not take a snapshot is sent another one, doubling: each costs a
- * copy of the database.
- */
+/** Exponential backoff after a failed transfer, because each attempt copies the database. */
 export const retryFirstMs = 1000;
 export const retryMaxMs = 60_000;
 
-/** The third failure in a row is an alarm. */
+/** The third consecutive failure raises an alarm. */
 export const alarmFromPauseMs = 4 * retryFirstMs;
-/** It ends so long behind the last one: that node may be gone. */
+/** The alarm clears this long after the last failure, as the follower may be gone. */
 export const alarmLastsMs = 10 * 60_000;
 
-/**
- * The process that takes a snapshot in is ready by then; until it ends no other snapshot is taken.
- */
+/** Startup timeout of the intake process, which blocks other snapshots while it lives. */
 export const intakeStartMs = 60_000;
 
-// What went wrong with a snapshot, in a sentence for the log and for the node at the other end.
 
-/** The message of an error, printable and short enough for a refusal. */
+/** The message of an error, for the log and the peer. */
 export const reasonOf = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);

@@ -1,6 +1,5 @@
-// Snapshots on the leader: followers whose next entry is no longer in the log get one, at most two
-// at once, those that ask meanwhile share it. Tells the core how each ended; one that failed is
-// tried again after a pause, because the core would ask again at once.
+// Sends snapshots to followers whose next entry has been compacted away. Concurrent transfers share
+// one snapshot. A failure is reported to Raft after a pause, because Raft retries at once.
 import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import type { NodeName } from '#identity/node-name.ts';
@@ -21,19 +20,18 @@ import {
   snapshotsOutMax,
 } from './snapshot-rpc.ts';
 
-/** What sending needs of the node. */
 export interface SnapshotSenderOptions {
   readonly directory: string;
   readonly log: Logger;
   readonly transport: Pick<Transport, 'sendSnapshot'>;
-  /** The present term, while this node leads. */
+  /** The current term, if this node is the leader. */
   readonly ledTerm: () => number | undefined;
-  /** The data here is known to be wrong: whoever took it would count it as right. */
+  /** The local data has diverged and must not spread. */
   readonly isQuarantined: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  /** The database here is damaged, as was found in making a snapshot for that node. */
+  /** Local corruption was found while creating a snapshot for this follower. */
   readonly onDamaged: (needy: NodeName) => void;
-  /** The snapshot for the node was taken, or cannot be sent. */
+  /** A transfer has succeeded or failed. */
   readonly onEnd: (to: NodeName, sent: boolean) => void;
 }
 
@@ -44,16 +42,16 @@ interface Transfer {
 
 const quarantined = 'the data of this node is quarantined';
 
-/** See the head of this file. */
+/** Queues, runs and retries outgoing transfers. */
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
-  /** Followers without a snapshot yet, and the applied index when they asked, first come first. */
+  /** Queued followers in arrival order, with the applied index at their request. */
   readonly #waiting = new Map<NodeName, number>();
   readonly #running = new Map<NodeName, Transfer>();
   readonly #retries = new Map<NodeName, { pauseMs: number; timer: NodeJS.Timeout | undefined }>();
   #maker: SnapshotMaker | undefined;
   #askedIndex = 0;
-  /** When the last maker's process is gone. */
+  /** Resolves when the previous maker process has exited. */
   #idle: Promise<unknown> = Promise.resolve();
   #stopped = false;
   #alarm: { readonly to: NodeName; readonly timer: NodeJS.Timeout } | undefined;
@@ -63,8 +61,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Behind this entry the log must stay: who takes a snapshot goes on from there. The snapshot may
-   * hold more, but the core looks behind what it asked for.
+   * The log must keep the entries after this index. The snapshot may be newer, but Raft resumes
+   * from the index that it requested.
    */
   get heldIndex(): number | undefined {
     const held = [...this.#waiting.values()];
@@ -72,7 +70,7 @@ export class SnapshotSender {
     return held.length === 0 ? undefined : Math.min(...held);
   }
 
-  /** The core asks for a snapshot; `appliedIndex` is what the database holds at least. */
+  /** Queues a transfer. The database must hold at least `appliedIndex`. */
   request(to: NodeName, appliedIndex: number): void {
     if (this.#stopped || this.#running.has(to) || this.#waiting.has(to)) return;
     if (this.#retries.get(to)?.timer !== undefined) return;
@@ -85,7 +83,7 @@ export class SnapshotSender {
     this.#next();
   }
 
-  /** Gives everything up. */
+  /** Aborts all transfers and retries. */
   stop(): void {
     this.#stopped = true;
     this.#waiting.clear();
@@ -107,7 +105,7 @@ export class SnapshotSender {
     }
   }
 
-  /** The snapshot that is under way, or a new one; behind one that failed, of checked pages. */
+  /** Shares the current snapshot or starts one. A retry checks the pages first. */
   #makerFor(appliedIndex: number, checks: boolean): SnapshotMaker {
     if (this.#maker === undefined) {
       this.#askedIndex = appliedIndex;
@@ -124,12 +122,12 @@ export class SnapshotSender {
   async #send(to: NodeName, transfer: Transfer): Promise<void> {
     const made = await transfer.maker.made;
     const fail = (reason: string): void => this.#ended(to, transfer, { kind: 'failed', reason });
-    // Its receiver takes the sender for the leader of that term.
+    // The receiver treats the sender as the leader of this term.
     const senderTerm = this.#options.ledTerm();
     if (made.kind === 'failed' && indicatesCorruption(made.reason)) this.#options.onDamaged(to);
     if (made.kind === 'failed') fail(made.reason);
     else if (this.#stopped) fail('this node is stopping');
-    else if (senderTerm === undefined) fail('this node leads no more');
+    else if (senderTerm === undefined) fail('this node is no longer the leader');
     else if (this.#options.isQuarantined()) fail(quarantined);
     else {
       transfer.giveUp = this.#options.transport.sendSnapshot(to, {
@@ -153,7 +151,7 @@ export class SnapshotSender {
     if (end.kind === 'taken') {
       this.#retries.delete(to);
       if (this.#alarm?.to === to) this.#callOff();
-      this.#options.log.info({ to }, 'a follower has taken the snapshot');
+      this.#options.log.info({ to }, 'snapshot sent');
       this.#options.onEnd(to, true);
     } else {
       this.#retryLater(to, end.reason);
@@ -163,7 +161,7 @@ export class SnapshotSender {
 
   #retryLater(to: NodeName, reason: string): void {
     const pauseMs = Math.min((this.#retries.get(to)?.pauseMs ?? 0) * 2 || retryFirstMs, retryMaxMs);
-    this.#options.log.warn({ to, reason, pauseMs }, 'a snapshot was not taken; it is tried again');
+    this.#options.log.warn({ to, reason, pauseMs }, 'sending a snapshot failed; retrying');
     const timer = setTimeout(() => {
       this.#retries.set(to, { pauseMs, timer: undefined });
       this.#options.onEnd(to, false);
@@ -184,12 +182,11 @@ export class SnapshotSender {
   }
 }
 
-// One snapshot on the leader: made once, read by every transfer that sends it, gone with the last.
 
 const gone = new Error('the snapshot is gone');
 
-/** See the head of this file. */
-export class SnapshotMaker {
+/** The process that creates one snapshot and serves it to all transfers that share it. */
+class SnapshotMaker {
   /** Never rejects. */
   readonly made: Promise<SnapshotMade>;
   /** Resolves when its process is gone, and its files with it. */
@@ -198,7 +195,7 @@ export class SnapshotMaker {
   #released = false;
   readonly #log: Logger;
 
-  /** Begins when `previous` is over: they share a directory. */
+  /** Starts after `previous` has ended, because they share a directory. */
   constructor(order: SnapshotOrder, previous: Promise<unknown>, log: Logger) {
     this.#log = log;
     const started = previous.then(() => {
@@ -208,7 +205,7 @@ export class SnapshotMaker {
     });
     this.ended = started.then((running) => running?.ended);
     this.made = started.then((running) =>
-      running === undefined ? { kind: 'failed', reason: 'given up' } : this.#make(running, order),
+      running === undefined ? { kind: 'failed', reason: 'cancelled' } : this.#make(running, order),
     );
   }
 
@@ -217,7 +214,7 @@ export class SnapshotMaker {
     return this.#process?.channel.ask(readSnapshot, { position, bytes }) ?? Promise.reject(gone);
   }
 
-  /** Nobody reads it any more. */
+  /** Ends the process, after the last transfer. */
   release(): void {
     this.#released = true;
     this.#process?.release();
@@ -227,10 +224,10 @@ export class SnapshotMaker {
     const timer = setTimeout(() => this.release(), makeDeadlineMs);
     const made = await channel
       .ask(makeSnapshotOf, order)
-      .catch((): SnapshotMade => ({ kind: 'failed', reason: 'the process that makes it ended' }));
+      .catch((): SnapshotMade => ({ kind: 'failed', reason: 'the snapshot process exited' }));
     clearTimeout(timer);
     if (made.kind === 'made') {
-      this.#log.info({ ...made.offer, readMs: Math.round(made.readMs) }, 'a snapshot was made');
+      this.#log.info({ ...made.offer, readMs: Math.round(made.readMs) }, 'snapshot created');
     }
     return made;
   }

@@ -1,5 +1,4 @@
-// Snapshots as the node's loop sees them: those it sends while it leads and those it takes while it
-// follows, joined to the core.
+// Connects the snapshot sender and receiver to Raft, and completes an interrupted installation.
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
@@ -20,7 +19,6 @@ import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { SnapshotReceiver, type SnapshotRepairs } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 
-/** What snapshots need of the node. */
 export interface SnapshotsOptions {
   readonly directory: string;
   readonly identity: DirectoryIdentity;
@@ -30,7 +28,7 @@ export interface SnapshotsOptions {
   readonly supervisor: WriterSupervisor;
   readonly gate: PeerGate;
   readonly driver: () => RaftDriver;
-  /** The log starts again behind this snapshot, and soon the database with it. */
+  /** The log restarts after this snapshot. The database is replaced next. */
   readonly onRestart: (snapshot: TakenSnapshot) => void;
   readonly repairs: SnapshotRepairs;
   readonly isQuarantined: () => boolean;
@@ -42,9 +40,9 @@ export interface SnapshotsOptions {
 
 type SnapshotEvents = Pick<DriverEvents, 'onSnapshotRequest' | 'onSnapshot' | 'onSnapshotDurable'>;
 
-/** See the head of this file. */
+/** The node's snapshot transfers in both directions. */
 export class Snapshots {
-  /** What the driver tells about snapshots. */
+  /** Handlers for the consensus driver. */
   readonly events: SnapshotEvents;
   readonly #sender: SnapshotSender;
   readonly #receiver: SnapshotReceiver;
@@ -76,7 +74,7 @@ export class Snapshots {
     this.#receiver = receiver;
     this.events = {
       onSnapshotRequest: ({ to, message }) => {
-        invariant(isNodeName(to), 'members have names of nodes');
+        invariant(isNodeName(to), 'member ids are node names');
         sender.request(to, message.index);
       },
       onSnapshot: (snapshot) => receiver.restarted(snapshot),
@@ -84,7 +82,7 @@ export class Snapshots {
     };
   }
 
-  /** Behind this entry the log must stay; undefined: no snapshot is under way. */
+  /** The log must keep the entries after this index; undefined if no snapshot is being sent. */
   get heldIndex(): number | undefined {
     return this.#sender.heldIndex;
   }
@@ -99,18 +97,17 @@ export class Snapshots {
     this.#sender.request(to, this.#raft.commitIndex);
   }
 
-  /** Gives up what is under way; its files are removed. */
+  /** Aborts all transfers and removes their files. */
   stop(): void {
     this.#sender.stop();
     this.#receiver.stop();
   }
 }
 
-// At a start: a snapshot that was to be adopted when the node stopped. The log tells: it begins
-// behind an entry that the database does not hold, because the record of the snapshot is in it.
-// Then the snapshot lies among the generations, complete, and is made the current one now.
-
-/** The database to start with: the one that was found, or the one that a snapshot brings. */
+/**
+ * Returns the writer to start with. If the log begins after the applied index, the node stopped
+ * while installing a snapshot, and that snapshot's generation is made current now.
+ */
 export const recoverAdoption = async (
   log: RecoveredLog,
   found: OpenWriter,
@@ -120,7 +117,7 @@ export const recoverAdoption = async (
 ): Promise<OpenWriter> => {
   if (log.compactedIndex <= found.appliedIndex) return found;
   const generation = snapshotGeneration(log.compactedIndex, log.compactedTerm);
-  // Without it the log and the database do not fit: the start is refused.
+  // Startup then fails, because the log and the database do not match.
   if (!hasGeneration(directory, generation, files)) return found;
   supervisor.retire();
   return supervisor.adopt(generation);

@@ -1,5 +1,5 @@
-// A private copy of the database to make a backup from, under a name of its own: several may be
-// made at once, and who reads a backup slowly holds up nobody.
+// Each backup works on a private copy of the database, so that several can run at once and a slow
+// client blocks nothing.
 import { join } from 'node:path';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
@@ -8,25 +8,25 @@ import { backupsDirectory } from '#db/storage/generations.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 
-/** What making a backup needs. */
+/** The data directory to back up. */
 export interface BackupSource {
   readonly dataDirectory: string;
   readonly files: FileSystem;
   readonly random: Random;
-  /** What the names of its files begin with, so that they are found when its process is killed. */
+  /** Prefix of the temporary files, by which they are removed if the process is killed. */
   readonly prefix?: string;
 }
 
 const nameBytes = 12;
 
-/** A path for a file of one backup; nothing is there yet. */
+/** A new, unique path for a temporary file. */
 export const backupPath = ({ dataDirectory, files, random, prefix = '' }: BackupSource): string => {
   const directory = backupsDirectory(dataDirectory);
   makeDirectory(directory, files);
   return join(directory, `${prefix}${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
 };
 
-/** Removes a file of a backup and what SQLite may have left beside it. */
+/** Removes a database file with its WAL, WAL index and journal. */
 export const removeBackupFile = (path: string, files: FileSystem): void => {
   for (const suffix of ['', '-wal', '-shm', '-journal']) {
     if (files.status(path + suffix) !== undefined) files.remove(path + suffix);
@@ -34,10 +34,8 @@ export const removeBackupFile = (path: string, files: FileSystem): void => {
 };
 
 /**
- * Opens a copy of what is committed now; `times`: the room it needs, in sizes of the database. The
- * file is nobody else's and need not survive anything.
- *
- * @throws CodedError `disk_full`, `data_directory_foreign`; else errors of SQLite and of the disk
+ * Copies the database and opens the copy with syncs off. Parameters and errors are those of {@link
+ * copyDatabase}.
  */
 export const openBackupCopy = async (
   source: BackupSource,

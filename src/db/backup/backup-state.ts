@@ -1,5 +1,4 @@
-// What a backup is of, and whether a file holds it: the position and the content hash of a
-// snapshot, and the content hash of a database file that came from somewhere.
+// Computes the position and content hash that describe a backup, and verifies backup files.
 
 import { hashContent } from '#db/reader/content-hash.ts';
 import { damagedPages, damagedPagesOfCopy } from '#db/snapshot/find-damage.ts';
@@ -7,7 +6,7 @@ import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts'
 import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 
-/** Content as a backup's description has it: without the statistics of ANALYZE. */
+/** The content hash of a backup. It excludes the statistics of ANALYZE. */
 export interface FileContent {
   /** Hexadecimal. */
   readonly digest: string;
@@ -20,14 +19,16 @@ export interface TakenState extends FileContent {
   readonly term: number;
 }
 
-/** Where the snapshot that is open on this connection stands. */
+/** The applied position in the connection's read transaction. */
 export const positionIn = (snapshot: Engine): { readonly index: number; readonly term: number } => {
   const { index, term } = new PositionStore(snapshot).read();
   return { index, term };
 };
 
 /**
- * The state in the snapshot that is open on this connection. @throws CodedError `storage_failed`
+ * The state in the connection's read transaction.
+ *
+ * @throws CodedError `storage_failed`
  */
 export const takenStateOf = (snapshot: Engine): TakenState => {
   const { digest, rows } = hashContent(snapshot, false);
@@ -35,8 +36,8 @@ export const takenStateOf = (snapshot: Engine): TakenState => {
 };
 
 const refused = (why: string, cause?: unknown): CodedError =>
-  new CodedError('backup_invalid', `the file is no sound database: ${why}`, {
-    hint: 'Take another backup; keep this one for whoever looks into it.',
+  new CodedError('backup_invalid', `the file is not a valid database: ${why}`, {
+    hint: 'Use another backup, and keep this one for diagnosis.',
     ...(cause === undefined ? {} : { cause }),
   });
 
@@ -44,7 +45,7 @@ const checked = (engine: Engine, copy: string | undefined): FileContent => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
   engine.execute('PRAGMA trusted_schema = OFF');
-  // Of a file with a write-ahead log a second connection would change the header.
+  // The writable connection would change the header of a file in WAL mode.
   const isPlain = copy !== undefined && engine.value('PRAGMA journal_mode') !== 'wal';
   const found = isPlain ? damagedPagesOfCopy(engine, copy) : damagedPages(engine);
   if (found !== undefined) throw refused(found);

@@ -1,4 +1,4 @@
-// VACUUM INTO, to the same content hash.
+// A VACUUM INTO that preserves the content hash.
 
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { literal } from '#sql/names.ts';
@@ -6,17 +6,21 @@ import { literal } from '#sql/names.ts';
 const hasCounters = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;
 
-/** Writes a database again to `path`, where nothing is yet. @throws errors of SQLite */
+/**
+ * Writes a vacuumed copy to the new file `path`.
+ *
+ * @throws SQLite errors
+ */
 export const compactCopy = (engine: Engine, path: string): void => {
   engine.execute(`VACUUM INTO ${literal(path)}`);
   if (!hasCounters(engine)) return;
   const copy = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     if (hasCounters(copy)) return;
-    // SQLite leaves them out when the last AUTOINCREMENT table is gone.
+    // VACUUM omits sqlite_sequence once the last AUTOINCREMENT table is dropped.
     copy.execute(`CREATE TABLE _stockade_counted (id INTEGER PRIMARY KEY AUTOINCREMENT);
       DROP TABLE _stockade_counted; BEGIN`);
-    // A loaded file may have brought some for tables that are not there.
+    // A loaded file may have counters for tables that do not exist.
     const insert = copy.prepare('INSERT INTO sqlite_sequence (rowid, name, seq) VALUES (?, ?, ?)');
     const counters = engine.prepare('SELECT rowid, name, seq FROM sqlite_sequence');
     for (const anonymous of counters.all(noBindings, true)) insert.run({ anonymous });

@@ -1,4 +1,4 @@
-// Chunks as a gzip file, made as they are asked for.
+// Streaming gzip for backups, and the form in which a backup is uploaded to a store.
 
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
@@ -6,10 +6,9 @@ import { constants, createGunzip, createGzip } from 'node:zlib';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import type { MadeBackup } from './make-backup.ts';
 
-/** A compressed chunk, bytes. */
 const gzipChunkBytes = 256 * 1024;
 
-/** What is asked for chunk by chunk. */
+/** A gzip stream that is compressed on demand. */
 export interface GzipChunks {
   /** Undefined at the end. */
   next(): Promise<Buffer | undefined>;
@@ -20,12 +19,12 @@ function* untilEnd(next: () => Buffer | undefined): Generator<Buffer> {
   for (let chunk = next(); chunk !== undefined; chunk = next()) yield chunk;
 }
 
-/** Compresses with the fastest level, because whoever asked waits for it. */
+/** Compresses at the fastest level, because a client is waiting. */
 export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
   const source = Readable.from(untilEnd(next), { objectMode: false });
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: gzipChunkBytes });
   source.on('error', (error) => gzip.destroy(error));
-  // The iterator listens from its first `next` on, and says then what has happened before.
+  // The iterator listens only from its first `next`, which then reports any earlier error.
   gzip.on('error', () => undefined);
   const chunks: AsyncIterator<Buffer> = source.pipe(gzip)[Symbol.asyncIterator]();
   return {
@@ -43,11 +42,11 @@ export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
 /** The first bytes of every gzip file. */
 const gzipStart = Buffer.from([0x1f, 0x8b]);
 
-/** Whether a file that begins so is a gzip file. */
+/** Whether the bytes start with the gzip signature. */
 export const isGzip = (start: Uint8Array): boolean =>
   Buffer.compare(start.subarray(0, gzipStart.length), gzipStart) === 0;
 
-/** What a gzip file holds, chunk by chunk; an error for one that is damaged or cut off. */
+/** Decompresses a gzip stream. Throws if it is corrupt or truncated. */
 export async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const source = Readable.from(chunks, { objectMode: false });
   const gunzip = createGunzip({ chunkSize: gzipChunkBytes });
@@ -60,12 +59,10 @@ export async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<
   }
 }
 
-// A backup as it goes to a store: compressed or not, with its digest, in a file without a name. It
-// can be read at any place, and again, so that a part that got lost on the way is sent once more.
 
 const chunkBytes = 1024 * 1024;
 
-/** See the head of this file. */
+/** A backup ready for upload. It allows random access, so a failed part can be sent again. */
 export interface StoredForm extends MadeBackup {
   /** Hexadecimal. */
   readonly sha256: string;
@@ -103,9 +100,9 @@ const compressedInto = async (file: OpenFile, made: MadeBackup): Promise<StoredF
 };
 
 /**
- * Takes a made backup over: it is closed when it is compressed, or with what comes back. `path` is
- * a
- * name that nobody has, for a moment.
+ * Hashes a backup, after compressing it if asked to. Takes ownership of `made`.
+ *
+ * @param path an unused name for a temporary file
  */
 export const storedForm = async (
   made: MadeBackup,

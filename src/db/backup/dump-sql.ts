@@ -1,7 +1,6 @@
-// A database as SQL text in rqlite's shape, chunk by chunk: tables by name with a line for each
-// row, then indexes, views and triggers in the order of their creation. Unlike rqlite's it loads
-// again when there are virtual tables: these are filled themselves, their shadow tables are not
-// named.
+// Writes a database as SQL text in rqlite's layout: tables by name with one line per row, then
+// indexes, views and triggers in creation order. Unlike rqlite, it dumps the rows of virtual tables
+// instead of their shadow tables, so that the dump loads again.
 
 import { isUtf8 } from 'node:buffer';
 import { type Engine, noBindings, type SqlValue } from '#db/sqlite/connection.ts';
@@ -37,7 +36,7 @@ const unfit = (why: string): CodedError =>
     hint: 'Make a backup as a database file, or name the tables to dump.',
   });
 
-/** Better no dump than one that does not load. */
+/** Refuses a table whose dump would not load. */
 const requireFit = (engine: Engine, { name, virtual }: Table): void => {
   if (virtual?.isDerived === true) return;
   if (virtual?.content === '') throw unfit(`the full-text index ${name} keeps no text`);
@@ -47,7 +46,7 @@ const requireFit = (engine: Engine, { name, virtual }: Table): void => {
   }
 };
 
-/** Columns, quoted, and what stands behind FROM. */
+/** Quoted column names, and the text after FROM. */
 interface Selected {
   readonly columns: readonly string[];
   readonly from: string;
@@ -57,15 +56,15 @@ const mayBeReplaced = (value: SqlValue): value is string =>
   typeof value === 'string' && value.includes('\ufffd');
 
 /**
- * Bytes that are no UTF-8 are read as U+FFFD, so two keys may become one. From the first row with
- * that character on, the same rows are read as bytes beside.
+ * Invalid UTF-8 is read as U+FFFD, which could merge two keys. From the first row with that
+ * character, a second cursor reads the same rows as bytes.
  */
 function* rowsOf(engine: Engine, { columns, from }: Selected, insert: string): Generator<string> {
   const select = (list: readonly string[], offset: number) =>
     engine
       .prepare(`SELECT ${list.join(', ')} FROM ${from} LIMIT -1 OFFSET ${offset}`)
       .iterate(noBindings, true);
-  // No index holds a subquery, so both are read by one plan, in one order.
+  // No index covers a subquery, so both cursors use the same plan and order.
   const asBytes = columns.map((column) => `CAST((SELECT ${column}) AS BLOB)`);
   let stored: Iterator<readonly SqlValue[]> | undefined;
   let count = 0;
@@ -125,13 +124,13 @@ function* virtualRows(
   yield* rowsOf(engine, { columns, from }, `INSERT INTO ${table}(${columns.join(', ')})`);
 }
 
-/** As `rebuild`, which fails where a virtual table is read. */
+/** Replaces the `rebuild` command, which fails if the content comes from a virtual table. */
 const refillOf = (engine: Engine, { name }: Table): string => {
   const columns = ['rowid', ...columnsOf(engine, name).stored.map(quoted)].join(', ');
   return `INSERT INTO ${quoted(name)}(${columns}) SELECT ${columns} FROM ${quoted(name)};\n`;
 };
 
-/** Of some tables only: the counters of others, where it is loaded, stay as they are. */
+/** For a partial dump, which must not reset the counters of other tables when it is loaded. */
 function* countersOf(engine: Engine, tables: readonly Table[]): Generator<string> {
   for (const { name } of tables) {
     const where = ` WHERE name = ${[...literalOf(name)].join('')}`;
@@ -140,7 +139,7 @@ function* countersOf(engine: Engine, tables: readonly Table[]): Generator<string
   }
 }
 
-/** SQLite's own tables, which are there only once others are. */
+/** The rows of sqlite_sequence and of the statistics tables. */
 function* ownRows(engine: Engine, tables: readonly Table[]): Generator<string> {
   const has = (name: string): boolean => tables.some((table) => table.name === name);
   if (has('sqlite_sequence')) {
@@ -155,10 +154,10 @@ function* ownRows(engine: Engine, tables: readonly Table[]): Generator<string> {
 }
 
 /**
- * The chunks of the dump of what this connection sees; it must not change meanwhile. With `only`
- * just these tables, with their indexes and triggers; views need others and are left out then.
+ * Yields the dump in chunks. The database must not change meanwhile.
  *
- * @throws CodedError `bad_request` for a table that cannot be read back
+ * @param only if not empty, dump just these tables with their indexes and triggers, and no views
+ * @throws CodedError `bad_request` for a table that cannot be dumped
  */
 export function* dumpSql(engine: Engine, only: readonly string[]): Generator<string> {
   const wanted = new Set(only.map(folded));
@@ -170,7 +169,7 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
     .filter(({ name }) => !name.startsWith('sqlite_') && !shadows.has(folded(name)))
     .filter(({ name }) => isWanted(name))
     .sort(byName);
-  // Before the first byte: an error behind it could only cut the text off.
+  // Check before the first byte, because a later error could only truncate the output.
   for (const table of shown) requireFit(engine, table);
   yield 'PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n';
   for (const table of shown) {
@@ -190,7 +189,7 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
     .map(statementOf);
   yield 'COMMIT;\n';
   if (wanted.size > 0) return;
-  // Nobody knows whether a view can be read, or ever ends: the data do not depend on it.
+  // After COMMIT, because reading a view may fail or never finish.
   const virtuals = shown.filter(
     ({ virtual }) => virtual !== undefined && virtual.isDerived !== true,
   );
@@ -201,7 +200,6 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
   }
 }
 
-// Values as SQL literals that give back the same value, whatever it is. A long one comes in chunks.
 
 /** Bytes of a BLOB in one chunk of its literal. */
 const chunkBytes = 64 * 1024;
@@ -215,7 +213,7 @@ const realLiteral = (value: number): string => {
   if (value === Number.NEGATIVE_INFINITY) return '-9.0e+999';
   if (Object.is(value, -0)) return '-0.0';
   const text = String(value);
-  // As SQLite writes them: a digit stands behind the point, before any exponent.
+  // Like SQLite, write a decimal point before any exponent.
   return text.includes('.') ? text : text.replace(/^(-?\d+)/, '$1.0');
 };
 
@@ -233,7 +231,7 @@ const isHighSurrogate = (text: string, at: number): boolean => {
   return unit >= 0xd800 && unit < 0xdc00;
 };
 
-/** No chunk ends within a character: each may be encoded by itself. */
+/** Never splits a surrogate pair, so each chunk can be encoded separately. */
 function* textLiteral(value: string): Generator<string> {
   yield "'";
   for (let at = 0; at < value.length; ) {
@@ -245,20 +243,20 @@ function* textLiteral(value: string): Generator<string> {
   yield "'";
 }
 
-/** The chunks of a text that no literal can hold. */
-export function* textOfBytes(bytes: Uint8Array): Generator<string> {
+/** An expression for text that no string literal can hold. */
+function* textOfBytes(bytes: Uint8Array): Generator<string> {
   yield 'CAST(';
   yield* hexLiteral(bytes);
   yield ' AS TEXT)';
 }
 
-/** The chunks of a value's literal. */
-export function* literalOf(value: SqlValue): Generator<string> {
+/** A literal that evaluates to exactly this value, in chunks. */
+function* literalOf(value: SqlValue): Generator<string> {
   if (value === null) yield 'NULL';
   else if (typeof value === 'bigint') yield value.toString();
   else if (typeof value === 'number') yield realLiteral(value);
   else if (value instanceof Uint8Array) yield* hexLiteral(value);
   else if (!value.includes('\0')) yield* textLiteral(value);
-  // A text of SQL ends at a NUL.
+  // SQL text ends at a NUL.
   else yield* textOfBytes(Buffer.from(value));
 }

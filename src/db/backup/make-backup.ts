@@ -1,6 +1,5 @@
-// A backup as an SQLite file that any SQLite opens: what users stored, without this program's own
-// tables. Rows that were deleted before, of either, may stand in free pages unless it is vacuumed.
-// Runs in a process of its own.
+// Creates a backup as a plain SQLite file without Stockade's internal tables. Unless it is
+// vacuumed, deleted rows may remain in free pages. Runs in a separate process.
 
 import { damagedPagesQuickly } from '#db/snapshot/find-damage.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
@@ -11,28 +10,28 @@ import { dropFile } from '#io/large-file.ts';
 import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
 import { compactCopy } from './compact-copy.ts';
 
-/** A made backup, without a name on the disk: it is gone when it is closed or the process ends. */
+/** An unlinked backup file, which disappears when it is closed or the process exits. */
 export interface MadeBackup {
   readonly bytes: number;
-  /** Fills `into` from `position` on; gives how many bytes there were. */
+  /** Reads from `position` and returns the number of bytes read. */
   read(into: Uint8Array, position: number): number;
   close(): void;
 }
 
-/** Of the database's size: the copy, and what VACUUM makes of it. */
+/** The free space required, in multiples of the database's size. */
 const [plainTimes, vacuumTimes] = [1, 2];
 
 const ownTablesText =
   "SELECT name FROM sqlite_schema WHERE type = 'table' AND substr(lower(name), 1, 10) = '_stockade_'";
 
-/** Overwrites what it removes: members and positions are nobody's who reads the data. */
+/** Uses secure_delete, so that cluster metadata cannot be recovered from a backup. */
 const dropOwnTables = (engine: Engine): void => {
   const names = engine.prepare(ownTablesText).all(noBindings, false);
   engine.execute('PRAGMA secure_delete = ON');
   for (const [name] of names) engine.execute(`DROP TABLE "${String(name)}"`);
 };
 
-/** Pages are copied as they are: nobody shall find out when the backup is needed. */
+/** Pages are copied verbatim, so corruption would otherwise surface only at restore. */
 const requireSound = (engine: Engine): void => {
   const found = damagedPagesQuickly(engine);
   if (found === undefined) return;
@@ -42,12 +41,11 @@ const requireSound = (engine: Engine): void => {
 };
 
 /**
- * Makes a backup of what is committed now; with `vacuum` without free pages, as compact as can be.
- * `look` sees the snapshot that it is made of, before anything is written; what it throws ends it.
+ * Creates a backup of the committed state.
  *
- * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a damaged
- * database;
- *   else errors of SQLite and of the disk
+ * @param look runs before the copy, in the same read transaction; it may throw to cancel
+ * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a corrupt
+ *   database; SQLite and file system errors
  */
 export const makeBackup = async (
   source: BackupSource,

@@ -1,19 +1,19 @@
-// A dump in chunks that are asked for one by one, from a copy of the database: however slowly they
-// are asked for, the database itself is not held. Runs in a process of its own.
+// Streams a SQL dump from a copy of the database, so that a slow client does not block checkpoints.
+// Runs in a separate process.
 import type { Engine } from '#db/sqlite/connection.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
 import { dumpSql } from './dump-sql.ts';
 
-/** A dump under way. */
+/** A dump in progress. */
 export interface SqlDump {
   /**
-   * The next bytes, a chunk or the longest value at most; undefined at the end.
+   * The next chunk; undefined at the end.
    *
-   * @throws what SQLite says of rows that cannot be read
+   * @throws SQLite's error for unreadable rows
    */
   next(): Buffer | undefined;
-  /** Removes the copy; harmless when it was done before. */
+  /** Removes the copy. Idempotent. */
   close(): void;
 }
 
@@ -51,7 +51,7 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
     },
   };
   try {
-    // What cannot be dumped says so now, while its client can still be told.
+    // Fail now, while the client can still get an error response.
     first = chunked(chunks);
   } catch (thrown) {
     dump.close();
@@ -61,11 +61,11 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
 };
 
 /**
- * Begins a dump of what is committed now; `only`: names of tables, none for all.
+ * Starts a dump of the committed state.
  *
- * @throws CodedError `bad_request`, `disk_full`, `data_directory_foreign`; else errors of SQLite
- * and
- *   of the disk
+ * @param only the tables to dump; empty for all
+ * @throws CodedError `bad_request`, `disk_full`, `data_directory_foreign`; SQLite and file system
+ *   errors
  */
 export const makeDump = async (source: BackupSource, only: readonly string[]): Promise<SqlDump> => {
   const path = backupPath(source);

@@ -1,9 +1,7 @@
-// Captures what applied entries changed: reads each committed transaction back from the write-ahead
-// log and stores its events. The connection that applies entries runs nothing for it and knows
-// nothing of it, so that what it computes cannot depend on whether this is on.
+// Captures row changes by reading committed transactions from the WAL. Nothing runs on the writer's
+// connection, so enabling capture cannot affect what a replica computes.
 //
-// What a crash leaves is found again in the same log: it is written back only behind `secure`, and
-// until then holds every transaction whose events may not be stored.
+// The WAL is checkpointed only after `secure`, so events that a crash loses can be read again.
 
 import { WalTail, type WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
@@ -14,15 +12,14 @@ import { CommitReader } from './commit-changes.ts';
 import { entryEventBytesMax } from './limits.ts';
 import { PageVersions } from './page-versions.ts';
 
-/** What is captured from, and into. */
 export interface CaptureOptions {
   readonly database: OpenFile;
   readonly log: OpenFile;
   readonly store: ChangeStore;
   readonly generation: string;
-  /** The entry that made this generation of the one before and changed no row; or undefined. */
+  /** The index of the VACUUM entry that created this generation, if one did. */
   readonly vacuumedAt: number | undefined;
-  /** Something could not be captured; it is a gap of the stream. */
+  /** Reports a failure that leaves a gap in the stream. */
   readonly onProblem: (error: unknown) => void;
 }
 
@@ -36,11 +33,11 @@ export class Capture {
   #index: number;
   #entries: EntryEvents[] = [];
   #waitingBytes = 0;
-  /** What was read since the last append could be stored neither. */
+  /** The first entry whose events could not be stored; 0 if there is none. */
   #lostFrom = 0;
   #gaps = 0;
 
-  /** Takes up where the store says; `appliedIndex` is where the database stands. */
+  /** Resumes from the stored position. */
   constructor(options: CaptureOptions) {
     this.#options = options;
     this.#tail = new WalTail(options.log);
@@ -60,7 +57,7 @@ export class Capture {
     this.#store();
   }
 
-  /** Reads as far as the store has it; false when this is another log. */
+  /** Advances to the stored position. Returns false if that is not in this WAL. */
   #skipTo({ generation, salts, frames }: StoredPosition): boolean {
     if (generation !== this.#options.generation || salts !== this.#tail.position.salts) {
       return false;
@@ -90,7 +87,7 @@ export class Capture {
     return { storedIndex: this.#index, gaps: this.#gaps };
   }
 
-  /** Captures what was committed since; what cannot be becomes a gap. Never throws. */
+  /** Captures new commits. Never throws: a failure becomes a gap. */
   follow(): void {
     try {
       if (this.#tail.beganAgain()) this.#versions.forgetLog();
@@ -107,7 +104,7 @@ export class Capture {
   #take(written: WrittenPages): void {
     const { position, events } = this.#reader.read(written);
     const { index, timeMs } = position;
-    // Where a power cut took back what was applied, the log brings the same entries again.
+    // Entries may be applied again after a power failure.
     if (index <= this.#index) return;
     const bytes = events?.reduce((sum, event) => sum + bytesOf(event), 0) ?? 0;
     if (events === undefined || bytes > entryEventBytesMax) {
@@ -117,18 +114,18 @@ export class Capture {
     if (events.length > 0) this.#entries.push({ index, timeMs, events });
     this.#waitingBytes += bytes;
     this.#index = index;
-    // A batch holds up to a thousand entries, each with as much as an entry may have.
+    // Bounds memory: a batch may have a thousand entries of the maximum size.
     if (this.#waitingBytes > entryEventBytesMax) this.#store();
   }
 
-  /** Changes behind the last entry that is known, up to `index`, are missing. */
+  /** Records a gap from the last captured entry up to `index`. */
   #gap(index: number, timeMs: number, reason: GapReason): void {
     this.#gaps += 1;
     this.#entries.push({ index, timeMs, events: [gapEvent(this.#index + 1, reason)] });
     this.#index = index;
   }
 
-  /** Something was not as it must be: whatever follows is read from here on. */
+  /** After a failure, resumes at the end of the WAL. */
   #beginAgain(): void {
     try {
       const { database, log } = this.#options;
@@ -160,18 +157,18 @@ export class Capture {
     this.#waitingBytes = 0;
   }
 
-  /** What could not be stored before, as a gap, at the first entry that can. */
+  /** The pending entries, starting with a gap if an earlier append failed. */
   #withLost(): readonly EntryEvents[] {
     if (this.#lostFrom === 0) return this.#entries;
-    // The position is not stored without it: behind a restart nobody would know.
+    // The position must not advance without the gap, or a restart would hide the loss.
     const last = { index: this.#index, timeMs: this.#reader.position.timeMs };
     const [first = last, ...rest] = this.#entries;
     const events = [gapEvent(this.#lostFrom, 'failed')];
-    invariant(this.#lostFrom <= first.index, 'what is lost lies before what comes');
+    invariant(this.#lostFrom <= first.index, 'lost entries precede pending ones');
     return [{ ...first, events }, ...rest];
   }
 
-  /** Before the write-ahead log is written back: what it held is stored for good. */
+  /** Makes the stored events durable. Call this before a checkpoint. */
   secure(): void {
     this.#options.store.sync();
   }

@@ -1,12 +1,12 @@
-// An event: what became of one row, in the form that rqlite sends. Its values are JSON text
-// already, so that integers stay exact; what only some receivers want lies in a part of its own.
+// Row change events in rqlite's format. They are kept as JSON text so that integers stay exact. The
+// row images are separate, because not every consumer wants them.
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { jsonReal, jsonString } from '#db/sqlite/json-text.ts';
 import { eventOverheadBytes } from './limits.ts';
 import type { RowChange } from './row-changes.ts';
 import { rowFrom, type TableShape } from './table-shapes.ts';
 
-/** One event. */
+/** A changed row, or a gap. */
 export interface ChangeEvent {
   /** The table; '' for a gap. */
   readonly table: string;
@@ -16,7 +16,7 @@ export interface ChangeEvent {
   readonly images: string;
 }
 
-/** What an event counts where bytes of events are bounded. */
+/** The size of an event, as counted against limits. */
 export const bytesOf = ({ table, head, images }: ChangeEvent): number =>
   eventOverheadBytes +
   Buffer.byteLength(table) +
@@ -27,19 +27,19 @@ export const bytesOf = ({ table, head, images }: ChangeEvent): number =>
 export type GapReason =
   /** This node did not apply them: a snapshot, a loaded file, a restore; or capture was off. */
   | 'missed'
-  /** One entry changed more than is kept. */
+  /** One entry's changes exceeded the size limit. */
   | 'too_large'
   /** This node could not read or store them. */
   | 'failed';
 
-/** That changes of entries `from` up to and including the event's own index are missing. */
+/** Reports that changes are missing from entry `from` up to and including the event's own. */
 export const gapEvent = (from: number, reason: GapReason): ChangeEvent => ({
   table: '',
   head: `"op":"GAP","from":${from},"error":${jsonString(reason)}`,
   images: '',
 });
 
-/** By what it says: '' is a name that a table can have. */
+/** Checks the operation, because '' is a valid table name. */
 export const isGap = ({ head }: ChangeEvent): boolean => head.startsWith('"op":"GAP"');
 
 const valueText = (value: SqlValue): string => {
@@ -55,12 +55,12 @@ type Row = ReadonlyMap<string, SqlValue>;
 const rowText = (row: Row): string =>
   `{${[...row].map(([name, value]) => `${jsonString(name)}:${valueText(value)}`).join(',')}}`;
 
-/** What was last found equal to a column's default: both may be long, and are in every row. */
+/** Caches the last value found equal to a column's default. Both may be long and in every row. */
 const equalsDefault = new WeakMap<object, SqlValue>();
 
 /**
- * A change of the table's definition rewrites rows. A column of a new name was the one in its
- * place, if that name is gone; else it was added, and held its default.
+ * Compares a row across ALTER TABLE. A new column name is a rename if the old name at its position
+ * is gone. Otherwise the column was added, and its old value is the default.
  */
 const differ = (before: Row, after: Row, { columns = [] }: TableShape): boolean => {
   const names = [...before.keys()];

@@ -1,5 +1,5 @@
-// Keeps events: a database file of its own beside the one that they tell of, bounded in bytes, the
-// oldest dropped first. Written by the writer only; page docs/formats/changes.md.
+// Stores change events in a separate database of bounded size, dropping the oldest first. Only the
+// writer writes to it. See docs/formats/changes.md.
 import { join } from 'node:path';
 import {
   type Engine,
@@ -15,7 +15,6 @@ import type { FileSystem } from '#io/file-system.ts';
 import { bytesOf, type ChangeEvent } from './change-event.ts';
 import { droppedPortion, eventOverheadBytes } from './limits.ts';
 
-/** Version of the file. */
 const formatVersion = 1;
 
 /** The events of an entry. */
@@ -26,7 +25,7 @@ export interface EntryEvents {
   readonly events: readonly ChangeEvent[];
 }
 
-/** How far events are stored, and what the reader of pages had read by then. */
+/** How far capture has progressed in the log and in the WAL. */
 export interface StoredPosition extends WalPosition {
   /** Every change up to this entry is stored, or a gap in its place. */
   readonly index: number;
@@ -34,11 +33,10 @@ export interface StoredPosition extends WalPosition {
   readonly generation: string;
 }
 
-/** Where the file lies. */
 export const changeStorePath = (dataDirectory: string): string =>
   join(dataDirectory, 'changes', 'changes.sqlite');
 
-/** Forgets all events, while no writer has it open: the next one tells them as a gap. */
+/** Deletes all events, which the next writer reports as a gap. The store must be closed. */
 export const forgetChanges = (dataDirectory: string, files: FileSystem): void => {
   const path = changeStorePath(dataDirectory);
   if (fileBytes(path, files) === 0) return;
@@ -98,9 +96,9 @@ export class ChangeStore {
   }
 
   /**
-   * Opens the file, made when missing: then its stream begins behind entry `appliedIndex`.
+   * Opens or creates the store. A new stream starts after entry `appliedIndex`.
    *
-   * @throws CodedError `data_directory_foreign` for the file of a newer version
+   * @throws CodedError `data_directory_foreign` for another format version
    */
   static open(
     dataDirectory: string,
@@ -173,7 +171,7 @@ export class ChangeStore {
     }
   }
 
-  /** Whole entries; a reader that was behind is told that they are gone. */
+  /** Drops whole entries. A lagging reader learns of it from `dropped_index`. */
   #dropOldest(): void {
     const target = this.#bytesMax * (1 - droppedPortion);
     const oldest = this.#engine.prepare(
@@ -192,7 +190,7 @@ export class ChangeStore {
       .run({ anonymous: [through] });
   }
 
-  /** Everything up to this entry was posted and taken. Never goes back; not durable at once. */
+  /** Records delivery up to this entry. The mark never decreases and is not synced. */
   noteHighWater(index: number): void {
     this.#engine
       .prepare('UPDATE position SET high_water = max(high_water, ?)')
@@ -204,7 +202,7 @@ export class ChangeStore {
     return this.#bytes;
   }
 
-  /** What was appended survives a power cut when this returns. */
+  /** Makes all appended events durable. */
   sync(): void {
     if (fileBytes(`${this.#path}-wal`, this.#files) > 0) syncFile(`${this.#path}-wal`, this.#files);
   }

@@ -1,5 +1,4 @@
-// Turns the transactions of a database, one after the other, into events. It reads their pages and
-// decides nothing about entries or storage.
+// Turns the pages written by each transaction into change events.
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
 import { bytesOf, type ChangeEvent, rowEvent } from './change-event.ts';
@@ -10,7 +9,7 @@ import { type Shapes, shapesOf, type TableShape } from './table-shapes.ts';
 import { TreeMap } from './tree-map.ts';
 import { payloadOf, readTreePage, rowidOf, treeBelow, valuesOf } from './tree-page.ts';
 
-/** Where a transaction left the database. */
+/** The applied position after a transaction. */
 export interface CommitPosition {
   readonly index: number;
   readonly timeMs: number;
@@ -23,7 +22,7 @@ export interface CommitChanges {
   readonly events: readonly ChangeEvent[] | undefined;
 }
 
-/** Place of the schema's number in the first page: every change of the schema changes it. */
+/** Offset of the schema cookie in page 1. Every schema change updates it. */
 const cookieAt = 40;
 
 const positionIn = (reader: PageReader, { metaRoot }: Shapes): CommitPosition => {
@@ -56,7 +55,7 @@ class Events {
 
   add(rows: Iterable<RowChange>, was: TableShape, is: TableShape): void {
     for (const row of rows) {
-      // A row of hundreds of megabytes is not written out to learn that it is too long.
+      // Avoid serializing a huge row only to find that it is too large.
       const bytes = Math.max(row.before?.length ?? 0, row.after?.length ?? 0);
       if (bytes > entryEventBytesMax) this.#bytes += bytes;
       if (this.full) return;
@@ -77,19 +76,22 @@ export class CommitReader {
   readonly #map = new TreeMap();
   #shapes: Shapes;
 
-  /** As the versions stand, nothing of a transaction looked at. */
+  /** Starts from `versions.before`. */
   constructor(versions: PageVersions) {
     this.#versions = versions;
     this.#shapes = shapesOf(versions.before);
     for (const { root } of this.#shapes.tables.values()) this.#map.add(versions.before, root);
   }
 
-  /** Where the database stands. */
   get position(): CommitPosition {
     return positionIn(this.#versions.before, this.#shapes);
   }
 
-  /** The next transaction. @throws InvariantError when its pages are not what they must be */
+  /**
+   * Reads the next transaction.
+   *
+   * @throws InvariantError for malformed pages
+   */
   read(written: WrittenPages): CommitChanges {
     const versions = this.#versions;
     versions.look(written);
@@ -113,7 +115,7 @@ export class CommitReader {
     return before.page(1).readUInt32BE(cookieAt) !== after.page(1).readUInt32BE(cookieAt);
   }
 
-  /** Changes of the tables that were there; what those have become. Undefined: too many rows. */
+  /** Adds the events of existing tables and returns their new shapes; undefined if too large. */
   #readRows(
     written: WrittenPages,
     next: Shapes,
@@ -133,8 +135,8 @@ export class CommitReader {
       if (is === undefined || !persists(root)) continue;
       const changed = changes.get(root) ?? [];
       const rows = isKeyed(was) ? pairedByKey(changed, was, is) : changed;
-      // With other rows or columns under another name it may be a new table in the pages of a
-      // dropped one, whose rows are not for its readers: it is told as new.
+      // If rows or columns changed along with the name, a new table may have reused a dropped one's
+      // pages. Report it as new, so that the old rows do not leak to its readers.
       if (was.name === is.name) events.add(rows, was, is);
       else if (!keepsColumns(was, is) || rows[Symbol.iterator]().next().done !== true) continue;
       known.add(is);
@@ -142,7 +144,7 @@ export class CommitReader {
     return known;
   }
 
-  /** All rows of tables that came: of CREATE TABLE AS, and what the same request stored. */
+  /** Reports every row of a newly created table as an insert. */
   #readNewTables(next: Shapes, known: ReadonlySet<TableShape>, events: Events): void {
     for (const table of byRoot(next).values()) {
       if (known.has(table) || events.full) continue;
@@ -156,17 +158,17 @@ export class CommitReader {
   }
 }
 
-/** In the order of their names, whatever that of pages is. */
+/** Iterates in name order, which does not depend on page numbers. */
 const byRoot = ({ tables }: Shapes): ReadonlyMap<number, TableShape> =>
   new Map([...tables.values()].sort(byName).map((table) => [table.root, table]));
 
-/** Others may have been added behind them. */
+/** Allows for appended columns. */
 const keepsColumns = (was: TableShape, is: TableShape): boolean =>
   (was.columns ?? []).every(({ name }, at) => is.columns?.[at]?.name === name);
 
 const isKeyed = ({ keyValues }: TableShape): boolean => keyValues > 0;
 
-/** Rows until they are more than the events of an entry may be; events are never smaller. */
+/** Stops once the payloads alone exceed the limit for an entry's events. */
 function* boundedRows(rows: Iterable<RowChange>): Generator<RowChange> {
   let bytes = 0;
   for (const row of rows) {
@@ -184,10 +186,8 @@ function* rowsOf(reader: PageReader, root: number): Generator<RowChange> {
   }
 }
 
-// Rows of tables WITHOUT ROWID: their primary key says which row of before is which row of now. An
-// UPDATE that gives a row another key is a removal and an addition, as one of the rowid is.
 
-/** Values by SQLite's order of kinds: NULL, numbers, texts, BLOBs. */
+/** SQLite's sort order of storage classes: NULL, numeric, text, BLOB. */
 const rankOf = (value: SqlValue): number => {
   if (value === null) return 0;
   if (typeof value === 'bigint' || typeof value === 'number') return 1;
@@ -215,7 +215,7 @@ const byKey = (a: Keyed, b: Keyed): number => {
   return 0;
 };
 
-/** A text for each key; values of two kinds never have the same. */
+/** Encodes a key as a string that distinguishes storage classes. */
 const nameOf = (key: readonly SqlValue[]): string =>
   JSON.stringify(
     key.map((value) =>
@@ -225,9 +225,9 @@ const nameOf = (key: readonly SqlValue[]): string =>
     ),
   );
 
-/** The values that tell a row from all others; all of them where the columns are not known. */
+/** The primary key of a row, or all its values if the columns are unknown. */
 const keyOf = ({ keyValues, columns }: TableShape, payload: Buffer): readonly SqlValue[] => {
-  // Byte by byte: keys that are no UTF-8 differ as well.
+  // latin1 keeps keys distinct even if they are invalid UTF-8.
   const values = valuesOf(payload, (bytes) => bytes.toString('latin1'));
   if (columns === undefined) return values;
   return values.slice(0, keyValues).map((value, at) => {
@@ -236,8 +236,11 @@ const keyOf = ({ keyValues, columns }: TableShape, payload: Buffer): readonly Sq
   });
 };
 
-/** Removed rows first, then the others, each by key; rows that only moved are left out. */
-export const pairedByKey = (
+/**
+ * Pairs the old and new rows of a WITHOUT ROWID table by primary key, so a changed key becomes a
+ * delete and an insert. Returns deletes first, each group in key order, without unchanged rows.
+ */
+const pairedByKey = (
   changes: Iterable<RowChange>,
   was: TableShape,
   is: TableShape,

@@ -1,23 +1,20 @@
-// Bounds of change capture, with their reasons.
+// Limits of change capture.
 
 const mib = 1024 * 1024;
 
-/**
- * Most bytes of rows in the pages that one transaction changed, all in memory at once in the
- * writer; a transaction beyond is reported as a gap.
- */
+/** Limit on the rows in one transaction's pages, which are held in memory. More becomes a gap. */
 export const changedBytesMax = 64 * mib;
 
 /**
- * Most bytes of events of one entry; one with more is reported as a gap. Readers hand them on as
- * JSON within a frame of 16 MiB, where each byte can become two.
+ * Limit on the events of one entry; more becomes a gap. Readers send them as JSON in a 16 MiB
+ * frame, where escaping can double their size.
  */
 export const entryEventBytesMax = 3 * mib;
 
-/** What an event costs besides its texts, where it is stored and where it is handed on. */
+/** The fixed cost of storing or sending an event. */
 export const eventOverheadBytes = 64;
 
-/** Bytes of events that are kept when nothing else is configured, and the least that may be. */
+/** The default and minimum retention. */
 export const keptEventBytesDefault = 256 * mib;
 export const keptEventBytesMin = 16 * mib;
 
@@ -25,7 +22,7 @@ export const keptEventBytesMin = 16 * mib;
 export const droppedPortion = 1 / 16;
 
 /**
- * Most values of rows that one entry has rewritten for a new definition of their table, and that
- * are compared to find that no event is due: about a second. Beyond it the entry is a gap.
+ * Limit on the values compared after a schema change rewrites rows, about a second of work. More
+ * becomes a gap.
  */
 export const rewrittenValuesMax = 2_000_000;

@@ -1,23 +1,22 @@
-// Opens the capture of a generation: the files that it reads, and the store it writes.
+// Opens change capture for a generation.
 import type { DatabasePaths } from '#db/storage/database-files.ts';
-import { vacuumedAt } from '#db/writer/vacuum.ts';
+import { vacuumedAt } from '#db/storage/generations.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { Capture } from './capture.ts';
 import { ChangeStore } from './change-store.ts';
 
-/** Settings of capture. */
 export interface CaptureSettings {
   /** Bytes of events that are kept. */
   readonly keptBytes: number;
-  /** Something could not be captured; it is a gap of the stream. */
+  /** Reports a failure that leaves a gap in the stream. */
   readonly onProblem: (error: unknown) => void;
 }
 
-/** What capture has counted. */
+/** Metrics of change capture. */
 export interface CaptureNumbers {
   /** Every change up to this entry is stored, or a gap in its place. */
   readonly storedIndex: number;
-  /** Of events that are kept. */
+  /** The size of the retained events. */
   readonly keptBytes: number;
   /** Gaps, since this writer was opened. */
   readonly gaps: number;
@@ -25,19 +24,18 @@ export interface CaptureNumbers {
 
 /** Capture from the database in use. */
 export interface OpenCapture {
-  /** Behind a batch: captures what it changed. Never throws. */
+  /** Captures the changes of the last batch. Never throws. */
   follow(): void;
-  /** Before the write-ahead log is written back. */
+  /** Makes the stored events durable. Call this before a checkpoint. */
   secure(): void;
-  /** Everything up to this entry was posted and taken. */
+  /** Records delivery up to this entry. */
   noteHighWater(index: number): void;
-  /** What it has counted. */
   numbers(): CaptureNumbers;
-  /** Behind the close of the database. */
+  /** Call this after closing the database. */
   close(): void;
 }
 
-/** Nothing is captured: what is missing is a gap once it is again. */
+/** Captures nothing. The missed entries become a gap when capture resumes. */
 const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'secure' | 'numbers'> => ({
   follow: () => undefined,
   secure: () => undefined,
@@ -45,10 +43,10 @@ const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'secure' | 'n
 });
 
 /**
- * Opens it. A database whose pages cannot be read is no reason to be without it: then nothing is
- * captured, which is told.
+ * Starts capture. If the database's pages cannot be parsed, it reports the problem and captures
+ * nothing, so that the database stays available.
  *
- * @throws CodedError `data_directory_foreign` for a store of another version; errors of the disk
+ * @throws CodedError `data_directory_foreign` for a store of another version; file system errors
  */
 export const captureFrom = (
   { keptBytes, onProblem }: CaptureSettings,
@@ -63,7 +61,7 @@ export const captureFrom = (
       try {
         store.noteHighWater(index);
       } catch (thrown) {
-        // It is told again and again, and an old mark only means that more is sent twice.
+        // The mark is sent repeatedly, and a stale one only causes duplicate deliveries.
         onProblem(thrown);
       }
     },

@@ -1,5 +1,4 @@
-// The pages of a database as they were before the transaction that is looked at, and as it left
-// them: from the database file, over it the write-ahead log as far as it was read.
+// Reads pages as they were before and after a transaction, from the database file and the WAL.
 import { pageBytesFrom } from '#db/storage/database-files.ts';
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
@@ -7,19 +6,23 @@ import type { OpenFile } from '#io/file-system.ts';
 
 /** Reads one version of a database. */
 export interface PageReader {
-  /** Bytes of a page that hold content: what is reserved at its end is left out. */
+  /** The page size without the reserved bytes. */
   readonly usableBytes: number;
-  /** A page's bytes, in a buffer of its own. @throws InvariantError for a page that is not there */
+  /**
+   * Reads a page into a new buffer.
+   *
+   * @throws InvariantError if it does not exist
+   */
   page(number: number): Buffer;
 }
 
 const fileHeaderBytes = 100;
 
-/** Both versions. */
+/** The database before and after the current transaction. */
 export class PageVersions {
   readonly #database: OpenFile;
   readonly #log: OpenFile;
-  /** The newest place in the log of each page, of all transactions that were looked at. */
+  /** The latest WAL offset of each page that earlier transactions wrote. */
   readonly #places = new Map<number, number>();
   #written: WrittenPages = new Map();
   #pageBytes = 0;
@@ -50,24 +53,24 @@ export class PageVersions {
     return this.#pageBytes - this.#reserved;
   }
 
-  /** The transaction to look at. */
+  /** Sets the current transaction. */
   look(written: WrittenPages): void {
     this.#written = written;
     if (this.#pageBytes === 0) this.#readSizes();
   }
 
-  /** It belongs to the past now. */
+  /** Makes the current transaction part of `before`. */
   pass(): void {
     for (const [number, place] of this.#written) this.#places.set(number, place);
     this.#written = new Map();
   }
 
-  /** The log began again: all there was in it is in the database file. */
+  /** Call this when the WAL has restarted: its pages are now in the database file. */
   forgetLog(): void {
     this.#places.clear();
   }
 
-  /** Of the first page, wherever it is: sizes never change. */
+  /** The sizes never change, so any version of page 1 will do. */
   #readSizes(): void {
     const place = this.#places.get(1) ?? this.#written.get(1);
     const header = Buffer.alloc(fileHeaderBytes);
@@ -86,7 +89,7 @@ export class PageVersions {
       place === undefined
         ? this.#database.read(page, (number - 1) * this.#pageBytes)
         : this.#log.read(page, place);
-    invariant(number > 0 && read === page.length, 'a page that is pointed to is there');
+    invariant(number > 0 && read === page.length, 'a referenced page exists');
     return page;
   }
 }

@@ -1,4 +1,4 @@
-// Reads stored events, whole entries in their order, through a connection that cannot write.
+// Reads stored events through a read-only connection, in order and in whole entries.
 
 import {
   type Engine,
@@ -10,11 +10,11 @@ import type { FileSystem } from '#io/file-system.ts';
 import { bytesOf } from './change-event.ts';
 import { changeStorePath } from './change-store.ts';
 
-/** Which events. */
+/** The range of events to read. */
 export interface ChangesWanted {
-  /** Only entries behind this one. */
+  /** Only entries after this index. */
   readonly after: number;
-  /** No further entry is begun when the ones before have so many bytes. */
+  /** No further entry is read once this size is reached. */
   readonly bytesMax: number;
 }
 
@@ -32,14 +32,14 @@ export interface ReadEntry {
   readonly events: readonly ReadEvent[];
 }
 
-/** What is there. */
+/** A page of the change stream. */
 export interface ChangesFound {
   readonly entries: readonly ReadEntry[];
-  /** Every change up to this entry was looked at: the next look begins behind it. */
+  /** The last index covered. Pass it as `after` to continue. */
   readonly through: number;
   /** Every change up to this entry is stored. */
   readonly storedIndex: number;
-  /** Events of this entry and of all before are gone, or were never there. */
+  /** Events up to and including this entry are not available. */
   readonly droppedIndex: number;
 }
 
@@ -72,7 +72,7 @@ export class ChangeReader {
     }
   }
 
-  /** Reads on, in one snapshot. */
+  /** Reads events and positions in one transaction. */
   read(wanted: ChangesWanted): ChangesFound {
     this.#engine.execute('BEGIN');
     try {
@@ -114,7 +114,7 @@ export class ChangeReader {
     };
   }
 
-  /** Up to where changes were posted and taken, as far as this node knows. */
+  /** The last entry that this node knows to be delivered. */
   highWater(): number {
     return Number(this.#engine.value('SELECT high_water FROM position'));
   }

@@ -1,6 +1,5 @@
-// Finds which rows a committed transaction changed, by the pages it wrote: rows of the pages that
-// changed, as they were and as they are. Rows that only moved to another page cancel out. What it
-// costs goes with what was written, not with the size of the database.
+// Finds the rows that a transaction changed by comparing the old and new versions of its pages.
+// Rows that only moved cancel out. The cost depends on the pages written, not the database's size.
 
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
@@ -17,9 +16,9 @@ import {
   treeBelow,
 } from './tree-page.ts';
 
-/** A row that is not what it was: its payload before and after; undefined where there is none. */
+/** A changed row. `before` is undefined for an insert, and `after` for a delete. */
 export interface RowChange {
-  /** Undefined: its table has none; what was and what is of such a row come one by one. */
+  /** Undefined in a WITHOUT ROWID table, whose old and new rows are reported separately. */
   readonly rowid: bigint | undefined;
   readonly before: Buffer | undefined;
   readonly after: Buffer | undefined;
@@ -36,23 +35,23 @@ interface Touched {
   readonly after: Cells;
 }
 
-/** One transaction's walk through what it wrote. */
+/** A traversal of the pages that one transaction wrote. */
 class Walk {
   readonly #before: PageReader;
   readonly #after: PageReader;
   readonly #map: TreeMap;
   /** Pages that were written, and pages of rows whose overflow pages were. */
   readonly #dirty: Set<number>;
-  /** Those of them that held the rest of a row before. */
+  /** The dirty pages that were overflow pages before. */
   readonly #overflow = new Set<number>();
   #bytes = 0;
-  /** More rows changed than are looked at. */
+  /** The changed rows exceed `changedBytesMax`. */
   overfull = false;
   readonly touched = new Map<number, Touched>();
-  /** Pages not written that hung below one that was: by then, and now. */
+  /** Clean children of dirty pages, before and after the transaction. */
   readonly #detached = new Map<number, number>();
   readonly #attached = new Set<number>();
-  /** Written pages below an unwritten one of those: known to be there once that one is. */
+  /** Dirty descendants of a detached page. They are visited once it is attached again. */
   readonly #waiting = new Map<number, number[]>();
   readonly #hung: (readonly [number: number, above: number])[] = [];
   /** Pages with rows that overflow, by number: there may be millions. */
@@ -67,7 +66,7 @@ class Walk {
     for (const number of written.keys()) this.#touchOwner(number);
   }
 
-  /** An overflow page stands for the page with the row that points to it. */
+  /** A write to an overflow page dirties the page that holds its row. */
   #touchOwner(number: number): void {
     const above = this.#map.above(number);
     if (above === 0 || !holdsRows(this.#before.page(above), above)) return;
@@ -122,7 +121,7 @@ class Walk {
     if (this.overfull) this.touched.clear();
   }
 
-  /** The topmost page of the unwritten ones right above, and the written one above that, or 0. */
+  /** The nearest dirty ancestor (or 0), and the last page on the path up to it. */
   #unwrittenAbove(number: number): readonly [top: number, written: number] {
     let top = number;
     for (let above = this.#map.above(top); above !== 0; above = this.#map.above(top)) {
@@ -144,13 +143,13 @@ class Walk {
         alive.push([child, root]);
         continue;
       }
-      invariant(this.#detached.has(child), 'a page that comes into a tree was written');
+      invariant(this.#detached.has(child), 'a page that is added to a tree was written');
       this.#attached.add(child);
       for (const below of this.#waiting.get(child) ?? []) alive.push([below, root]);
     }
   }
 
-  /** A part of a tree is gone, and was not even written for it. */
+  /** Handles a subtree that was freed without being written. */
   #takeOut(top: number, root: number): void {
     const besides = (page: number): boolean => this.#dirty.has(page);
     for (const [number, page] of treeBelow(this.#before, top, besides)) {
@@ -159,7 +158,7 @@ class Walk {
     }
   }
 
-  /** Brings the map up to date: first what was, then what is. */
+  /** Updates the map, removing old links before adding new ones. */
   #update(): void {
     for (const number of this.#overflowing.before) {
       this.#map.hangOverflow(this.#before, 0, readTreePage(this.#before, number).overflowing());
@@ -172,15 +171,15 @@ class Walk {
   }
 }
 
-/** Whether a page may hold the rest of a row: none of a tree begins with 0. */
+/** No b-tree page starts with a zero byte. */
 const mayBeOverflow = (page: Buffer): boolean => page[0] === 0;
 
 const sameCell = (a: Cell, b: Cell): boolean =>
   a.payloadBytes === b.payloadBytes && a.overflow === b.overflow && a.local.equals(b.local);
 
 /**
- * The rows that a transaction changed, by the root of their tree; brings `map` up to date, which
- * has the trees that were there and stay. Undefined: more changed than is kept in memory.
+ * The rows that a transaction changed, by root page; undefined if they exceed the memory limit.
+ * Updates `map`, which must hold the trees that exist both before and after it.
  */
 export const changedRows = (
   versions: PageVersions,
@@ -202,8 +201,8 @@ export const changedRows = (
 const byId = (a: Cell['id'], b: Cell['id']): number => (a < b ? -1 : a > b ? 1 : 0);
 
 /**
- * Removed rows first, then the others, each by rowid: the same on every node, however SQLite wrote
- * its pages. Row by row, so that the payloads of no more than one are in memory.
+ * Yields deletes first, each group by rowid, so that the order does not depend on page layout. Only
+ * one row's payloads are in memory at a time.
  */
 function* changesOf(versions: PageVersions, { before, after }: Touched): Generator<RowChange> {
   const gone = [...before.keys()].filter((id) => !after.has(id));

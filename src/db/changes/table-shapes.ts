@@ -1,5 +1,5 @@
-// What the rows of each table mean: read from the schema's own rows, as they were in that version
-// of the database, so that no statement runs on the writer's connection for it.
+// Derives each table's record layout from the pages of sqlite_schema in a given version of the
+// database, without using the writer's connection.
 
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { tablesAmong } from '#db/sqlite/schema-objects.ts';
@@ -8,23 +8,22 @@ import { tokensOf } from '#sql/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
 import { payloadOf, treeBelow, valuesOf } from './tree-page.ts';
 
-/** A column of a table. */
 export interface ShapeColumn {
   readonly name: string;
-  /** Place in the record; undefined: the column is computed when it is read, and not reported. */
+  /** Position in the record; undefined for a virtual column, which is not reported. */
   readonly at: number | undefined;
-  /** It holds reals: SQLite writes those without a fraction as integers. */
+  /** The column has REAL affinity. SQLite stores its whole values as integers. */
   readonly real: boolean;
-  /** What rows hold that are older than the column. */
+  /** The value in rows that predate the column. */
   readonly fallback: SqlValue;
 }
 
-/** A table. */
+/** The record layout of a table. */
 export interface TableShape {
   readonly name: string;
   readonly root: number;
   readonly sql: string;
-  /** Undefined when they cannot be made out: its rows are reported without values. */
+  /** Undefined if the definition cannot be parsed. Rows are then reported without values. */
   readonly columns: readonly ShapeColumn[] | undefined;
   /** Place in the record of the INTEGER PRIMARY KEY, which holds the rowid; -1 for none. */
   readonly rowidAt: number;
@@ -34,11 +33,11 @@ export interface TableShape {
 
 /** The tables of one version of a database. */
 export interface Shapes {
-  /** The schema's rows as one text: equal texts are equal schemas. */
+  /** The serialized schema, for comparison. */
   readonly text: string;
-  /** Those whose rows are reported, by name. */
+  /** The captured tables, by name. */
   readonly tables: ReadonlyMap<string, TableShape>;
-  /** Root page of the table with the position; 0 before it was made. */
+  /** Root page of _stockade_meta; 0 if it does not exist yet. */
   readonly metaRoot: number;
 }
 
@@ -86,7 +85,7 @@ const columnsText = `SELECT x.name, x.type, x.dflt_value, x.hidden, x.pk,
     (SELECT strict FROM temp.pragma_table_list(?) WHERE schema = 'main')
   FROM temp.pragma_table_xinfo(?) AS x ORDER BY x.cid`;
 
-/** A table WITHOUT ROWID lies in the index of its key: the key's columns first, then the others. */
+/** A WITHOUT ROWID table is stored in its primary key index, with the key columns first. */
 const keyedText = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
   JOIN temp.pragma_index_list(t.name) AS l JOIN temp.pragma_index_xinfo(l.name) AS x
   WHERE t.schema = 'main' AND t.wr = 1 AND l.origin = 'pk' ORDER BY x.seqno`;
@@ -95,20 +94,21 @@ const keyedText = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
 const fallbackOf = (engine: Engine, type: string, text: SqlValue): SqlValue => {
   if (typeof text !== 'string') return null;
   try {
-    // A word by itself is a text; and SQLite reads a default in another way than it stores one.
+    // A bare word is a string. ADD COLUMN is needed because SQLite reads a missing value
+    // differently from how it stores a default.
     const value = tokensOf(text).length === 1 ? text : `(${text}\n)`;
     engine.execute(`CREATE TEMP TABLE "a default" AS SELECT 1 AS older;
       ALTER TABLE temp."a default" ADD x ${type} DEFAULT ${value}`);
     return engine.prepare('SELECT x FROM temp."a default"').all(noBindings, true)[0]?.[0] ?? null;
   } catch {
-    // No constant: then every row was written after the column was there.
+    // The default is not constant, so no row predates the column.
     return null;
   } finally {
     engine.execute('DROP TABLE IF EXISTS temp."a default"');
   }
 };
 
-/** How its columns lie: SQLite is asked, in an empty database of its own. */
+/** Finds a table's layout by creating it in a scratch database. */
 const shapeOf = (engine: Engine, { name, root, sql }: SchemaRow): TableShape => {
   let rowidAt = -1;
   let keyValues = 0;
@@ -146,7 +146,7 @@ const keepsRowid = (engine: Engine, name: string): boolean =>
     .prepare("SELECT count(*) FROM temp.pragma_index_list(?) WHERE origin = 'pk'")
     .all({ anonymous: [name] }, false)[0]?.[0] === 0;
 
-/** Reads the schema of a version. `known` saves work for tables that are as they were. */
+/** Reads the schema of a version, reusing the shapes of unchanged tables from `known`. */
 export const shapesOf = (reader: PageReader, known?: Shapes): Shapes => {
   const rows = schemaRows(reader);
   const text = JSON.stringify(rows);
@@ -169,7 +169,7 @@ export const shapesOf = (reader: PageReader, known?: Shapes): Shapes => {
   }
 };
 
-/** The values of a row by name, those that are computed when they are read left out. */
+/** A row's values by column name, without virtual columns. */
 export const rowFrom = (
   { columns, rowidAt }: TableShape,
   rowid: bigint | undefined,

@@ -1,17 +1,15 @@
-// Knows for each page of the trees of tables which page it hangs below: so a page that was written
-// tells of which table it is without a walk. A row's overflow pages hang below the page of the row;
-// these are looked up only once a page was written that may be one, because that takes a look at
-// every row.
+// Maps each b-tree page to its parent, so that a written page can be traced to its table. An
+// overflow page maps to the page of its row. Finding those takes a scan of all rows, so it is
+// deferred until a possible overflow page is written.
 import type { PageReader } from './page-versions.ts';
 import { type Cell, overflowPages, readTreePage, treeBelow } from './tree-page.ts';
 
-/** The map. */
 export class TreeMap {
   #above = new Uint32Array(1024);
   readonly #roots = new Set<number>();
   #knowsOverflow = false;
 
-  /** Maps a tree, unless it is known: what it costs goes with its size, not with that of others. */
+  /** Maps a tree unless it is mapped already. */
   add(reader: PageReader, root: number): void {
     if (this.#roots.has(root)) return;
     this.#roots.add(root);
@@ -26,7 +24,7 @@ export class TreeMap {
     this.#mapOverflow(reader, root, false);
   }
 
-  /** All leaves lie equally deep: of the lowest level no page need be read but one. */
+  /** All leaves have the same depth, so only one of them is read. */
   #mapInner(reader: PageReader, root: number, hangs: boolean): void {
     let level = [root];
     for (;;) {
@@ -50,19 +48,19 @@ export class TreeMap {
     }
   }
 
-  /** From now on overflow pages are known as well. */
+  /** Starts mapping overflow pages too. */
   knowOverflow(reader: PageReader): void {
     if (this.#knowsOverflow) return;
     this.#knowsOverflow = true;
     for (const root of this.#roots) this.#mapOverflow(reader, root, true);
   }
 
-  /** The page that it hangs below; 0 for a root and for what is in no tree. */
+  /** The parent page; 0 for a root or an unmapped page. */
   above(number: number): number {
     return this.#above[number] ?? 0;
   }
 
-  /** Whether it is a page of a tree, or an overflow page that is known. */
+  /** Whether the page is mapped. */
   knows(number: number): boolean {
     return this.#roots.has(number) || this.above(number) !== 0;
   }
@@ -76,7 +74,7 @@ export class TreeMap {
     this.#above[number] = above;
   }
 
-  /** Hangs the overflow pages of rows below their page, or (`above` 0) takes them out. */
+  /** Sets the parent of the cells' overflow pages; 0 unmaps them. */
   hangOverflow(reader: PageReader, above: number, cells: readonly Cell[]): void {
     if (!this.#knowsOverflow) return;
     for (const cell of cells) {
@@ -84,7 +82,7 @@ export class TreeMap {
     }
   }
 
-  /** The root of the tree that a page is of. */
+  /** The root of the page's tree. */
   rootOf(number: number): number {
     let at = number;
     for (let above = this.above(at); above !== 0; above = this.above(at)) at = above;

@@ -1,19 +1,18 @@
-// Reads the pages of a table's b-tree: what hangs below one, which rows one holds. A table WITHOUT
-// ROWID lies in the tree of its primary key, whose inner pages hold rows as well. Bytes only; what
-// they mean is record.ts's. The format is SQLite's own (https://sqlite.org/fileformat2.html).
+// Parses SQLite's b-tree pages and records (https://sqlite.org/fileformat2.html). A WITHOUT ROWID
+// table is an index b-tree, whose interior pages also hold rows.
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { textFromBytes } from '#db/sqlite/json-text.ts';
 import { invariant } from '#invariant.ts';
 import type { PageReader } from './page-versions.ts';
 
-/** A row as it lies in its page. */
+/** A row as stored in a page. */
 export interface Cell {
-  /** The rowid; where there is none a text that tells this cell from all others of its tree. */
+  /** The rowid, or in a WITHOUT ROWID table a string that is unique within the tree. */
   readonly id: bigint | string;
   readonly payloadBytes: number;
   /** The part of the payload that is in the page. */
   readonly local: Buffer;
-  /** The first page with more of it; 0: all is here. */
+  /** The first overflow page; 0 if there is none. */
   readonly overflow: number;
 }
 
@@ -24,11 +23,11 @@ export const rowidOf = ({ id }: Cell): bigint | undefined =>
 /** A page of a table's tree. */
 export interface TreePage {
   readonly isLeaf: boolean;
-  /** Pages below it; none for a leaf. */
+  /** Empty for a leaf. */
   readonly children: readonly number[];
-  /** Rows in the page itself: of tables with rowids only leaves have any. */
+  /** The rows in this page. In a rowid table only leaves have any. */
   cells(): readonly Cell[];
-  /** Those of them that have overflow pages; the others cost next to nothing. */
+  /** The cells that have overflow pages. Cheaper than filtering `cells()`. */
   overflowing(): readonly Cell[];
 }
 
@@ -45,8 +44,8 @@ const kinds: ReadonlySet<number | undefined> = new Set([
 /** The first page begins with the header of the file. */
 const headerAt = (number: number): number => (number === 1 ? 100 : 0);
 
-/** A number of SQLite's variable length: the value and where it ends. */
-export const varintAt = (bytes: Buffer, at: number): readonly [value: bigint, end: number] => {
+/** Decodes a SQLite varint. */
+const varintAt = (bytes: Buffer, at: number): readonly [value: bigint, end: number] => {
   const first = bytes[at] ?? 0;
   if (first < 0x80) return [BigInt(first), at + 1];
   let value = 0n;
@@ -81,7 +80,7 @@ const rowAt = (page: Buffer, at: number, usableBytes: number): Cell => {
   return { id, ...payloadAt(page, from, Number(payload), usableBytes, usableBytes - 35) };
 };
 
-/** No two rows have one key, and no two an overflow page: what is in the page tells them apart. */
+/** Keys and overflow pages are unique, so together they identify a cell. */
 const keyedRowAt = (page: Buffer, at: number, usableBytes: number): Cell => {
   const [payload, from] = varintAt(page, at);
   const localMax = Math.floor(((usableBytes - 12) * 64) / 255) - 23;
@@ -93,12 +92,16 @@ const keyedRowAt = (page: Buffer, at: number, usableBytes: number): Cell => {
 export const holdsRows = (page: Buffer, number: number): boolean =>
   page[headerAt(number)] !== innerTable;
 
-/** Takes a page of a table's tree apart. @throws InvariantError for any other page */
+/**
+ * Parses a b-tree page.
+ *
+ * @throws InvariantError for any other page
+ */
 export const readTreePage = (reader: PageReader, number: number): TreePage => {
   const page = reader.page(number);
   const header = headerAt(number);
   const kind = page[header];
-  invariant(kinds.has(kind), 'a page of a table is of a table');
+  invariant(kinds.has(kind), 'the page is a b-tree page');
   const isLeaf = kind === leafTable || kind === leafKeys;
   const pointers = header + (isLeaf ? 8 : 12);
   const places: number[] = [];
@@ -108,11 +111,11 @@ export const readTreePage = (reader: PageReader, number: number): TreePage => {
   const children = isLeaf
     ? []
     : [...places.map((place) => page.readUInt32BE(place)), page.readUInt32BE(header + 8)];
-  // In an inner page the number of the page below stands in front of each row.
+  // An interior cell starts with its child's page number.
   const starts = isLeaf ? places : kind === innerKeys ? places.map((place) => place + 4) : [];
   const cellAt = (at: number): Cell =>
     (kind === leafTable ? rowAt : keyedRowAt)(page, at, reader.usableBytes);
-  // A length of one byte is less than a page of 1,024 bytes or more keeps of a row.
+  // A payload with a one-byte length never overflows a page of 1,024 bytes or more.
   const mayOverflow = (at: number): boolean => reader.usableBytes < 1024 || (page[at] ?? 0) >= 0x80;
   return {
     isLeaf,
@@ -151,7 +154,7 @@ export const payloadOf = (reader: PageReader, cell: Cell): Buffer => {
   return Buffer.concat(parts);
 };
 
-/** Pages of a table's tree, root first, leaves among them; those in `besides` are left out. */
+/** Walks a tree in preorder, skipping the subtrees for which `besides` is true. */
 export function* treeBelow(
   reader: PageReader,
   root: number,
@@ -166,7 +169,6 @@ export function* treeBelow(
   }
 }
 
-// Reads the values of a row from its payload, as a SELECT would give them.
 
 type TextOf = (bytes: Buffer) => string;
 

@@ -1,7 +1,5 @@
-// Makes a generation of the database of a loaded file: the chunks become a file, which is checked,
-// gets this program's own tables with the position behind the load, and is made durable. It is not
-// in use yet. Every step may be cut off: what is left over counts for nothing and is removed at the
-// next start.
+// Builds a generation from the chunks of a load: writes and validates the file, adds Stockade's
+// internal tables, and syncs it. Files left by a crash are removed at the next start.
 
 import { join } from 'node:path';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
@@ -23,28 +21,27 @@ import { type LoadEnd, LoadStore } from './load-store.ts';
 /** The name of the generation that the load at this entry makes. */
 export const loadGeneration = ({ index, term }: Position): string => `l${index}t${term}`;
 
-/** What building needs. */
 export interface BuildOptions {
   readonly dataDirectory: string;
   readonly files: FileSystem;
-  /** The database in use: its own tables are taken along. */
+  /** The current database, whose internal tables are copied. */
   readonly engine: Engine;
   readonly chunks: Iterable<Uint8Array>;
-  /** Behind the load. */
+  /** The position after the load. */
   readonly position: Position;
   readonly step: LoadEnd;
 }
 
 /**
- * Builds it; why the file is refused, or undefined.
+ * Builds the generation without making it current. Returns the reason if the file is refused.
  *
- * @throws MachineError, and what the file system says
+ * @throws MachineError and file system errors
  */
 export const buildGeneration = (options: BuildOptions): string | undefined => {
   try {
     return build(options);
   } finally {
-    // On a disk that it has filled the log needs the room.
+    // The build may have filled the disk, and the Raft log needs the space.
     clearDirectory(loadingDirectory(options.dataDirectory), options.files);
   }
 };
@@ -89,13 +86,13 @@ const ownObjectsText = `SELECT type, name, sql FROM sqlite_schema
   WHERE sql IS NOT NULL AND substr(lower(tbl_name), 1, 10) = '_stockade_'
   ORDER BY type = 'table' DESC, rowid`;
 
-/** Pieces of the load that ends here stay behind; their table comes along, empty. */
+/** The chunks of the finished load are not copied. */
 const withoutRows = new Set(['_stockade_load']);
 
 const addOwnTables = (path: string, { engine, position, step }: BuildOptions): void => {
   const target = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
-    // It is synced as a whole before it counts for anything.
+    // The whole file is synced before it is used.
     target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
     for (const [type, name, sql] of engine.prepare(ownObjectsText).all(noBindings, false)) {
       target.execute(String(sql));

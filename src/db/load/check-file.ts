@@ -1,6 +1,6 @@
-// Checks a database file that somebody wants to have in place of the database: its header, its
-// schema, its pages, its counters. It is opened read-only; before its schema is judged nothing in
-// it is trusted, and nothing of it runs. Equal bytes get an equal verdict on every node.
+// Validates the header, schema, pages and counters of a database file that is being loaded. The
+// file is opened read-only, and nothing in it runs before its schema is authorized. Every node
+// reaches the same result for the same bytes.
 
 import { isUtf8 } from 'node:buffer';
 import { crisisMergeMax, indexPageBytesMax } from '#db/authorizer/index-commands.ts';
@@ -19,10 +19,14 @@ import type { FileSystem } from '#io/file-system.ts';
 import { folded, quoted } from '#sql/names.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
-/** What says that the file is bad, though elsewhere it would say that the disk is. */
+/** Codes that blame the file here, although elsewhere they blame the disk. */
 const ofTheFile = /^SQLITE_(?:CORRUPT|NOTADB)/;
 
-/** Runs `work`; what SQLite says of the file becomes a refusal. @throws MachineError */
+/**
+ * Runs `work` and turns SQLite's errors about the file into refusals.
+ *
+ * @throws MachineError
+ */
 export const refusingFile = <Result>(work: () => Result): Result => {
   try {
     return work();
@@ -34,10 +38,7 @@ export const refusingFile = <Result>(work: () => Result): Result => {
   }
 };
 
-/**
- * @throws CodedError `bad_request` with the reason why it is refused; MachineError for errors of
- *   this machine
- */
+/** @throws CodedError `bad_request` for an invalid file; MachineError for a local fault */
 export const checkFile = (path: string, files: FileSystem): void => {
   checkHeader(path, files, refuseFile);
   refusingFile(() => {
@@ -54,7 +55,7 @@ export const checkFile = (path: string, files: FileSystem): void => {
   });
 };
 
-/** Converting has dropped them. The guard judges none, and this node's own would not fit beside. */
+/** Conversion drops these names. They would skip the authorizer and collide with our tables. */
 const ownNameText = `SELECT name FROM sqlite_schema
   WHERE '_stockade_' IN (substr(lower(name), 1, 10), substr(lower(tbl_name), 1, 10))`;
 
@@ -63,7 +64,7 @@ const checkContent = (engine: Engine): void => {
   if (own !== undefined) throw refuseFile(`the name ${String(own)} is not for users`);
   const encoding = String(engine.value('PRAGMA encoding'));
   if (encoding !== 'UTF-8') throw refuseFile(`its texts are ${encoding}, not UTF-8`);
-  // The schema is judged by now; indexes and generated columns compute as they will later.
+  // The schema is authorized, so its expressions may now run as they will in the writer.
   engine.execute('PRAGMA trusted_schema = ON');
   const functions = defineDeterministicFunctions(engine);
   try {
@@ -85,7 +86,7 @@ const sequenceSql = 'CREATE TABLE sqlite_sequence(name,seq)';
 const wrongCountersText = `SELECT 1 FROM sqlite_sequence
   WHERE typeof(name) <> 'text' OR typeof(seq) <> 'integer' LIMIT 1`;
 
-/** At a counter that is none an INSERT would look like a broken disk; one at its end is guarded. */
+/** With a malformed counter, an INSERT would fail as if the disk were corrupt. */
 const checkCounters = (engine: Engine): void => {
   const sql = engine.value("SELECT sql FROM sqlite_schema WHERE name = 'sqlite_sequence'");
   if (sql === undefined) return;
@@ -95,14 +96,11 @@ const checkCounters = (engine: Engine): void => {
   }
 };
 
-// What the guard cannot see of a file's schema, because no statement could have made it: rows of
-// sqlite_schema that make nothing, and tables of virtual tables that those would have made
-// otherwise. SQLite opens such a file, and fails later in a way that stops every node.
 
 /**
- * Only the index of a constraint has no text. Triggers have names of their own. A name ends at a
- * NUL as SQLite reads it, but not as it drops it. VACUUM leaves out, without a word, a table or an
- * index whose text begins in small letters.
+ * Finds malformed sqlite_schema rows. Only a constraint's index lacks SQL, and triggers have their
+ * own namespace. SQLite ends a name at NUL when reading it, but not when dropping it. VACUUM
+ * silently omits a table or index whose SQL starts in lower case.
  */
 const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
   GROUP BY type = 'trigger', lower(name) HAVING count(*) > 1
@@ -112,7 +110,7 @@ const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
     OR type IN ('table', 'index') AND substr(sql, 1, 3) <> 'CRE'
     OR typeof(sql) <> 'text' AND NOT (sql IS NULL AND type = 'index')`;
 
-/** As bytes: a text that is no UTF-8 would be judged, dropped and hashed under another name. */
+/** Read as bytes: invalid UTF-8 would be authorized, dropped and hashed under another name. */
 const bytesText = `SELECT CAST(name AS TEXT),
   CAST(concat_ws(' ', name, tbl_name, sql) AS BLOB) FROM main.sqlite_schema`;
 
@@ -129,7 +127,7 @@ const shapeText = `SELECT
     FROM temp.pragma_table_xinfo(:name, 'main')),
   (SELECT group_concat(origin ORDER BY origin) FROM temp.pragma_index_list(:name, 'main'))`;
 
-/** What changes how rows are stored, and does not show in a shape. */
+/** Keywords that affect storage but do not show in `shapeText`. */
 const unseen = new Set(['AUTOINCREMENT', 'CONFLICT', 'STRICT']);
 
 const shapeOf = (engine: Engine, table: SchemaObject): string => {
@@ -159,7 +157,8 @@ const checkShadows = (engine: Engine): void => {
 };
 
 /**
- * Of a file whose objects the guard has judged.
+ * Finds defects that the authorizer cannot see: malformed sqlite_schema rows and altered shadow
+ * tables. SQLite opens such a file, but later fails on every node. Call this after `checkSchema`.
  *
  * @throws CodedError `bad_request`
  */
@@ -170,8 +169,6 @@ export const checkRows = (engine: Engine): void => {
   checkShadows(engine);
 };
 
-// A loaded file may hold what no statement can make here: rowids near their end, behind which every
-// replica would draw others. See rowid-space.ts.
 
 /** A primary key without an index is the rowid. */
 const keyText = `SELECT name FROM temp.pragma_table_info(:table) WHERE pk > 0
@@ -181,42 +178,39 @@ const isExhausted = (engine: Engine, table: string): boolean => {
   const rowid =
     columnsOf(engine, table).rowid ??
     engine.prepare(keyText).all({ anonymous: [], named: { table } }, false)[0]?.[0];
-  // Nobody could look, and nobody could choose one; but what is there may be anything.
+  // Columns hide every alias of the rowid, so assume the worst.
   if (typeof rowid !== 'string') return true;
   const text = `SELECT 1 FROM main.${quoted(table)} WHERE ${quoted(rowid)} >= ${rowidEnd} LIMIT 1`;
   return engine.value(text) === 1;
 };
 
 /**
- * The first table that holds a rowid near the end, or one that nobody could look at because columns
- * have all its names; undefined when there is none.
+ * The first table that may hold a rowid near the maximum. Past the maximum, SQLite picks random
+ * rowids and replicas diverge.
  */
-export const exhaustedTable = (engine: Engine): string | undefined =>
+const exhaustedTable = (engine: Engine): string | undefined =>
   tablesOf(engine)
     .filter((table) => table.kind !== 'virtual' && hasRowids(table))
     .find(({ name }) => isExhausted(engine, name))?.name;
 
-// A loaded file may hold a full-text index that is out of segments, or soon will be: the next row
-// would look like a full disk on every node. See index-commands.ts.
 
 const isFull = (engine: Engine, index: string): boolean => {
   const table = (suffix: string): string => quoted(`${index}_${suffix}`);
   if (crowdingOf(engine, index)()) return true;
-  // The index reads a key up to its first NUL: that may be any.
+  // FTS5 reads a key up to its first NUL, so such a key could mean any setting.
   const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE instr(CAST(k AS BLOB), x'00')
       OR lower(k) = 'crisismerge' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}
       OR lower(k) = 'pgsz' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${indexPageBytesMax})`;
   return engine.value(text) === 1;
 };
 
-/** The first full-text index that could take no more rows; undefined when there is none. */
-export const fullIndex = (engine: Engine): string | undefined =>
+/** The first FTS5 index that is nearly out of segments, which would look like a full disk. */
+const fullIndex = (engine: Engine): string | undefined =>
   tablesOf(engine).find(({ name, virtual }) => virtual?.module === 'fts5' && isFull(engine, name))
     ?.name;
 
-// Why a database file is not loaded, as an error that crosses to the node.
 
-/** @param why what is wrong with it, as the end of a sentence */
+/** The error for an invalid database file; `why` completes its sentence. */
 export const refuseFile = (why: string, cause?: unknown): CodedError =>
   new CodedError('bad_request', `the database file is refused: ${why}`, {
     hint: 'Nothing was changed.',

@@ -31,7 +31,7 @@ export interface ConvertedFile {
 }
 
 /**
- * Converts `from`, which may be changed, to `to`, where nothing is yet.
+ * Converts `from`, which may be modified, into the new file `to`.
  *
  * @throws CodedError `bad_request` with the reason; MachineError
  */
@@ -51,15 +51,13 @@ export const convertFile = (
   return digestOf(to, files);
 };
 
-/**
- * A file that says that a write-ahead log belongs to it came without one: what it holds is all.
- */
+/** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */
 const settleHeader = (path: string, files: FileSystem): void => {
   const file = files.open(path, 'write');
   try {
     const header = Buffer.alloc(headerBytes);
     if (file.read(header, 0) < headerBytes || header.toString('latin1', 0, 16) !== headerMagic) {
-      throw refuseFile('it is no database');
+      throw refuseFile('it is not a database');
     }
     file.truncate(databaseBytes(header, file.status().bytes));
     if (header[18] === 2 && header[19] === 2) file.write([Buffer.of(1, 1)], 18);
@@ -159,7 +157,7 @@ const rewrite = (from: string, to: string): void => {
       const found = damagedPages(engine);
       if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
       engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
-      // The guard has seen the schema; the copy makes its tables again, checks and all.
+      // The schema is authorized, and the copy must recreate its tables with their constraints.
       engine.execute('PRAGMA trusted_schema = ON');
       compactCopy(engine, to);
     } finally {
@@ -196,7 +194,7 @@ const checkIndexes = (path: string): void => {
   }
 };
 
-/** On a file whose schema is judged: indexes and generated columns compute as they will later. */
+/** Opens a file with the writer's functions. Its schema must be authorized already. */
 const withFunctions = <Result>(
   path: string,
   readonly: boolean,

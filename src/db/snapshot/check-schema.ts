@@ -1,5 +1,4 @@
-// Judges the schema of a database file that was not made here, object by object, as if a user were
-// to make each of them.
+// Validates the schema of an untrusted database file by authorizing each object's definition.
 
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
@@ -16,10 +15,10 @@ import { folded } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
-/** Makes the error for what is wrong with a file; `why` is the end of a sentence. */
+/** Creates the error for an invalid file; `why` completes its sentence. */
 export type Refuse = (why: string) => CodedError;
 
-/** SQLite's and this program's own. */
+/** Whether an object is internal to SQLite or Stockade. */
 const isOwn = (object: StoredObject): boolean => {
   const { type, table } = object;
   if (isVirtual(object)) return false;
@@ -29,10 +28,10 @@ const isOwn = (object: StoredObject): boolean => {
   );
 };
 
-/** What the modules of virtual tables never write into the tables that they keep for themselves. */
+/** Keywords that no virtual table module uses in its shadow tables. */
 const notInShadows = new Set(['AS', 'GENERATED', 'CHECK', 'DEFAULT', 'REFERENCES', 'COLLATE']);
 
-/** A table is taken for a shadow by its name alone, and the guard judges none. */
+/** Shadow tables are recognized by name and skip the authorizer, so they are checked here. */
 const withoutShadows = (
   objects: readonly StoredObject[],
   refuse: Refuse,
@@ -51,10 +50,10 @@ const withoutShadows = (
 };
 
 /**
- * Objects that run by themselves (triggers, views, virtual tables), for the log of this node.
+ * Validates the schema, and returns its triggers, views and virtual tables for logging.
  *
- * @param standing the cluster has this schema already, perhaps since an earlier version
- * @throws what `refuse` makes for the first object that the guard refuses
+ * @param standing the cluster already has this schema, perhaps from an earlier version
+ * @throws the error from `refuse` for the first object that is not allowed
  */
 export const checkSchema = (
   engine: Engine,
@@ -68,7 +67,7 @@ export const checkSchema = (
     for (const [at, authorization] of authorizer.authorize({ texts }).entries()) {
       if (authorization.kind === 'allowed' && authorization.access === 'schema') continue;
       const name = String(rows[at]?.name);
-      throw refuse(`its schema holds ${name}, which the authorizer refuses: ${reasonOf(authorization)}`);
+      throw refuse(`its schema holds ${name}, which is not allowed: ${reasonOf(authorization)}`);
     }
   } finally {
     authorizer.close();
@@ -81,7 +80,7 @@ export const checkSchema = (
 const reasonOf = (authorization: AuthorizationResult): string => {
   switch (authorization.kind) {
     case 'allowed':
-      return 'it makes nothing';
+      return 'it does not create an object';
     case 'refused':
       return authorization.reason;
     case 'error':

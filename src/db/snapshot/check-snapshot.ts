@@ -1,6 +1,5 @@
-// Checks a database file that came from another node before it is used: its header, its pages, what
-// it says of itself, its schema. It is opened read-only, with nothing in its schema trusted, in a
-// process that can be killed. (SQLite's own advice for database files of unknown origin.)
+// Validates the header, pages, metadata and schema of a received snapshot. As SQLite advises for
+// untrusted files, it is opened read-only with trusted_schema off, in a process that can be killed.
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
 import { clusterKey, hasOwnTables, PositionStore } from '#db/storage/position.ts';
@@ -13,18 +12,18 @@ import { checkSchema } from './check-schema.ts';
 import { damagedPagesOfCopy } from './find-damage.ts';
 import { checkHeader } from './snapshot-file.ts';
 
-/** What a checked snapshot holds. */
+/** The metadata of a validated snapshot. */
 export interface CheckedSnapshot {
   readonly index: number;
   readonly term: number;
   readonly membership: Membership;
   /** The encoded cluster record, base64. */
   readonly clusterRecord: string;
-  /** Triggers, views and virtual tables, for the log of this node: they run by themselves. */
+  /** Triggers, views and virtual tables. They are logged because they run implicitly. */
   readonly active: readonly string[];
 }
 
-/** What it must hold. */
+/** The position and cluster that a snapshot must have. */
 export interface ExpectedSnapshot {
   readonly index: number;
   readonly term: number;
@@ -32,9 +31,9 @@ export interface ExpectedSnapshot {
 }
 
 /**
- * The content of the database at `path`.
+ * Validates the database at `path`.
  *
- * @throws CodedError `bad_request` with the reason why it is refused
+ * @throws CodedError `bad_request` with the reason
  */
 export const checkSnapshot = (
   path: string,
@@ -60,7 +59,7 @@ export const checkSnapshot = (
 };
 
 const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapshot => {
-  if (!hasOwnTables(engine)) throw refuseSnapshot('it is no database of this program');
+  if (!hasOwnTables(engine)) throw refuseSnapshot('it is not a Stockade database');
   const store = new PositionStore(engine);
   const { index, term } = store.read();
   if (index !== expected.index || term !== expected.term) {
@@ -69,7 +68,7 @@ const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapsh
     );
   }
   if (store.readValue(clusterKey) !== expected.cluster)
-    throw refuseSnapshot('it is of another cluster');
+    throw refuseSnapshot('it belongs to another cluster');
   const { membership, clusterRecord } = storedConfiguration(store);
   if (membership.voters.length === 0) throw refuseSnapshot('it names no voters');
   requireRecord(clusterRecord);
@@ -82,9 +81,7 @@ const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapsh
   };
 };
 
-/**
- * The node reads the record when the snapshot is adopted; one it cannot read must not get that far.
- */
+/** The node decodes the record on installation, when it is too late to refuse. */
 const requireRecord = (encoded: string): void => {
   try {
     decodeClusterRecord(Buffer.from(encoded, 'base64'));
@@ -93,11 +90,10 @@ const requireRecord = (encoded: string): void => {
   }
 };
 
-// Why a snapshot is not taken, as an error that crosses to the node.
 
-/** @param why what is wrong with it, as the end of a sentence */
+/** The error for an invalid snapshot; `why` completes its sentence. */
 export const refuseSnapshot = (why: string, cause?: unknown): CodedError =>
   new CodedError('bad_request', `the snapshot is refused: ${why}`, {
-    hint: 'The old state stays in use; the leader sends a new snapshot by itself.',
+    hint: 'The current database stays in use. The leader sends another snapshot automatically.',
     cause,
   });

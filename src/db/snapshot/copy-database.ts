@@ -1,5 +1,4 @@
-// Copies the database as it is now into a file of its own, in one read transaction. Writers go on
-// meanwhile; nothing is held once this is done.
+// Copies the database in one read transaction, without blocking the writer.
 import { dirname } from 'node:path';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -8,10 +7,11 @@ import type { FileSystem } from '#io/file-system.ts';
 import { requireDiskSpace } from './snapshot-file.ts';
 
 /**
- * Copies what is committed now to `path`, where nothing is yet; `times`: how much room must be
- * there, in sizes of the database; `look` sees the very snapshot that is copied, first.
+ * Copies the committed state to a new file at `path`.
  *
- * @throws CodedError `disk_full`, `data_directory_foreign`; else errors of SQLite and of the disk
+ * @param times the free space required, in multiples of the database's size
+ * @param look runs before the copy, in the same read transaction
+ * @throws CodedError `disk_full`, `data_directory_foreign`; SQLite and file system errors
  */
 export const copyDatabase = async (
   dataDirectory: string,
@@ -36,10 +36,7 @@ export const copyDatabase = async (
   }
 };
 
-/**
- * What was copied so far goes to the disk now. Left to the system, all of a large copy would go at
- * once at its end, and the log, whose syncs every write waits for, would stand in line behind it.
- */
+/** Syncs as the copy proceeds. One large flush at the end would stall the Raft log's syncs. */
 const writeOut = (path: string, files: FileSystem): void => {
   const copy = files.open(path, 'read');
   try {

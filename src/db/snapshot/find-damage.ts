@@ -1,6 +1,6 @@
-// Tells a damaged file from one that holds what statements have made. SQLite's checks go through
-// the pages first; then they compute generated columns and look into virtual tables, where a user
-// can make them fail. That must keep no node from catching up and no backup from being restored.
+// Distinguishes file corruption from failures that SQL can cause. After the pages, SQLite's checks
+// evaluate generated columns and virtual tables, which a user can make fail. That must not block a
+// snapshot or a restore.
 
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { unlessFailing } from '#db/sqlite/machine-errors.ts';
@@ -12,9 +12,9 @@ import { literal } from '#sql/names.ts';
 const ofPages = /^(?:\*\*\* in database |wrong # of entries in index )/;
 
 /**
- * What is wrong with the pages of a file; undefined for nothing.
+ * The first page-level problem in a file, if any.
  *
- * @throws what SQLite says of a file that it cannot read
+ * @throws SQLite's error if the file is unreadable
  */
 export const damagedPages = (engine: Engine): string | undefined => {
   const check = engine.prepare('PRAGMA quick_check(1)');
@@ -22,7 +22,7 @@ export const damagedPages = (engine: Engine): string | undefined => {
   return ofPages.test(found) ? found : undefined;
 };
 
-/** Whether what was found is damage of the trees, not an index that does not fit its table. */
+/** Whether a finding is b-tree corruption rather than an index that mismatches its table. */
 export const isOfTrees = (found: string | undefined): boolean => found?.startsWith('***') === true;
 
 /** Tables with virtual columns, which SQLite's check computes for each row. */
@@ -31,7 +31,7 @@ const computingTables = (engine: Engine): readonly SchemaObject[] =>
     ({ kind, name }) => kind === 'table' && columnsOf(engine, name).computed.length > 0,
   );
 
-/** The text of a table with NULL for what each generated column is made of. */
+/** Replaces each generated column's expression with NULL. */
 const computingNothing = (sql: string): string => {
   let [result, copied] = ['', 0];
   for (const { expression } of generatedColumnsOf(sql)) {
@@ -42,9 +42,8 @@ const computingNothing = (sql: string): string => {
 };
 
 /**
- * The same in a time that follows from the size of the file, whatever users have made: virtual
- * columns are NULL for as long, in a transaction that is undone. Where there are any, the
- * connection must be one that may write.
+ * Like `damagedPages`, in time proportional to the file's size. Virtual columns are replaced with
+ * NULL in a transaction that is rolled back, so the connection must be writable if there are any.
  */
 export const damagedPagesQuickly = (engine: Engine): string | undefined => {
   engine.execute('PRAGMA ignore_check_constraints = ON');
@@ -65,8 +64,8 @@ export const damagedPagesQuickly = (engine: Engine): string | undefined => {
 };
 
 /**
- * As quickly for a file that nobody else uses, and that `reader` has open. A second connection may
- * write, and writes nothing to the disk.
+ * Like `damagedPagesQuickly`, for a private file that `reader` has open. It may open a writable
+ * connection, but leaves the file unchanged.
  */
 export const damagedPagesOfCopy = (reader: Engine, path: string): string | undefined => {
   if (computingTables(reader).length === 0) return damagedPages(reader);
@@ -81,8 +80,8 @@ export const damagedPagesOfCopy = (reader: Engine, path: string): string | undef
 };
 
 /**
- * Whether the trees of a database that is in use are whole, whatever its indexes hold. Reads all of
- * it, on a connection of its own; nobody may be writing.
+ * Whether the b-trees of a live database are intact, ignoring index mismatches. Reads the whole
+ * file on a new connection. No write may be in progress.
  */
 export const hasSoundPages = (path: string): boolean => {
   try {
@@ -99,7 +98,7 @@ export const hasSoundPages = (path: string): boolean => {
   }
 };
 
-/** What came of comparing a table with its indexes and constraints. */
+/** The result of checking a table against its indexes and constraints. */
 export interface CheckedTable {
   readonly name: string;
   /** `ok`, or what is wrong; undefined: an expression failed before the end. */
@@ -107,11 +106,11 @@ export interface CheckedTable {
 }
 
 /**
- * Of all tables. A virtual one that fails is damaged: it would fail in the writer too.
- * Full-text indexes without their own content are left out: ordinary statements can put them out of
- * step with their source, and a backup of that must still restore.
+ * Runs integrity_check on each table. An error in a virtual table is thrown, because the writer
+ * would hit it too. Full-text indexes without their own content are skipped: ordinary statements
+ * can make them stale, and such a backup must still restore.
  *
- * @throws what SQLite says of a file that it cannot read
+ * @throws SQLite's error if the file is unreadable
  */
 export const checkTables = (engine: Engine): readonly CheckedTable[] => {
   const check = engine.prepare('SELECT * FROM temp.pragma_integrity_check(?) LIMIT 1');

@@ -1,6 +1,5 @@
-// Makes a snapshot: copies the database in one read transaction, lets it go, compresses the copy.
-// Runs in a process of its own with a connection of its own; writers never wait for it. Everything
-// is temporary: what is left on the disk when this process dies is removed by whoever looks next.
+// Creates a snapshot by copying the database and compressing the copy. Runs in a separate process
+// and never blocks the writer. Files left by a crash are removed by the next run.
 
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
@@ -17,20 +16,19 @@ import { copyDatabase } from './copy-database.ts';
 import { damagedPagesQuickly, isOfTrees } from './find-damage.ts';
 import { chunkBytes, chunksOf, compressionLevel, type SnapshotOffer } from './snapshot-file.ts';
 
-/** A snapshot on this disk, without a name: it is gone when it is closed or the process ends. */
+/** An unlinked snapshot file, which disappears when it is closed or the process exits. */
 export interface MadeSnapshot {
   readonly offer: SnapshotOffer;
-  /** How long the database was held in one read, milliseconds. */
+  /** The duration of the read transaction. */
   readonly readMs: number;
-  /** Fills `into` from `position` on; gives how many bytes there were. */
+  /** Reads from `position` and returns the number of bytes read. */
   read(into: Uint8Array, position: number): number;
   close(): void;
 }
 
-/** What making needs. */
 export interface MakeSnapshotOptions {
   readonly dataDirectory: string;
-  /** Whether pages are checked here, not only by who receives them; left out: no. */
+  /** Check the pages here as well as on the receiver. Off by default. */
   readonly checks?: boolean;
   readonly files: FileSystem;
   /** Monotonic milliseconds. */
@@ -38,10 +36,10 @@ export interface MakeSnapshotOptions {
 }
 
 /**
- * Makes a snapshot of the current state.
+ * Creates a snapshot of the committed state.
  *
- * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed`; else errors of SQLite
- *   and of the disk
+ * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed`; SQLite and file
+ *   system errors
  */
 export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<MadeSnapshot> => {
   const { dataDirectory, files, nowMs } = options;
@@ -54,7 +52,7 @@ export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<MadeSn
   const { index, term } = settleCopy(copy, options.checks === true);
   const path = join(directory, 'snapshot.zst');
   const snapshot = syncedAsWritten(files.create(path));
-  // Without a name it cannot be left behind.
+  // An unlinked file cannot be left behind.
   files.remove(path);
   const source = files.open(copy, 'write');
   try {
@@ -73,7 +71,7 @@ export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<MadeSn
   }
 };
 
-/** Makes the copy one file that needs no other beside it, and asks it what it holds. */
+/** Takes the copy out of WAL mode and returns its position. */
 const settleCopy = (
   copy: string,
   checks: boolean,
@@ -82,7 +80,7 @@ const settleCopy = (
   try {
     engine.execute('PRAGMA journal_mode = DELETE');
     const message = checks ? damagedPagesQuickly(engine) : undefined;
-    // An index that does not fit its table may be the same on all nodes: no damage of this one.
+    // An index mismatch may exist on all nodes, so it does not count as local corruption.
     const code = isOfTrees(message) ? 'SQLITE_CORRUPT' : 'SQLITE_CORRUPT_INDEX';
     if (message !== undefined) throw new MachineError({ code, message });
     return new PositionStore(engine).read();

@@ -1,6 +1,5 @@
-// Takes a snapshot in: bytes as they arrive, then the digest, then the database in it, checked.
-// Runs in a process of its own, because nothing a peer sent is believed. Until the very end
-// everything lies in the directory for incoming snapshots and counts for nothing.
+// Receives, decompresses and validates a snapshot. Runs in a separate process because the peer's
+// data is untrusted. Files stay in the incoming directory until all checks have passed.
 
 import { createHash } from 'node:crypto';
 import { dirname, join } from 'node:path';
@@ -29,21 +28,20 @@ import {
   windowLogMax,
 } from './snapshot-file.ts';
 
-/** What taking needs. */
 export interface TakeSnapshotOptions {
   readonly dataDirectory: string;
   readonly offer: SnapshotOffer;
-  /** The cluster that the snapshot must be of. */
+  /** The id of the cluster that the snapshot must belong to. */
   readonly cluster: string;
   readonly files: FileSystem;
 }
 
-/** A checked snapshot that is a generation now, not yet in use. */
+/** A validated snapshot, stored as a generation that is not current yet. */
 export interface TakenSnapshot extends CheckedSnapshot {
   readonly generation: string;
 }
 
-/** One snapshot on its way in. */
+/** One snapshot that is being received. */
 export class SnapshotIntake {
   readonly #options: TakeSnapshotOptions;
   readonly #file: OpenFile;
@@ -63,12 +61,16 @@ export class SnapshotIntake {
     requireDiskSpace(directory, offer.bytes + offer.rawBytes, files);
     const path = join(directory, 'snapshot.zst');
     const file = syncedAsWritten(files.create(path));
-    // Without a name it cannot be left behind.
+    // An unlinked file cannot be left behind.
     files.remove(path);
     return new SnapshotIntake(options, file);
   }
 
-  /** The next bytes. @throws CodedError `bad_request` when there are more than announced */
+  /**
+   * Appends a chunk.
+   *
+   * @throws CodedError `bad_request` beyond the announced size
+   */
   write(bytes: Uint8Array): void {
     if (this.#bytes + bytes.length > this.#options.offer.bytes) {
       throw refuseSnapshot('it is longer than announced');
@@ -79,9 +81,9 @@ export class SnapshotIntake {
   }
 
   /**
-   * All bytes are here: checks them and makes a generation of them, durable, not in use.
+   * Validates the complete snapshot and stores it durably as a generation.
    *
-   * @throws CodedError `bad_request` with the reason; nothing is left over then
+   * @throws CodedError `bad_request` with the reason, after removing the files
    */
   async finish(): Promise<TakenSnapshot> {
     const { dataDirectory, offer, cluster, files } = this.#options;
@@ -90,7 +92,7 @@ export class SnapshotIntake {
     const database = join(incomingDirectory(dataDirectory), generation, databaseName);
     try {
       if (this.#bytes !== offer.bytes) throw refuseSnapshot('it is shorter than announced');
-      if (this.#hash.digest('hex') !== digest) throw refuseSnapshot('its digest is another one');
+      if (this.#hash.digest('hex') !== digest) throw refuseSnapshot('its digest does not match');
       files.create(claimPath(dataDirectory, generation)).close();
       files.createDirectory(dirname(database));
       await this.#decompress(database);
@@ -104,19 +106,18 @@ export class SnapshotIntake {
     }
   }
 
-  /** Forgets a generation that is not to be used after all. */
+  /** Removes the generation that `finish` created. */
   discard(): void {
     const { dataDirectory, offer, files } = this.#options;
     removeGeneration(dataDirectory, snapshotGeneration(offer.index, offer.term), files);
     this.clear();
   }
 
-  /** Removes what came in, unless it is a generation already; that is not claimed any more. */
+  /** Removes the temporary files and the claim. A finished generation stays. */
   clear(): void {
     clearDirectory(incomingDirectory(this.#options.dataDirectory), this.#options.files);
   }
 
-  /** Writes the database, durable. */
   async #decompress(path: string): Promise<void> {
     const { offer, files } = this.#options;
     const database = syncedAsWritten(files.create(path));

@@ -1,5 +1,5 @@
-// Writes a write-ahead log back on a connection of its own, while the writer goes on. That never
-// ends it under steady writes: it leaves the writer little to do.
+// Checkpoints the WAL on a separate connection while the writer continues. Under steady writes this
+// never finishes the WAL, but it leaves little for the writer's own checkpoint.
 
 import { openEngine } from '#db/sqlite/connection.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
@@ -8,17 +8,17 @@ import { type DatabasePaths, syncFile } from './database-files.ts';
 import { busyTimeoutMs } from './write-ahead-log.ts';
 
 /**
- * One passive checkpoint, and the syncs that the writer's next one would have to wait for.
+ * Runs one passive checkpoint, and the syncs that the writer's next one would have to wait for.
  *
- * @param database the database file, which stays open as long as any connection of this process
- * @throws what the engine and the file system do
+ * @param database must stay open as long as any connection of this process
+ * @throws SQLite and file system errors
  */
 export const checkpointRound = (
   paths: DatabasePaths,
   database: OpenFile,
   files: FileSystem,
 ): void => {
-  // Also while readers let nothing be written back: the disk is never asked for much at once.
+  // Sync even if readers block the checkpoint, so that dirty pages do not pile up.
   syncFile(paths.writeAheadLog, files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
   try {
@@ -27,6 +27,6 @@ export const checkpointRound = (
   } finally {
     engine.close();
   }
-  // SQLite syncs it only behind a checkpoint that has reached the end of the log.
+  // SQLite syncs the database only after a checkpoint that reaches the end of the WAL.
   database.syncData();
 };

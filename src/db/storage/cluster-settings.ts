@@ -1,18 +1,16 @@
-// Settings that are part of the replicated state, because what a write does depends on them. The
-// first entry of a cluster carries them, as a further field of the message with its members; each
-// database records them. A node whose configuration says otherwise does not start.
+// Settings that are replicated because the effect of a write depends on them. The cluster's first
+// entry holds them and every database records them. A node configured differently does not start.
 
 import { CodedError } from '#errors.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { PositionStore } from './position.ts';
 
-/** What is the same on every node of a cluster, for as long as it exists. */
+/** Fixed when the cluster is created. */
 export interface ClusterSettings {
   /** Foreign keys are enforced. */
   readonly foreignKeys: boolean;
 }
 
-/** Version of the message in an entry. */
 const settingsVersion = 1;
 
 /** The field of the cluster record that holds it (configuration.proto). */
@@ -22,7 +20,7 @@ const foreignKeysName = 'foreign_keys';
 
 const writer = new WireWriter();
 
-/** The context of the first configuration entry: an encoded cluster record, and the settings. */
+/** Appends the settings to an encoded cluster record, for the first configuration entry. */
 export const withSettings = (members: Uint8Array, settings: ClusterSettings): Buffer => {
   writer.start();
   writer.varintField(1, settingsVersion);
@@ -52,9 +50,9 @@ const settingsFrom = (message: Uint8Array): ClusterSettings => {
 };
 
 /**
- * The settings that a configuration entry carries; undefined when it carries none.
+ * The settings in a configuration entry, if any.
  *
- * @throws CodedError `config_invalid` for a version that is not known here
+ * @throws CodedError `config_invalid` for an unknown version
  */
 export const settingsIn = (context: Uint8Array): ClusterSettings | undefined => {
   const reader = new WireReader(context);
@@ -76,17 +74,17 @@ const different = (cluster: ClusterSettings): CodedError =>
     },
   );
 
-/** What a database was opened with last; undefined before it ever was. */
+/** The settings stored in the database; undefined for a new database. */
 export const recordedSettings = (store: PositionStore): ClusterSettings | undefined => {
   const value = store.readValue(foreignKeysName);
   return value === null ? undefined : { foreignKeys: Number(value) === 1 };
 };
 
 /**
- * The settings to open a database with; within a transaction. Until the first entry is applied they
- * are those of the node, and none means that everything is off.
+ * Chooses the settings for a database, within a transaction. The node's configuration decides until
+ * the first entry is applied. Everything is off by default.
  *
- * @throws CodedError `config_invalid` when the node's configuration differs from its cluster
+ * @throws CodedError `config_invalid` if the configuration differs from the cluster's
  */
 export const openSettings = (
   store: PositionStore,
@@ -105,9 +103,9 @@ export const openSettings = (
 };
 
 /**
- * Compares what an entry says with what the database was opened with.
+ * Compares an entry's settings with those of the database.
  *
- * @throws CodedError `config_invalid` when they differ: the entry must not be applied then
+ * @throws CodedError `config_invalid` if they differ; the entry must not be applied
  */
 export const requireSettings = (store: PositionStore, context: Uint8Array): void => {
   const cluster = settingsIn(context);

@@ -1,5 +1,4 @@
-// Settings of a connection: each is set and read back, because SQLite ignores what it does not
-// know.
+// Connection pragmas. Each is read back, because SQLite silently ignores unknown ones.
 
 import type { Engine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
@@ -31,11 +30,15 @@ export const checkVersion = (engine: Engine): void => {
   }
 };
 
-/** Sets each and reads it back. @throws CodedError `storage_failed` when one did not take */
+/**
+ * Sets and verifies each pragma.
+ *
+ * @throws CodedError `storage_failed` if one has no effect
+ */
 export const applySettings = (engine: Engine, settings: readonly Setting[]): void => {
   for (const [name, value, readBack] of settings) {
     engine.execute(`PRAGMA ${name} = ${value}`);
-    // mmap_size answers nothing at all where it is compiled out: no memory map, as wanted.
+    // mmap_size returns no row if memory mapping is compiled out, which is what we want.
     const now = engine.value(`PRAGMA ${name}`) ?? readBack;
     if (now !== readBack) {
       throw new CodedError(
@@ -57,7 +60,7 @@ export const writerSettings: readonly Setting[] = [
   ['journal_size_limit', String(keptBytes), keptBytes],
   ['cell_size_check', 'ON', 1],
   ['mmap_size', '0', 0],
-  // With OFF every function replaced here would be unsafe in defaults, triggers and indexes.
+  // OFF would forbid our replacement functions in defaults, triggers and indexes.
   ['trusted_schema', 'ON', 1],
   ['recursive_triggers', 'OFF', 0],
   ['temp_store', 'MEMORY', 2],
@@ -68,7 +71,7 @@ export const clusterPragmas = ({ foreignKeys }: ClusterSettings): readonly Setti
   ['foreign_keys', foreignKeys ? 'ON' : 'OFF', foreignKeys ? 1 : 0],
 ];
 
-/** Settings of a reader; setting temp_store drops what is temporary already. */
+/** Settings of a reader. Setting temp_store drops existing TEMP objects. */
 export const readerSettings: readonly Setting[] = [
   ['trusted_schema', 'OFF', 0],
   ['cell_size_check', 'ON', 1],
@@ -78,5 +81,5 @@ export const readerSettings: readonly Setting[] = [
   ['temp_store', 'FILE', 1],
 ];
 
-/** What closes a reader, once everything of its own is made. */
+/** Applied to a reader last, because they forbid further setup. */
 export const closingSettings: readonly Setting[] = [['query_only', 'ON', 1]];

@@ -1,6 +1,7 @@
-// A full-text index that runs out of segments: with 2,000 SQLite says that the disk is full, which
-// every writer would take for its own. Merging keeps that far away (index-commands.ts), except
-// where deletes move single segments from level to level: there the writer looks behind each write.
+// Detects FTS5 indexes that are running out of segments. At 2,000 segments SQLite reports a full
+// disk, which every writer would mistake for a local fault. Merging normally prevents this, but
+// deletes with tombstones move single segments between levels, so such indexes are checked after
+// each write.
 import { type Engine, noBindings, type SqlError } from '#db/sqlite/connection.ts';
 import { runInternal, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
@@ -12,12 +13,12 @@ const segmentsMax = 1000;
 /** Older versions added an empty one with each `optimize`. SQLite calls 2,001 corrupt. */
 const levelsMax = 1900;
 
-/** The row of `_data` that says which segments there are, and its mark of the second format. */
+/** The rowid of the structure record in `_data`, and the marker of its second format. */
 const [structureId, secondFormat] = [10, 0xff_00_00_01];
 
 /**
- * A cookie, perhaps that mark, and two numbers of seven bits a byte: levels, and segments. Neither
- * needs more than two bytes.
+ * The record starts with a cookie, the optional marker, and two varints: the counts of levels and
+ * segments. Neither needs more than two bytes.
  */
 const isCrowded = (structure: Buffer): boolean => {
   const goesOn = (at: number): boolean => (structure[at] ?? 0) >= 0x80;
@@ -31,7 +32,7 @@ const isCrowded = (structure: Buffer): boolean => {
   return numberAt(levelsAt) > levelsMax || numberAt(segmentsAt) > segmentsMax;
 };
 
-/** Makes the question whether an index has too many now. */
+/** Prepares a check of whether the index has too many segments or levels. */
 export const crowdingOf = (engine: Engine, index: string): (() => boolean) => {
   const statement = engine.prepare(`SELECT substr(CAST(block AS BLOB), 1, 32)
     FROM main.${quoted(`${index}_data`)} WHERE id = ${structureId}`);
@@ -44,7 +45,7 @@ export const crowdingOf = (engine: Engine, index: string): (() => boolean) => {
 /** A level takes two bytes and a segment three: no shorter structure is crowded. */
 const crowdedFromBytes = 3 * segmentsMax;
 
-/** Asked about in one statement; SQLite nests 1,000 terms. */
+/** Indexes checked by one statement. SQLite limits expression depth to 1,000. */
 const indexesPerLook = 100;
 
 const anyIsLong = (engine: Engine, indexes: readonly string[]): (() => boolean) => {
@@ -56,7 +57,7 @@ const anyIsLong = (engine: Engine, indexes: readonly string[]): (() => boolean) 
   return () => statement.all(noBindings, false)[0]?.[0] === 1;
 };
 
-/** Under the present schema: gives the error of a write that leaves such an index too many. */
+/** Prepares a check for the current schema, which returns an error if an index is crowded. */
 export const watchCrowding = (engine: Engine): (() => SqlError | undefined) => {
   const watched = tablesOf(engine)
     .filter(({ virtual }) => virtual?.keepsTombstones === true)

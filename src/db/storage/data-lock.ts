@@ -1,5 +1,5 @@
-// One server per data directory: an exclusive lock on a file of its own, held by SQLite for as long
-// as the connection lives. The operating system frees it when the process dies, however it dies.
+// Allows one writer per data directory, through an exclusive SQLite lock on a separate file. The
+// operating system releases it when the process dies.
 
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';

@@ -1,5 +1,5 @@
-// Where the database lives in the data directory, and the few things done to its files beside
-// SQLite: directories and modes, the CURRENT pointer, and the sync of the write-ahead log.
+// The database's paths in the data directory, and the file operations done outside SQLite:
+// permissions, the CURRENT pointer, sizes and syncs.
 
 import { dirname, join } from 'node:path';
 import type { Engine } from '#db/sqlite/connection.ts';
@@ -9,7 +9,7 @@ import { requirePrivate } from '#io/private-path.ts';
 import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 
-/** The disk, and names for temporary files. */
+/** The file system, and randomness for temporary names. */
 export interface FileEffects {
   readonly files: FileSystem;
   readonly random: Random;
@@ -21,16 +21,18 @@ export interface DatabasePaths {
   readonly writeAheadLog: string;
 }
 
-/** The only one that begins as an empty file. */
+/** The only generation that starts as an empty file. */
 export const firstGeneration = '00000001';
 const generationPattern = /^[0-9a-z]{1,40}$/;
 const currentBytesMax = 64;
 
-/** Where all generations lie. */
+/** The parent directory of all generations. */
 export const generationsDirectory = (dataDirectory: string): string => join(dataDirectory, 'db');
 
 /**
- * A directory that nobody else may enter, made if missing. @throws CodedError `file_permissions`
+ * Creates a private directory if it is missing.
+ *
+ * @throws CodedError `file_permissions`
  */
 export const makeDirectory = (path: string, files: FileSystem): void => {
   const status = files.status(path);
@@ -64,7 +66,7 @@ export const readCurrent = (directory: string, files: FileSystem): string => {
   return generation;
 };
 
-/** Writes which generation is in use; durable when this returns. */
+/** Points CURRENT at a generation, atomically and durably. */
 export const writeCurrent = (directory: string, generation: string, effects: FileEffects): void => {
   const content = Buffer.from(`${generation}\n`);
   writeFileAtomically({ path: join(directory, 'CURRENT'), content }, effects);
@@ -75,7 +77,7 @@ const pathsOf = (directory: string, generation: string): DatabasePaths => {
   return { database, writeAheadLog: `${database}-wal` };
 };
 
-/** A lock file's path, made if missing. Only SQLite may open it: closing it drops the lock. */
+/** Creates a lock file if missing. Only SQLite may open it: any close drops the lock. */
 export const prepareLockFile = (
   dataDirectory: string,
   files: FileSystem,
@@ -87,13 +89,13 @@ export const prepareLockFile = (
   return lock;
 };
 
-/** Said to who finds a lock file taken. */
+/** The error for a lock that another process holds. */
 export const directoryInUse = (lock: string): CodedError =>
   new CodedError('data_directory_in_use', `another server holds ${lock}`, {
     hint: 'stop it first, or give this one a data directory of its own',
   });
 
-/** Whether one was made. @throws CodedError `data_directory_foreign` when only CURRENT is gone */
+/** @throws CodedError `data_directory_foreign` if generations exist but CURRENT is missing */
 export const hasDatabase = (dataDirectory: string, files: FileSystem): boolean => {
   const directory = generationsDirectory(dataDirectory);
   if (files.status(directory) === undefined) return false;
@@ -105,7 +107,7 @@ export const hasDatabase = (dataDirectory: string, files: FileSystem): boolean =
   });
 };
 
-/** Paths of the current generation, made if there is none yet. Hold the lock. */
+/** Paths of the current generation, which is created if missing. Requires the data lock. */
 export const prepareDatabaseFiles = (
   dataDirectory: string,
   effects: FileEffects,
@@ -134,25 +136,25 @@ export const currentDatabaseFiles = (dataDirectory: string, files: FileSystem): 
   for (;;) {
     const paths = pathsOf(directory, generation);
     if (files.status(paths.database) !== undefined) return paths;
-    // A snapshot may have taken its place between the two looks.
+    // A snapshot may have replaced the generation since CURRENT was read.
     const now = readCurrent(directory, files);
     if (now === generation) throw foreign(paths.database, 'is missing');
     generation = now;
   }
 };
 
-/** Where readers put what does not fit into memory, made if missing: for the owner alone. */
+/** Creates the private directory for the readers' temporary files, and returns its path. */
 export const prepareSpillDirectory = (dataDirectory: string, files: FileSystem): string => {
   const directory = join(dataDirectory, 'spill');
   makeDirectory(directory, files);
   return directory;
 };
 
-/** Bytes of a file, 0 when there is none. */
+/** The size of a file; 0 if it does not exist. */
 export const fileBytes = (path: string, files: FileSystem): number =>
   files.status(path)?.bytes ?? 0;
 
-/** Bytes of the database in use and of its log. Throws as {@link currentDatabaseFiles}. */
+/** Sizes of the current database and its WAL. Throws like {@link currentDatabaseFiles}. */
 export const databaseSizes = (
   dataDirectory: string,
   files: FileSystem,
@@ -174,22 +176,20 @@ export const syncFile = (path: string, files: FileSystem): void => {
   }
 };
 
-// The size of a database's pages, as its header has it (sqlite.org/fileformat.html, 1.3.2).
 
-/** What stands before it in every database file. */
+/** The first bytes of every database file. */
 export const headerMagic = 'SQLite format 3\0';
 
-/** A header is known so far. */
+/** The header offset at which the page size field ends. */
 export const pageSizeEnd = 18;
 
-/** Bytes, whether SQLite would take them or not; 1 stands for 65,536. */
+/** The page size in a header, not validated (sqlite.org/fileformat.html, 1.3.2). */
 export const pageBytesFrom = (header: Buffer): number => {
   const stored = header.readUInt16BE(pageSizeEnd - 2);
   return stored === 1 ? 65_536 : stored;
 };
 
-// What is deleted leaves free pages: the file stays as large as it was.
 
-/** Their bytes. */
+/** The total size of the free pages. Deleting rows does not shrink the file. */
 export const reusableBytesOf = (engine: Engine): number =>
   Number(engine.value('PRAGMA freelist_count')) * Number(engine.value('PRAGMA page_size'));

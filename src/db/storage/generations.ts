@@ -1,8 +1,8 @@
-// Generations of the database: each is a directory with one database file; CURRENT names the one in
-// use. A snapshot becomes a generation under a name that says what it holds, long before it is made
-// the current one; so a start can tell by the log whether it was to be adopted.
+// A generation is a directory with one database file; CURRENT names the one in use. A received
+// snapshot is named after its index and term before it becomes current, so that startup can tell
+// from the Raft log whether to install it.
 
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, meansNoRoom, systemErrorCode } from '#io/file-system.ts';
@@ -23,12 +23,16 @@ export const databaseName = 'state.sqlite';
 /** The generation that a snapshot becomes: it holds everything up to entry `index` of `term`. */
 export const snapshotGeneration = (index: number, term: number): string => `i${index}t${term}`;
 
+/** The index of the VACUUM entry that created this database file, if one did. */
+export const vacuumedAt = (databasePath: string): number | undefined => {
+  const index = /^v(\d+)t\d+$/.exec(basename(dirname(databasePath)))?.[1];
+  return index === undefined ? undefined : Number(index);
+};
+
 /** Where snapshots are received and checked. */
 export const incomingDirectory = (dataDirectory: string): string => join(dataDirectory, 'incoming');
 
-/**
- * While this empty file is there the generation of a snapshot is no leftover: it may be adopted.
- */
+/** An empty file that protects a received snapshot from `removeLeftovers`. */
 export const claimPath = (dataDirectory: string, generation: string): string =>
   join(incomingDirectory(dataDirectory), `${generation}.claim`);
 
@@ -36,16 +40,16 @@ export const claimPath = (dataDirectory: string, generation: string): string =>
 export const snapshotsDirectory = (dataDirectory: string): string =>
   join(dataDirectory, 'snapshots');
 
-/** Where database files that are loaded become generations. */
+/** Where loads and vacuums build new generations. */
 export const loadingDirectory = (dataDirectory: string): string => join(dataDirectory, 'loading');
 
-/** Where database files of users lie while they are checked. */
+/** Where uploaded files are validated. */
 export const uploadsDirectory = (dataDirectory: string): string => join(dataDirectory, 'uploads');
 
 /** Where backups are made. */
 export const backupsDirectory = (dataDirectory: string): string => join(dataDirectory, 'backups');
 
-/** Removes all there is in a directory for temporary files, if it is there. */
+/** Removes the contents of a directory, if it exists. */
 export const clearDirectory = (path: string, files: FileSystem): void => {
   if (files.status(path) === undefined) return;
   const names = files.list(path);
@@ -53,13 +57,13 @@ export const clearDirectory = (path: string, files: FileSystem): void => {
   if (names.length > 0) files.syncDirectory(path);
 };
 
-/** An empty directory for temporary files: made, or emptied of what an earlier run left. */
+/** Creates a directory, or clears an existing one. */
 export const emptyDirectory = (path: string, files: FileSystem): void => {
   makeDirectory(path, files);
   clearDirectory(path, files);
 };
 
-/** Whether this generation is there, complete: it gets its name when it is. */
+/** Whether a generation exists. It is renamed into place only when complete. */
 export const hasGeneration = (
   dataDirectory: string,
   generation: string,
@@ -67,7 +71,7 @@ export const hasGeneration = (
 ): boolean =>
   files.status(join(generationsDirectory(dataDirectory), generation, databaseName)) !== undefined;
 
-/** Gives a checked, durable directory its place among the generations; it is not in use yet. */
+/** Renames a validated, synced directory to a generation, without making it current. */
 export const addGeneration = (
   dataDirectory: string,
   from: string,
@@ -94,9 +98,9 @@ export const removeGeneration = (
 };
 
 /**
- * Lets CURRENT name this generation; nobody may write to the old one any more.
+ * Makes a generation current. The old one must not be written to afterwards.
  *
- * @throws CodedError `data_directory_foreign` when it is not there
+ * @throws CodedError `data_directory_foreign` if it does not exist
  */
 export const makeCurrent = (
   dataDirectory: string,
@@ -116,9 +120,10 @@ export const makeCurrent = (
 };
 
 /**
- * Removes what is beside the current generation and a claimed one; `temporary`: also claims and
- * what snapshots left that were being made or received, and backups that were being made. Gives the
- * number of generations and other things removed beside them. Large databases are only retired.
+ * Removes everything but the current and claimed generations, and returns the count. Large
+ * databases are retired instead of deleted.
+ *
+ * @param temporary also remove claims, and unfinished snapshots, loads and backups
  */
 export const removeLeftovers = (
   dataDirectory: string,
@@ -130,7 +135,7 @@ export const removeLeftovers = (
     clearDirectory(incomingDirectory(dataDirectory), files);
     clearDirectory(loadingDirectory(dataDirectory), files);
     clearDirectory(uploadsDirectory(dataDirectory), files);
-    // Backups are made in a directory that is there.
+    // The backup directory must exist afterwards.
     emptyDirectory(backupsDirectory(dataDirectory), files);
   }
   const directory = generationsDirectory(dataDirectory);
@@ -152,10 +157,8 @@ export const removeLeftovers = (
   return others.length;
 };
 
-// Puts the large file of a generation aside, for retired-databases.ts to give its room back. For
-// the node's process too, which loads no engine.
 
-/** A smaller file is not worth it. */
+/** Smaller files are deleted at once. */
 export const retiredFromBytes = 16 * 1024 * 1024;
 
 const prefix = 'retired-';
@@ -164,10 +167,10 @@ const prefix = 'retired-';
 export const isRetired = (name: string): boolean => name.startsWith(prefix);
 
 /**
- * Moves a large database file out of the directory of its generation, which is removed next:
- * without that directory no connection can begin to read it.
+ * Sets a large database file aside for retired-databases.ts to free gradually. The caller then
+ * removes the generation's directory, so no new connection can open it.
  */
-export const retire = (directory: string, generation: string, name: string, files: FileSystem) => {
+const retire = (directory: string, generation: string, name: string, files: FileSystem) => {
   const database = join(directory, generation, name);
   if (files.status(join(directory, generation))?.kind !== 'directory') return;
   if (fileBytes(database, files) < retiredFromBytes) return;
@@ -178,24 +181,24 @@ export const retire = (directory: string, generation: string, name: string, file
   }
 };
 
-// The database that a snapshot has replaced because it differed is put aside, not removed: a
-// majority can be wrong, and then this is the only copy of what is right. The last one stays, until
-// somebody removes it; none where the disk needs the room.
 
-/** Of the disk, with both databases on it: twice the share at which writes are refused. */
+/** Free share of the disk needed to keep both databases: twice that at which writes stop. */
 const freeShareMin = 0.2;
 
 const isMarked = (generation: string, files: FileSystem): boolean =>
   files.status(generation)?.kind === 'directory' &&
   files.status(join(generation, quarantineFileName)) !== undefined;
 
-/** Moves the directory of a generation that is not in use, if it is such a one. */
-export const keepDiffered = (
+/**
+ * Keeps a quarantined database that a snapshot has replaced: if the majority was wrong, it is the
+ * only correct copy. Only the latest is kept, and only if disk space allows.
+ */
+const keepDiffered = (
   dataDirectory: string,
   generations: { readonly old: string; readonly current: string },
   files: FileSystem,
 ): void => {
-  // A vacuum or a load takes the mark along.
+  // A vacuum or a load copies the quarantine mark to its new generation.
   if (!isMarked(generations.old, files) || isMarked(generations.current, files)) return;
   const kept = join(dataDirectory, 'differed');
   const { freeBytes, totalBytes } = files.space(dataDirectory);
@@ -205,7 +208,7 @@ export const keepDiffered = (
     files.rename(generations.old, kept);
     files.syncDirectory(dataDirectory);
   } catch (thrown) {
-    // It is removed then, as any other.
+    // The caller then removes it like any other generation.
     if (systemErrorCode(thrown) === undefined) throw thrown;
   }
 };

@@ -1,6 +1,6 @@
-// One node, or one repair, per data directory. The writer's lock (data-lock.ts) is free between two
-// writers, while the Raft log goes on; this one is held for as long as the log is open. It is taken
-// by the runtime's own SQLite, so that the node's process need not load the engine.
+// Allows one node or recovery command per data directory. Unlike the writer's lock (data-lock.ts),
+// it is held for as long as the Raft log is open. It uses node:sqlite, so that the node process
+// does not load better-sqlite3.
 import { DatabaseSync } from 'node:sqlite';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -9,7 +9,7 @@ import { directoryInUse, prepareLockFile } from './database-files.ts';
 
 const sqliteBusy = 5;
 
-/** Whatever is collected is closed, and would let go of its lock. */
+/** Prevents garbage collection, which would release the lock. */
 const held = new Set<DatabaseSync>();
 
 /**
@@ -22,7 +22,7 @@ export const takeNodeLock = (dataDirectory: string, files: FileSystem): DataLock
   let database: DatabaseSync | undefined;
   try {
     database = new DatabaseSync(path);
-    // Without a journal it needs no room on the disk.
+    // Without a journal it needs no disk space.
     database.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
   } catch (cause) {
     database?.close();

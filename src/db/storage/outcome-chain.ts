@@ -1,14 +1,14 @@
-// The outcome chain: what this replica did, as one digest per applied index. Replicas compare it at
-// equal index; a difference says that one of them computed something else. Codes go in, messages
-// do not: their wording may change with a version.
+// The outcome chain: a running digest of statement outcomes, which replicas compare at equal
+// indexes to detect divergence. It covers result codes but not messages, whose wording may change
+// between versions.
 //
-// chain(index) = SHA-256(chain(index - 1), index u64, records), a record per statement: length u8
-// of the result code's name and its bytes (0: success), rows affected i64, last insert id i64.
+// chain(index) = SHA-256(chain(index - 1), index u64, records). Each statement's record is the
+// length u8 and name of its result code (empty for success), rows affected i64, last insert id i64.
 import { hash } from 'node:crypto';
 
 /**
- * The chain is told for every entry whose index is a multiple of this, besides the last one of a
- * batch: batches differ between replicas, and chains can only be compared at equal index.
+ * The chain is reported at multiples of this index as well as at the end of each batch, because
+ * batch boundaries differ between replicas.
  */
 export const outcomeMarkStride = 256;
 
@@ -48,7 +48,7 @@ export class OutcomeChain {
     this.#length += 16;
   }
 
-  /** 8 bytes that stand for the records alone. An entry carries its leader's. */
+  /** An 8-byte digest of this entry's records. The leader stores its own in the entry. */
   digest(): Buffer {
     return sha256(this.#bytes.subarray(headBytes, this.#length)).subarray(0, 8);
   }

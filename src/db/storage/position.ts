@@ -1,6 +1,5 @@
-// Where the database stands: the one row that every applied entry rewrites, and the few values
-// beside it that change rarely. They live in the database, so they are as old or as new as the
-// data. The page docs/formats/database.md describes the tables.
+// The applied log position and other metadata. They are stored in the database so that they commit
+// atomically with the data. See docs/formats/database.md.
 import {
   type Engine,
   type EngineStatement,
@@ -16,7 +15,7 @@ const formatVersion = 2;
 
 /** What is recorded with every applied entry. */
 export interface Position {
-  /** Last entry applied in whole. */
+  /** The last applied entry. */
   readonly index: number;
   readonly term: number;
   /** Log time of the last command, milliseconds since 1970. */
@@ -27,10 +26,10 @@ export interface Position {
   readonly chain: Buffer;
 }
 
-/** The value beside the position that holds the last configuration entry's data. */
+/** Metadata key of the last configuration entry's data. */
 export const configurationKey = 'configuration';
 
-/** The value beside the position that says of which cluster the data is. */
+/** Metadata key of the cluster id. */
 export const clusterKey = 'cluster';
 
 /** Before the first entry. */
@@ -42,9 +41,7 @@ const origin: Position = {
   chain: Buffer.alloc(32),
 };
 
-/**
- * One row in one table: every transaction writes its page, and a second one would be 4 KiB more.
- */
+/** A single row, so that the position costs each transaction only one page. */
 const createMeta = `
   CREATE TABLE _stockade_meta (
     key INTEGER PRIMARY KEY CHECK (key = 0),
@@ -64,7 +61,7 @@ const createValues = `
 const numberFrom = (value: SqlValue | undefined): number => {
   invariant(
     typeof value === 'number' || typeof value === 'bigint',
-    'a position is made of numbers',
+    'position fields are numeric',
   );
   return Number(value);
 };
@@ -88,7 +85,7 @@ const positionFrom = (row: readonly SqlValue[]): Position => ({
 const ownTablesText = `SELECT count(*) FROM sqlite_schema WHERE type = 'table'
   AND name IN ('_stockade_meta', '_stockade_values')`;
 
-/** Whether the tables are there, as tables. */
+/** Whether the metadata tables exist. */
 export const hasOwnTables = (engine: Engine): boolean => engine.value(ownTablesText) === 2;
 
 const formatText = "SELECT value FROM _stockade_values WHERE name = 'format'";
@@ -102,8 +99,8 @@ export const makeTables = (engine: Engine): void => {
 
 const checkVersion = (engine: Engine): void => {
   if (!hasOwnTables(engine)) {
-    throw new CodedError('data_directory_foreign', 'the database is not one of this program', {
-      hint: 'start the writer of this directory first; it makes the tables',
+    throw new CodedError('data_directory_foreign', 'the database was not created by Stockade', {
+      hint: 'start a node on this directory first, which creates the metadata tables',
     });
   }
   const version = engine.value(formatText);
@@ -146,7 +143,7 @@ export class PositionStore {
     return row === undefined ? origin : positionFrom(row);
   }
 
-  /** Of the stored position what every read needs. */
+  /** The part of the position that reads need. */
   readIndexes(): Pick<Position, 'index' | 'schemaIndex'> {
     const row = this.#selectIndexes.all(noBindings, false)[0];
     return { index: numberFrom(row?.[0] ?? 0), schemaIndex: numberFrom(row?.[1] ?? 0) };
@@ -165,7 +162,7 @@ export class PositionStore {
     });
   }
 
-  /** A value of its own, or null. */
+  /** A metadata value, or null if it is not set. */
   readValue(name: string): SqlValue {
     return this.#selectValue.all({ anonymous: [name] }, false)[0]?.[0] ?? null;
   }
@@ -178,7 +175,7 @@ export class PositionStore {
     if (isSecret) this.#engine.execute('PRAGMA secure_delete = OFF');
   }
 
-  /** Takes leadership: from now on older writers of this file find another epoch and stop. */
+  /** Fences older writers of this file: they stop when they see the new epoch. */
   raiseEpoch(): number {
     const epoch = this.readFence().epoch + 1;
     this.writeValue('epoch', BigInt(epoch));
@@ -187,13 +184,11 @@ export class PositionStore {
   }
 }
 
-// When maintenance was done last: a value beside the position, so it is as old or as new as the
-// data, and a new leader knows when it is time again.
 
-/** The name of the value: milliseconds since 1970 by the log's time. */
+/** Metadata key of the log time (milliseconds since 1970) at which maintenance last ran. */
 export const maintainedKey = (kind: MaintenanceKind): string => `maintained ${kind}`;
 
-/** All that are there, by kind. */
+/** When each kind of maintenance last ran, so that a new leader can keep the schedule. */
 export const maintainedIn = (store: PositionStore): Readonly<Record<string, number>> =>
   Object.fromEntries(
     maintenanceKinds.flatMap((kind) => {

@@ -1,6 +1,5 @@
-// The word that a database is not what the others have. It lies in the directory of its generation,
-// because it is about that one: a snapshot that takes its place comes without it, in the same
-// rename. The page docs/formats/agreement.md describes the file.
+// Marks a database that has diverged from the other replicas. The mark is a file in the
+// generation's directory, so installing a snapshot clears it atomically.
 import { dirname, join } from 'node:path';
 import type { FileSystem } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
@@ -11,11 +10,10 @@ export const quarantineFileName = 'quarantine.json';
 const fileBytesMax = 4096;
 const formatVersion = 1;
 
-/** Why a database is not to be read. */
+/** Why a database must not be read. */
 export interface QuarantineMark {
-  /** A sentence. */
   readonly reason: string;
-  /** At which entry the difference was seen. */
+  /** The entry at which the divergence was detected. */
   readonly index: number;
   /** Milliseconds since 1970. */
   readonly sinceMs: number;
@@ -39,10 +37,7 @@ export const writeQuarantine = (
   writeFileAtomically({ path, content }, effects);
 };
 
-/**
- * The mark of the current generation; undefined: it has none. A mark that cannot be read still is
- * one: whoever wrote it had a reason.
- */
+/** The current generation's mark, if any. A malformed file still counts as a mark. */
 export const readQuarantine = (
   dataDirectory: string,
   files: FileSystem,

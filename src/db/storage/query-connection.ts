@@ -1,5 +1,5 @@
-// A read-only connection for statements of users: its attach slots filled, its settings checked.
-// Each layer stops the main attacks by itself, also when the guard in front of it fails.
+// A hardened read-only connection for users' queries. Its settings and filled ATTACH slots stop the
+// main attacks even if the authorizer fails.
 
 import {
   type Engine,
@@ -21,15 +21,15 @@ import {
 import { PositionStore } from './position.ts';
 import { busyTimeoutMs } from './write-ahead-log.ts';
 
-/** The connection, and what is needed to keep it as it is. */
+/** A connection whose state can be verified between queries. */
 export interface QueryConnection {
   readonly engine: Engine;
   /** The text to prepare for a query. */
   textOf(parsed: ParsedStatement): string;
-  /** Begins a snapshot in which DETACH fails as well. */
+  /** Begins a read transaction on all slots, so that DETACH fails too. */
   begin(): void;
   end(): void;
-  /** False when something is not as it was when the connection was opened. */
+  /** Whether the connection's state is still as it was opened. */
   unchanged(): boolean;
 }
 
@@ -46,7 +46,7 @@ const slotNames = (random: Random): readonly string[] =>
 const touchText = (slots: readonly string[]): string =>
   `SELECT ${slots.map((slot) => `(SELECT count(*) FROM ${slot}.sqlite_schema)`).join(' + ')}`;
 
-/** Everything that a statement could change for those who come next. */
+/** All connection state that a statement could leak to later ones. */
 const stateText = `SELECT
   (SELECT group_concat(seq || ' ' || name || ' ' || file, char(10)) FROM temp.pragma_database_list),
   (SELECT query_only FROM temp.pragma_query_only),
@@ -109,9 +109,9 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
   };
 };
 
-/** Opens it. @throws CodedError `storage_failed` when a setting does not take */
+/** @throws CodedError `storage_failed` if a setting has no effect */
 export const openQueryConnection = (path: string, random: Random): QueryConnection => {
-  // A new writer may be building the index of the write-ahead log (wal-index.ts).
+  // A new writer may be rebuilding the WAL index (startup-checks.ts).
   const engine = openEngine(path, { readonly: true, busyTimeoutMs });
   try {
     return prepareConnection(engine, random);

@@ -1,6 +1,6 @@
-// The large file of a generation that is not in use any more gives its room back a step at a time:
-// all at once it held up every sync on its disk, and the writer, for 0.4 ms a MB. To cut it is safe
-// only when nobody reads it, and SQLite's lock says so: a connection holds one until it is closed.
+// Frees large, unused database files gradually. Deleting one at once stalled every sync on the disk
+// for 0.4 ms per MB. Truncating is safe only without readers, which SQLite's lock reveals: a
+// connection holds it until it closes.
 import { join } from 'node:path';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
@@ -9,16 +9,16 @@ import { removeAll } from '#io/remove-all.ts';
 import { fileBytes, generationsDirectory } from './database-files.ts';
 import { isRetired, retiredFromBytes } from './generations.ts';
 
-/** Between two steps: writes wait for each, some milliseconds. */
+/** The pause between steps, each of which delays writes by a few milliseconds. */
 const stepEveryMs = 20;
 
-/** Whoever reads longer gives the room back when closing, at once. */
+/** After this the file is unlinked, and its space is freed when the last reader closes it. */
 const readersWaitMs = 60_000;
 
-/** On a disk with less than this share free the room is needed more than the calm. */
+/** Below this free share of the disk, space matters more than latency. */
 const freeShareMin = 0.15;
 
-/** `unknown`: SQLite cannot make sense of it, and may not have come to its lock. */
+/** `unknown`: SQLite failed on the file, perhaps before it tried the lock. */
 const readersOf = (path: string): 'none' | 'some' | 'unknown' => {
   try {
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
@@ -35,13 +35,13 @@ const readersOf = (path: string): 'none' | 'some' | 'unknown' => {
   }
 };
 
-/** The retired files of one data directory; only its writer has them. */
+/** The retired files of a data directory. Only its writer may use this. */
 export class RetiredDatabases {
   readonly #directory: string;
   readonly #files: FileSystem;
   readonly #nowMs: () => number;
   readonly #dropped = new DroppedFiles();
-  /** Since when there may be some that have a name; undefined: there are none. */
+  /** When retired files were last noticed; undefined if there are none. */
   #sinceMs: number | undefined;
   #nextMs = 0;
 
@@ -50,16 +50,16 @@ export class RetiredDatabases {
     this.#directory = generationsDirectory(dataDirectory);
     this.#files = files;
     this.#nowMs = nowMs;
-    // A writer before this one may have left some.
+    // A previous writer may have left retired files.
     this.notice();
   }
 
-  /** Some may have been retired. */
+  /** Looks for newly retired files. */
   notice(): void {
     if (this.#paths().length > 0) this.#sinceMs = this.#nowMs();
   }
 
-  /** Does a little, if it is time. */
+  /** Frees some space if a step is due. */
   step(): void {
     if (this.#sinceMs === undefined && this.#dropped.isEmpty) return;
     if (this.#nowMs() < this.#nextMs) return;
@@ -69,7 +69,7 @@ export class RetiredDatabases {
       else if (this.#dropped.isEmpty) this.#takeUnread();
       else this.#dropped.step();
     } catch (thrown) {
-      // What cannot be removed must not end one writer after the other; `/reap` tries again.
+      // An undeletable file must not crash every writer. `/reap` tries again.
       if (systemErrorCode(thrown) === undefined) throw thrown;
       this.#sinceMs = undefined;
       this.close();
@@ -77,14 +77,13 @@ export class RetiredDatabases {
     this.#nextMs = this.#nowMs() + stepEveryMs;
   }
 
-  /** Where the room is wanted now. */
   removeAtOnce(): void {
     for (const path of this.#paths()) removeAll(path, this.#files);
     this.#sinceMs = undefined;
     this.close();
   }
 
-  /** What has a name stays for the next writer. */
+  /** Files that are not unlinked yet are left to the next writer. */
   close(): void {
     this.#dropped.close();
   }

@@ -1,5 +1,5 @@
-// A database file that has lost its end. Whole pages that are missing SQLite finds itself; the rest
-// of a last page it copies as zeros, and once the file has grown nothing shows the loss any more.
+// Checks that the writer runs before it opens a database, for damage that SQLite would miss. They
+// must precede any connection of this process, because closing a file drops its locks.
 import { machineFault } from '#db/sqlite/machine-errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { type DatabasePaths, fileBytes, pageBytesFrom, pageSizeEnd } from './database-files.ts';
@@ -31,11 +31,11 @@ const isInLog = (page: number, log: string, files: FileSystem): boolean => {
 };
 
 /**
- * Refuses a file that is empty although it was made whole, or ends within a page that the log does
- * not have: a checkpoint that was cut off leaves one that it has. Before this process opens the
- * database: to close the file drops its locks.
+ * Refuses an empty file, or one that ends within a page. SQLite detects missing pages, but reads
+ * the rest of a partial one as zeros. A partial page that is also in the WAL is harmless: it comes
+ * from an interrupted checkpoint.
  *
- * @param beginsEmpty it is the first generation, not a snapshot, a load or a vacuum
+ * @param beginsEmpty this is the first generation, which may be empty
  * @throws CodedError `storage_failed`
  */
 export const refuseCutFile = (
@@ -48,17 +48,13 @@ export const refuseCutFile = (
   const bytes = fileBytes(database, files);
   if (bytes === 0 && !beginsEmpty) throw refusal('it is empty');
   const pageBytes = pageBytesOf(database, files);
-  // Of a first page SQLite has a journal, or it says itself that this is no database.
+  // SQLite either recovers a partial first page from its journal or rejects the file.
   if (pageBytes === 0 || bytes < pageBytes || bytes % pageBytes === 0) return;
   const page = Math.ceil(bytes / pageBytes);
   if (!isInLog(page, writeAheadLog, files)) throw refusal(`it ends within page ${page}`);
 };
 
-// SQLite takes the first frame of its write-ahead log whose checksum fails for the end. That is
-// right behind a cut of power. But where a frame has rotted that was synced and written back, the
-// frames before it are laid over a database file that is further: the applied index is an old one,
-// other pages are not, and entries would be applied twice without any error. The index of the log
-// says how many frames were written back (sqlite.org/walformat.html; fileformat.html, 4.1).
+// Offsets are from sqlite.org/walformat.html and fileformat.html, section 4.1.
 
 const saltBytes = 8;
 const [saltInIndex, saltInLog, saltInFirstFrame, writtenInIndex] = [32, 16, 40, 96];
@@ -69,10 +65,10 @@ const readAt = (file: OpenFile, bytes: number, position: number): Buffer => {
   return read;
 };
 
-/** True also for an index of another log: one of the two may be older behind a cut of power. */
+/** Also true if the index belongs to another WAL, as it may after a power failure. */
 const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
   const tail = new WalTail(log);
-  // A header that is damaged does not tell whose it is; the frame in the same sector does.
+  // If the header is damaged, the first frame has the same salt.
   const salt = readAt(log, saltBytes, tail.position.salts === '' ? saltInFirstFrame : saltInLog);
   // The index has the byte order of this machine.
   const [written = 0] = new Uint32Array(Uint8Array.from(index.subarray(writtenInIndex)).buffer);
@@ -80,15 +76,19 @@ const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
     index.readUInt32BE(0) !== 0 &&
     salt.equals(index.subarray(saltInIndex, saltInIndex + saltBytes));
   if (written === 0 || !isOfThisLog) return true;
-  // Only whole transactions are written back.
+  // Only whole transactions are checkpointed.
   while (tail.position.frames < written) if (tail.next() === undefined) return false;
   return true;
 };
 
 /**
- * Only where `forgetWalIndex` may be called, and before it.
+ * Refuses a WAL in which a checkpointed frame is corrupt. Call this before `forgetWalIndex`.
  *
- * @throws CodedError `storage_failed` as for a damaged database
+ * SQLite treats the first frame with a bad checksum as the end of the WAL. That is correct after a
+ * power failure. If the frame was checkpointed, however, recovery replays older frames over a newer
+ * database, and entries would silently be applied twice.
+ *
+ * @throws CodedError `storage_failed`
  */
 export const refuseRottedLog = (paths: DatabasePaths, files: FileSystem): void => {
   const indexPath = `${paths.database}-shm`;
@@ -102,24 +102,20 @@ export const refuseRottedLog = (paths: DatabasePaths, files: FileSystem): void =
   }
   throw machineFault(paths.writeAheadLog, {
     code: 'SQLITE_CORRUPT',
-    message: 'what was written back from it cannot be read any more',
+    message: 'a checkpointed frame is corrupt',
   });
 };
 
-// SQLite's index of the write-ahead log (the -shm file; sqlite.org/walformat.html) says which of
-// its pages count, and how many are in the database file. It says both before any sync, and readers
-// keep it alive from one writer to the next. Had a sync failed, the next writer would build on
-// pages that the disk never got: with the index it checks none.
 
-/** Both copies of its header. */
+/** Both copies of the WAL index header. */
 const headerBytes = 96;
 
 /**
- * Has the next connection build the index again, of the pages whose checksums hold and with nothing
- * written back. That is what SQLite does behind a writer that died within the header.
+ * Makes the next connection rebuild the WAL index (the -shm file) from the valid frames, with none
+ * counted as checkpointed. No writer may be running.
  *
- * Only while no writer runs, and before this process opens the database: to close the file drops
- * its locks.
+ * The index is updated before any sync, and readers keep it alive between writers. After a failed
+ * sync, the next writer would otherwise trust pages that never reached the disk.
  */
 export const forgetWalIndex = (database: string, files: FileSystem): void => {
   const path = `${database}-shm`;

@@ -1,11 +1,11 @@
-// The configuration of the cluster as the database holds it: that of the last configuration entry.
+// Reads the last applied cluster configuration from the database.
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeConfiguration } from '#protocol/configuration-codec.ts';
 import type { Membership } from '#raft/membership.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { configurationKey, type PositionStore } from './position.ts';
 
-/** Who counts, and what the cluster knows of its members. */
+/** The Raft membership and the members' details. */
 export interface StoredConfiguration {
   readonly membership: Membership;
   /** The encoded cluster record in base64, for other processes; empty before the first. */
@@ -18,9 +18,9 @@ const noConfiguration: StoredConfiguration = {
 };
 
 /**
- * What is stored; nobody counts while there was no configuration entry.
+ * The stored configuration; empty before the first configuration entry.
  *
- * @throws CodedError `bad_request` when it cannot be read: a snapshot may hold anything
+ * @throws CodedError `bad_request` if it is malformed, as it may be in a received snapshot
  */
 export const storedConfiguration = (store: PositionStore): StoredConfiguration => {
   const data = store.readValue(configurationKey);

@@ -3,15 +3,15 @@
 // lock.
 import type { OpenFile } from '#io/file-system.ts';
 
-/** Where the next frame begins, and the log it is of. */
+/** A read position in a WAL. */
 export interface WalPosition {
-  /** Both salts of the log, 8 bytes as hexadecimal; another one began again since. */
+  /** Both salts, 8 bytes in hexadecimal. They change when the WAL restarts. */
   readonly salts: string;
   /** Frames read. */
   readonly frames: number;
 }
 
-/** The pages that a transaction wrote, each with the place of its bytes in the log's file. */
+/** The pages that a transaction wrote: page number to offset in the WAL file. */
 export type WrittenPages = ReadonlyMap<number, number>;
 
 const headerBytes = 32;
@@ -25,7 +25,7 @@ interface WalHeader {
   readonly sums: readonly [number, number];
 }
 
-/** This machine's own order of bytes: its words are read without a look at each byte. */
+/** Words in native byte order can be read through a typed array, which is faster. */
 const machineIsBigEndian = new Uint8Array(new Uint32Array([1]).buffer)[0] === 0;
 
 const otherOrder = (bytes: Buffer, at: number, bigEndian: boolean): number =>
@@ -48,7 +48,7 @@ const checksum = (
   return [s0, s1];
 };
 
-/** A buffer whose words lie where a machine reads them at once. */
+/** Aligned for a Uint32Array view. */
 const alignedBuffer = (bytes: number): Buffer => Buffer.from(new ArrayBuffer(bytes));
 
 const readHeader = (file: OpenFile): WalHeader | undefined => {
@@ -81,8 +81,8 @@ export class WalTail {
   }
 
   /**
-   * Whether SQLite began the log again since the last look, which it does only when all of it is in
-   * the database file; the next transaction is then the first of the new log.
+   * Rewinds and returns true if the WAL has restarted since the last call. SQLite restarts it only
+   * after a complete checkpoint.
    */
   beganAgain(): boolean {
     const header = readHeader(this.#file);

@@ -1,7 +1,6 @@
-// When the write-ahead log is written back. The size of its file says how much there is to write
-// only if the file shrinks again: SQLite begins again at its start after a checkpoint, but keeps
-// its length. Without that every batch behind the first one would end in a checkpoint of its own,
-// with three syncs.
+// Decides when to checkpoint the WAL, by the size of its file. SQLite reuses the file without
+// shrinking it, so it is truncated on restart. Otherwise every later batch would trigger a
+// checkpoint, with three syncs.
 
 import { type Engine, noBindings, type SqlError } from '#db/sqlite/connection.ts';
 import { machineFault } from '#db/sqlite/machine-errors.ts';
@@ -10,43 +9,38 @@ import { fileBytes, syncFile } from './database-files.ts';
 
 const mib = 1024 * 1024;
 
-/**
- * A log larger than this is written back between batches, and writes wait for that: the pause grows
- * with it (docs/PERFORMANCE.md).
- */
+/** A larger WAL is checkpointed between batches. Writes pause in proportion to its size. */
 const checkpointBytes = mib;
 
 /**
- * To this the file is cut when it begins again (setting journal_size_limit): nearly all of it
- * stays, because a sync of what was written over is cheaper than one of what was added.
+ * The size to which a restarted WAL is truncated (journal_size_limit). Most of it stays, because
+ * overwrites sync faster than appends.
  */
 export const keptBytes = checkpointBytes - mib / 16;
 
-/**
- * The log begins again only when nobody reads from it: for quick reads the writer waits so long.
- */
+/** How long the writer waits for readers, which prevent a restart of the WAL. */
 const readersWaitMs = 5;
 
-/** It waits again when the log has grown by this; what can be done without is tried that often. */
+/** The writer waits again after this much growth. Meanwhile it retries without waiting. */
 const retryBytes = 4 * mib;
 export const checkpointRetryMs = 50;
 
-/** More than this to write back is done aside first, where that can be: 8 ms a MiB. */
+/** A larger backlog goes to the background first, because it takes about 8 ms per MiB. */
 const ownBytesMax = 2 * mib;
 
-/** Rounds aside that have gained ground, behind which writes wait: they may be quicker than it. */
+/** Writes may outpace the background. After this many rounds with progress, they wait. */
 const roundsAsideMax = 3;
 
-/** Writes the log back beside the writer, a round at a time (write-back-round.ts). */
+/** Checkpoints concurrently with the writer, one round at a time (checkpoint.ts). */
 export interface BackgroundCheckpointer {
-  /** None is running. */
+  /** Starts a round. None may be running. */
   begin(): void;
   isRunning(): boolean;
-  /** Of a round that is over, once. */
+  /** The error of the finished round, returned once. */
   failure(): SqlError | undefined;
-  /** Waits for the round that is running: before the writer's connection is closed. */
+  /** Waits for the running round. Call this before closing the writer's connection. */
   settle(): void;
-  /** Behind that. */
+  /** Call this after closing the writer's connection. */
   close(): void;
 }
 
@@ -54,9 +48,8 @@ export interface BackgroundCheckpointer {
 export const busyTimeoutMs = 5000;
 
 /**
- * Writes what an earlier writer has left once more, with what it holds, and syncs it; nobody else
- * writes meanwhile. A sync of that writer may have failed: the kernel then takes for written what
- * is in memory only, and a later sync alone would succeed without a write.
+ * Rewrites and syncs the WAL that a previous writer left; no other writer may be running. After a
+ * failed sync the kernel marks unwritten pages as clean, so a sync alone would write nothing.
  */
 export const secureLeftLog = (path: string, files: FileSystem): void => {
   const size = files.status(path)?.bytes ?? 0;
@@ -93,12 +86,12 @@ const withoutUncommittedTail = (file: OpenFile, size: number): number => {
 
 interface Checkpoint {
   readonly isHeldUp: boolean;
-  /** Of the log, and those of them that are in the database file afterwards. */
+  /** Frames in the WAL, and how many of them are checkpointed. */
   readonly pages: number;
   readonly written: number;
 }
 
-/** Decides by the size of the file, between batches. */
+/** Syncs and checkpoints the writer's WAL, between batches. */
 export class WriteAheadLog {
   readonly #engine: Engine;
   readonly #path: string;
@@ -109,10 +102,10 @@ export class WriteAheadLog {
   #againMs = 0;
   readonly #nowMs: () => number;
   readonly #aside: BackgroundCheckpointer | undefined;
-  /** Pages that were written back when the last round aside began; undefined: it was looked at. */
+  /** Checkpointed frames when the last background round began; undefined once evaluated. */
   #writtenBefore: number | undefined;
   #roundsAside = 0;
-  /** Open since before the first round: one opened later is not told of a failed sync there. */
+  /** Opened before the first round: a later descriptor would not report its failed sync. */
   #file: OpenFile | undefined;
 
   /** @param nowMs a monotonic clock */
@@ -137,7 +130,7 @@ export class WriteAheadLog {
     else this.#file.syncData();
   }
 
-  /** Writes the log back as far as readers let it; whether there was anything to write. */
+  /** Checkpoints as far as readers allow. Returns whether any frame was copied. */
   checkpointNow(): boolean {
     this.settle();
     this.#requireNoFailure();
@@ -146,8 +139,10 @@ export class WriteAheadLog {
   }
 
   /**
-   * Writes the log back if there is much of it, behind `before`; whether it tried. When all of it
-   * is, `beginAgain` has to commit something: only that begins the next log and cuts the file.
+   * Checkpoints if the WAL is large, and returns whether it tried.
+   *
+   * @param before runs before any checkpoint
+   * @param beginAgain must commit a write, which restarts and truncates the checkpointed WAL
    */
   maintain(before: () => void, beginAgain: () => void): boolean {
     if (this.#aside?.isRunning() === true) return false;
@@ -160,7 +155,7 @@ export class WriteAheadLog {
     const hasGrown = bytes >= this.#nextBytes;
     if (!hasGrown && this.#nowMs() < this.#againMs) return false;
     before();
-    // What a round aside has left is worth the wait as well.
+    // The remainder of a background round is also worth waiting for.
     const waits = hasGrown || this.#writtenBefore !== undefined;
     if (bytes > ownBytesMax && this.#goesAside(bytes)) return false;
     this.#roundsAside = 0;
@@ -173,25 +168,25 @@ export class WriteAheadLog {
     return true;
   }
 
-  /** Before the engine is closed, which writes back what is left. */
+  /** Call this before closing the connection, which checkpoints the rest. */
   settle(): void {
     this.#aside?.settle();
   }
 
-  /** Behind the engine. */
+  /** Call this after closing the connection. */
   close(): void {
     this.#aside?.close();
     this.#file?.close();
   }
 
-  /** Nothing is built on a sync that has failed, whoever asked for it. */
+  /** A failed background sync is as fatal as one of the writer's own. */
   #requireNoFailure(): void {
     const failure = this.#writtenBefore === undefined ? undefined : this.#aside?.failure();
     if (failure === undefined) return;
-    throw machineFault('the write-ahead log cannot be written back', failure);
+    throw machineFault('the write-ahead log cannot be checkpointed', failure);
   }
 
-  /** Begins a round aside if there is much to do; whether it did. */
+  /** Starts a background round if the backlog is large. Returns whether it did. */
   #goesAside(bytes: number): boolean {
     if (this.#aside === undefined) return false;
     const { pages, written } = this.#checkpoint('NOOP');
@@ -208,7 +203,7 @@ export class WriteAheadLog {
     return true;
   }
 
-  /** Writes back as far as readers let it; whether the next write begins the log again. */
+  /** Checkpoints as far as readers allow. Returns whether the next write restarts the WAL. */
   #restart(waitMs: number): boolean {
     this.#engine.execute(`PRAGMA busy_timeout = ${waitMs}`);
     try {

@@ -16,12 +16,11 @@ import type { Proposal } from '#protocol/proposal.ts';
 import type { TransactionState } from './transaction-state.ts';
 import type { CommittedEntry } from './writer.ts';
 
-/** Where generations are made. */
+/** The data directory in which generations are created. */
 export interface LoadEffects extends FileEffects {
   readonly dataDirectory: string;
 }
 
-/** What steps are applied with. */
 export interface LoadContext {
   readonly txState: TransactionState;
   readonly engine: Engine;
@@ -35,11 +34,11 @@ export interface LoadEntry {
   readonly proposal: Proposal;
 }
 
-/** What a step came to. */
+/** The result of a step. */
 export type LoadApplied =
-  /** It has its place in the batch, or had a transaction of its own. */
+  /** The step is recorded in the open transaction. */
   | { readonly kind: 'recorded'; readonly outcome: Outcome | undefined }
-  /** Another database is in use from here on. */
+  /** A new generation is now current. */
   | { readonly kind: 'replaced'; readonly outcome: Outcome; readonly position: Position };
 
 const said = (error: string): Outcome => ({
@@ -49,7 +48,6 @@ const said = (error: string): Outcome => ({
   microseconds: 0,
 });
 
-/** Applies steps. */
 export class LoadApplier {
   readonly #context: LoadContext;
   readonly #loads: LoadStore;
@@ -91,7 +89,7 @@ export class LoadApplier {
     if (!txState.begun) txState.begin();
   }
 
-  /** Within the batch: that the step was taken, or why not. */
+  /** Records the step's success or refusal in the open transaction. */
   #record({ entry, proposal }: LoadEntry, problem: string | undefined): LoadApplied {
     const { txState } = this.#context;
     this.#begin();
@@ -119,7 +117,7 @@ export class LoadApplier {
   }
 }
 
-/** What can be read of replicated bytes; nobody else reads more of them than we. */
+/** Returns undefined for malformed bytes, as every replica does. */
 const readable = <Value>(read: () => Value): Value | undefined => {
   try {
     return read();
@@ -132,7 +130,7 @@ const readable = <Value>(read: () => Value): Value | undefined => {
 const stepOf = ({ command }: Proposal): LoadStep | undefined =>
   readable(() => decodeLoadStep(command));
 
-/** Whatever goes wrong with files of our own is this machine's fault, never the step's. */
+/** Runs `work`, turning SQLite and file system errors into MachineError. */
 export const asMachine = <Value>(work: () => Value): Value => {
   try {
     return work();
@@ -146,8 +144,8 @@ export const asMachine = <Value>(work: () => Value): Value => {
 };
 
 /**
- * Makes a generation the current one. When that fails nobody knows which is: this writer must not
- * try the entry again on the file that it has open.
+ * Makes a generation current. After a failure it is unknown which one is, so this writer must not
+ * retry the entry on the file that it has open.
  *
  * @throws CodedError `storage_failed`, `disk_full`
  */
@@ -156,6 +154,6 @@ export const takeIntoUse = (generation: string, effects: LoadEffects): void => {
     asMachine(() => makeCurrent(effects.dataDirectory, generation, effects));
   } catch (thrown) {
     if (!(thrown instanceof MachineError)) throw thrown;
-    throw machineFault('a new database file cannot be taken into use', thrown);
+    throw machineFault('cannot switch to the new database file', thrown);
   }
 };

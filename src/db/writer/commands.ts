@@ -127,7 +127,7 @@ export class Commands {
     return new Session(runner, txState.transactions, { mode, foreignKeys, isReplay, failures });
   }
 
-  /** Ends the session of a job, and advances the txState past its entry. */
+  /** Ends the session of a job, and advances the position past its entry. */
   close(job: Job, place: EntryPlace, session: Session, result: PlanResult, elapsedMs = 0): Outcome {
     const { txState } = this.#parts;
     const { idempotency, interactive, user, transaction } = job.command;

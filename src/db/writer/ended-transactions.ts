@@ -1,6 +1,5 @@
-// Which interactive transactions were committed, kept in the same transaction as what they did:
-// whoever commits one again learns what came of it and applies nothing, at whichever leader. Like
-// the outcomes under keys it depends on nothing but entries.
+// Records interactive transactions atomically with their writes, so that a repeated commit gets the
+// original outcome from any leader. The table's content depends only on the log.
 
 import {
   type Engine,
@@ -11,7 +10,7 @@ import {
 import type { PositionStore } from '#db/storage/position.ts';
 import { endedTransactionsMax, keptMs } from '#limits.ts';
 
-/** Makes the table; within a transaction. */
+/** Creates the table, within a transaction. */
 export const makeEndedTable = (engine: Engine): void => {
   engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_transactions (
     entry INTEGER PRIMARY KEY,
@@ -26,21 +25,21 @@ export const makeEndedTable = (engine: Engine): void => {
 /** A transaction whose commit is in the log. */
 export interface EndedTransaction {
   readonly entry: number;
-  /** By the time of the log. */
+  /** Log time. */
   readonly timeMs: number;
   readonly user: string;
   readonly id: string;
-  /** Why its COMMIT failed; empty: it is committed. */
+  /** Why its COMMIT failed; empty on success. */
   readonly error: string;
 }
 
-/** At most so many of the oldest go with each that comes: the bounds are met, nothing stops. */
+/** Rows evicted per insert: enough to converge on the limits without a long pause. */
 const droppedMax = 2;
 
-/** A message of SQLite that is longer is cut: it is for reading. */
+/** Longer error messages are truncated. */
 const errorCharactersMax = 500;
 
-/** Bytes of one with its index; about what SQLite needs. */
+/** The estimated size of a row and its index entry. */
 const rowBytes = 256;
 
 const rowsName = 'transaction_rows';
@@ -55,7 +54,7 @@ export class EndedTransactions {
   readonly #oldest: EngineStatement;
   readonly #delete: EngineStatement;
 
-  /** About what all of them take. */
+  /** The estimated size of the table. */
   get bytes(): number {
     return rowBytes * numberFrom(this.#store.readValue(rowsName));
   }
@@ -72,7 +71,7 @@ export class EndedTransactions {
     this.#delete = engine.prepare('DELETE FROM _stockade_transactions WHERE entry = ?');
   }
 
-  /** What came of this user's transaction, if its commit was applied. */
+  /** The outcome of a user's transaction, if its commit was applied. */
   find(user: string, id: string): EndedTransaction | undefined {
     const row = this.#find.all({ anonymous: [user, id] }, false)[0];
     if (row === undefined) return undefined;
@@ -80,7 +79,7 @@ export class EndedTransactions {
     return { entry: numberFrom(entry), timeMs: numberFrom(timeMs), user, id, error: String(error) };
   }
 
-  /** Remembers one that is not known: nobody commits one that is. */
+  /** Records a transaction, which must not be recorded yet. */
   keep({ entry, user, id, timeMs, error }: EndedTransaction): void {
     this.#insert.run({ anonymous: [entry, user, id, timeMs, error.slice(0, errorCharactersMax)] });
     let rows = numberFrom(this.#store.readValue(rowsName)) + 1;

@@ -1,6 +1,6 @@
-// What came of requests that may be sent again (Idempotency-Key), kept in the same transaction as
-// what they did. Whether a request is a repetition decides what a replica applies, so it depends on
-// nothing but entries: sizes are counted by what was asked, never by what came of it.
+// Stores the outcomes of requests with an Idempotency-Key, atomically with their writes. The table
+// decides what a replica applies, so eviction must depend only on the log: sizes are estimated from
+// the request, never from its results.
 
 import {
   type Engine,
@@ -14,7 +14,7 @@ import { keptBytesMax, keptMs, keptRowsMax } from '#limits.ts';
 import type { Idempotency } from '#protocol/command.ts';
 import type { KeptOutcome } from '#protocol/proposal.ts';
 
-/** Makes the table; within a transaction. */
+/** Creates the table, within a transaction. */
 export const makeKeptTable = (engine: Engine): void => {
   engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_kept (
     entry INTEGER PRIMARY KEY,
@@ -29,15 +29,15 @@ export const makeKeptTable = (engine: Engine): void => {
   ) STRICT`);
 };
 
-/** What came of a request just now. */
+/** The outcome of a request that has just been executed. */
 export interface Done extends KeptOutcome {
-  /** A statement failed, and all of it was undone. */
+  /** A statement failed and the request was rolled back. */
   readonly undone: boolean;
-  /** A statement failed, whatever became of the others. */
+  /** At least one statement failed. */
   readonly failed: boolean;
 }
 
-/** A request that was carried out before. */
+/** A request that was executed earlier. */
 export interface KeptRequest extends KeptOutcome {
   readonly entry: number;
   readonly digest: Uint8Array;
@@ -52,13 +52,13 @@ export interface KeptFrom {
   readonly statements: number;
 }
 
-/** At most so many of the oldest go with each that comes: the bounds are met, nothing stops. */
+/** Rows evicted per insert: enough to converge on the limits without a long pause. */
 const droppedMax = 2;
 
-/** Bytes for key, digest and index of one; about what SQLite needs. */
+/** The estimated overhead of a row and its index entry. */
 const rowBytes = 128;
 
-/** Bytes for what came of one: a write's ids, a short RETURNING or an error for each statement. */
+/** The space for results: ids, a short RETURNING or an error for each statement. */
 const resultBytesFor = (statements: number): number => 64 + 64 * statements;
 
 const rowsName = 'kept_rows';
@@ -98,7 +98,7 @@ export class IdempotencyStore {
     };
   }
 
-  /** Remembers a request whose key is not known (any longer). */
+  /** Stores an outcome under a key that is new or has expired. */
   keep(from: KeptFrom, { error, results }: KeptOutcome): void {
     const { entry, timeMs, user, idempotency, statements } = from;
     const { key, digest } = idempotency;
@@ -128,7 +128,7 @@ export class IdempotencyStore {
     this.#store.writeValue(bytesName, BigInt(keptBytes));
   }
 
-  /** About what all of them take. */
+  /** The estimated size of the table. */
   get bytes(): number {
     return this.#totals().bytes;
   }
@@ -141,13 +141,13 @@ export class IdempotencyStore {
   }
 }
 
-/** What is stored of the outcome of a request with so many statements. */
+/** Reduces an outcome to the space allowed for this number of statements. */
 export const keptFormOf = (done: Done, statements: number): KeptOutcome => {
   const { error, results, undone, failed } = done;
   const bytesMax = resultBytesFor(statements);
   const fits = (text: string): boolean => Buffer.byteLength(text) <= bytesMax;
   if (results !== undefined && fits(results) && fits(error)) return { error, results };
-  // Whoever asks again must not hear that something was applied.
+  // A retry must not mistake a failure for success.
   if (undone) return { error: failedBefore, results: '' };
   return failed ? { error: partlyFailed, results: '' } : { error: '', results: undefined };
 };
@@ -158,6 +158,6 @@ const partlyFailed =
 const failedBefore = 'the request failed when it was sent first; nothing was applied';
 
 const numberFrom = (value: SqlValue | undefined): number => {
-  invariant(typeof value === 'number', 'it is a number');
+  invariant(typeof value === 'number', 'the column is numeric');
   return value;
 };

@@ -1,7 +1,6 @@
-// Runs many equal INSERTs of one row each as one INSERT of many rows, at a third of the cost. Only
-// where nobody can tell: same rows, rowids, results and counters, so that a replica that does not
-// merge stays equal. What fails is undone and left to the caller.
-// In case that somebody can tell after all, what is merged follows from command and schema alone.
+// Runs repeated single-row INSERTs as one multi-row INSERT, at a third of the cost. Rows, rowids,
+// results and counters are the same as without merging. A failed merge is undone and left to the
+// caller. As a safeguard, what is merged depends only on the command and the schema.
 
 import { sqlValue } from '#db/sqlite/bind-parameters.ts';
 import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
@@ -12,10 +11,10 @@ import { type PlainInsert, plainInsertOf } from './plain-insert.ts';
 import type { Unit } from './plan.ts';
 import type { Transactions } from './transaction-state.ts';
 
-/** Rows of one statement: fewer gain little, more gain little more. */
+/** Rows per merged statement. Sizes outside this range gain little. */
 const rowsMin = 8;
 const rowsMax = 32;
-/** Texts that are remembered; each keeps some 130 kB at most. */
+/** Cached texts, of up to about 130 kB each. */
 const textsMax = 256;
 const textLengthMax = 4096;
 
@@ -24,11 +23,11 @@ interface Plan extends PlainInsert {
   readonly statements: Map<number, EngineStatement>;
 }
 
-/** The rowid that a unit chooses; null where it leaves that to SQLite. */
+/** The unit's explicit rowid; null if SQLite assigns it. */
 const keyOf = (unit: Unit | undefined, { keyAt }: Plan): unknown =>
   keyAt === undefined ? null : unit?.statement.positional[keyAt];
 
-/** How many units from `from` on are of one text and find their rowids in one way. */
+/** Counts consecutive units with the same text whose rowids are all explicit or all assigned. */
 const countAlike = (units: readonly Unit[], from: number, until: number, plan: Plan): number => {
   const first = units[from];
   const chooses = keyOf(first, plan) !== null;
@@ -57,7 +56,7 @@ export class MergedInserts {
     this.#transactions = transactions;
   }
 
-  /** Before a command: each has one try that may be in vain. */
+  /** After a failed merge, no other is tried until the next command. */
   startCommand(): void {
     this.#failed = false;
   }
@@ -68,8 +67,7 @@ export class MergedInserts {
   }
 
   /**
-   * Runs some units from `from` on, all before `until`, and gives the rowid of each. Undefined:
-   * nothing was done.
+   * Merges a prefix of the units in [from, until) and returns their rowids; undefined if none ran.
    *
    * @throws MachineError
    */
@@ -82,13 +80,13 @@ export class MergedInserts {
     if (before.statement.text !== units[from + rowsMin]?.statement.text) return undefined;
     const { cached } = before;
     const [parsed] = cached.statements;
-    // The first of its kind ran alone; unless that prepared it, it is refused or no SQL at all.
+    // The first of the run was executed alone. If that did not prepare it, it is invalid.
     if (parsed === undefined || cached.statements.length > 1 || cached.prepared[0] === undefined) {
       return undefined;
     }
     const plan = this.#planOf(parsed);
     if (plan === undefined) return undefined;
-    // The last of its kind runs alone: it leaves changes() as whoever comes next expects it.
+    // The last one also runs alone, so that changes() is right for the next statement.
     const count = countAlike(units, from, Math.min(until, from + rowsMax + 1), plan) - 1;
     if (count < rowsMin) return undefined;
     return this.#insert(plan, units.slice(from, from + (count < rowsMax ? rowsMin : rowsMax)));
@@ -117,7 +115,7 @@ export class MergedInserts {
       invariant(changes === units.length, 'a plain INSERT leaves out no row');
       rowid = lastInsertRowid - BigInt(changes);
     } catch (thrown) {
-      // Any error but the machine's comes again, for the one statement that it belongs to.
+      // A statement's error will recur when the caller runs that statement alone.
       statementErrorFrom(thrown);
       this.#failed = true;
     }

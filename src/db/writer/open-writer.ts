@@ -1,6 +1,5 @@
-// Opens the writer: takes the data directory's lock, opens the current generation, checks every
-// setting, raises the writer's epoch and hands out the Writer. Synchronous; a process of its own
-// wraps it.
+// Opens the writer: locks the data directory, opens the current generation, verifies its settings
+// and raises the epoch. Everything is synchronous and runs in the writer process.
 
 import { basename, dirname } from 'node:path';
 import { forgetChanges } from '#db/changes/change-store.ts';
@@ -52,22 +51,21 @@ import { Marker } from './marker.ts';
 import { StateMachine } from './state-machine.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
 
-/** How to open a writer. */
 export interface WriterOptions {
-  /** The data directory; made when missing. */
+  /** Created if missing. */
   readonly dataDirectory: string;
-  /** The cluster that the data is of: written down by the first writer, compared by every other. */
+  /** The cluster id, which the first writer stores and later ones verify. */
   readonly cluster?: string;
-  /** The generation to use from now on, when it is not the current one: an adopted snapshot. */
+  /** A generation to make current first, when a snapshot is installed. */
   readonly generation?: string;
   /**
-   * Whether foreign keys are enforced, as the node's configuration has it: compared with what the
-   * cluster has. Without it the database decides; a new one has it off, as rqlite.
+   * The configured foreign key enforcement, which must match the cluster's. Defaults to the stored
+   * setting, or to off in a new database, as in rqlite.
    */
   readonly foreignKeys?: boolean;
-  /** What entries change is captured; undefined: it is not. */
+  /** Enables change capture. */
   readonly changes?: CaptureSettings;
-  /** Who writes back much of the log while writes go on; without one they wait for it. */
+  /** Creates the background checkpointer. Without one, writes wait for every checkpoint. */
   readonly aside?: (paths: DatabasePaths) => BackgroundCheckpointer;
   /** Rows and bytes of one request's results (defaults: limits.ts). */
   readonly rowsMax?: number;
@@ -83,20 +81,20 @@ const requireCluster = (store: PositionStore, cluster: string | undefined): void
   const stored = store.readValue(clusterKey);
   if (stored === null) store.writeValue(clusterKey, cluster);
   else if (stored !== cluster) {
-    throw new CodedError('data_directory_foreign', 'the database is of another cluster', {
+    throw new CodedError('data_directory_foreign', 'the database belongs to another cluster', {
       hint: 'Check that db/ was not copied from elsewhere; an empty directory can join the cluster.',
     });
   }
 };
 
-/** What a writer has when it has taken leadership. */
+/** The state of a writer that has fenced its predecessors. */
 interface Leadership {
   readonly store: PositionStore;
   readonly epoch: number;
   readonly settings: ClusterSettings;
 }
 
-/** Opens the tables and takes leadership, in one transaction. */
+/** Creates the internal tables and raises the epoch, in one transaction. */
 const takeLeadership = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Leadership => {
   engine.execute('BEGIN IMMEDIATE');
   makeTables(engine);
@@ -111,9 +109,8 @@ const takeLeadership = (engine: Engine, { cluster, foreignKeys }: WriterOptions)
   return { store, epoch, settings };
 };
 
-/** One generation, open. */
 interface OpenGeneration {
-  /** What computes the data. */
+  /** Identifies the SQL engine's behaviour. */
   readonly fingerprint: () => string;
   readonly usedBytes: () => number;
   readonly reusableBytes: () => number;
@@ -145,7 +142,7 @@ const openOn = (
   applySettings(engine, writerSettings);
   const { store, epoch, settings } = takeLeadership(engine, options);
   applySettings(engine, clusterPragmas(settings));
-  // The directory entry of the -wal file, which opening has made.
+  // Opening has created the -wal file, whose directory entry must be durable.
   options.files.syncDirectory(dirname(paths.writeAheadLog));
   const functions = defineDeterministicFunctions(engine);
   const bounds = {
@@ -179,14 +176,14 @@ const openOn = (
     paths,
     capture,
     close: () => {
-      // A batch that broke off has committed entries as well.
+      // A failed batch may have committed some entries.
       capture?.follow();
       capture?.secure();
       marker.close();
       functions.close();
       writeAheadLog.settle();
       engine.close();
-      // Behind the engine: closing a file of the database drops the locks that SQLite has on it.
+      // After the connection, because closing a database file drops SQLite's locks on it.
       capture?.close();
       writeAheadLog.close();
     },
@@ -195,7 +192,7 @@ const openOn = (
 
 const openCurrent = (options: WriterOptions): OpenGeneration => {
   const paths = currentDatabaseFiles(options.dataDirectory, options.files);
-  // Whatever a writer before this one has left may be in memory only, the name in CURRENT too.
+  // The previous writer may not have synced its changes, including CURRENT.
   options.files.syncDirectory(generationsDirectory(options.dataDirectory));
   refuseCutFile(paths, basename(dirname(paths.database)) === firstGeneration, options.files);
   secureLeftLog(paths.writeAheadLog, options.files);
@@ -203,7 +200,7 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   forgetWalIndex(paths.database, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
   const nowMs = (): number => options.clock.monotonicMs();
-  // Capture reads what pages were before a commit: nothing may write them over ahead of it.
+  // Capture reads old page versions, which a background checkpoint could overwrite.
   const aside = options.changes === undefined ? options.aside?.(paths) : undefined;
   const writeAheadLog = new WriteAheadLog(engine, paths.writeAheadLog, options.files, nowMs, aside);
   try {
@@ -216,8 +213,8 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
 };
 
 /**
- * What took so long is durable before it is answered: were it applied again behind a cut of power,
- * reads would not wait for it (src/replication/catch-up.ts).
+ * Work that took this long is synced before the response. If it had to be applied again after a
+ * power failure, reads would not wait for it.
  */
 const syncedFromMs = 1000;
 
@@ -235,7 +232,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     workMs += options.clock.monotonicMs() - sinceMs;
     return result;
   };
-  /** What a load leaves over of the entries is applied to the database that it has brought. */
+  /** Entries after a load or a vacuum are applied to the new generation. */
   const apply = (entries: readonly CommittedEntry[]): AppliedBatch => {
     const batch = timed(() => open.machine.apply(entries));
     if (workMs > syncedFromMs) open.writeAheadLog.sync();
@@ -255,9 +252,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     };
   };
   const beforeCheckpoint = (): void => open.capture?.secure();
-  /**
-   * Not with the next entry: in a log that it has not heard of capture finds none behind a crash.
-   */
+  /** Restarts the WAL now, because after a crash capture cannot resume in a WAL it has not seen. */
   const beginLog = (): void => {
     open.machine.commitNothing();
     open.capture?.follow();
@@ -336,8 +331,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
  * Opens the writer of a data directory.
  *
  * @throws CodedError `data_directory_in_use`, `data_directory_foreign`, `storage_failed`,
- * `disk_full`,
- *   `config_invalid` when the cluster has other settings; else errors of the operating system
+ *   `disk_full`, `config_invalid` if the cluster's settings differ; file system errors
  */
 export const openWriter = (options: WriterOptions): Writer => {
   try {
@@ -355,7 +349,7 @@ const openLocked = (options: WriterOptions): Writer => {
     const { dataDirectory, generation, files } = options;
     prepareDatabaseFiles(dataDirectory, options);
     if (generation !== undefined) {
-      // What was captured of wrong data is wrong.
+      // Events captured from diverged data are wrong too.
       if (readQuarantine(dataDirectory, files) !== undefined) forgetChanges(dataDirectory, files);
       makeCurrent(dataDirectory, generation, options);
     }

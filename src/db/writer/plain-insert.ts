@@ -1,29 +1,26 @@
-// Whether an INSERT does nothing but store one row of parameters, or fail. In doubt it does more:
-// letters decide, wherever they stand, and a false alarm costs a little speed.
+// Recognizes an INSERT that only stores one row of parameters or fails. The text matching is
+// conservative: a rejected statement merely runs unmerged.
 import type { Engine, SqlValue } from '#db/sqlite/connection.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf, type Token } from '#sql/tokenizer.ts';
 
 /** `INSERT INTO t [(a, b)] VALUES (?, ?)`. */
 export interface PlainInsert {
-  /** It ends with the parenthesis of its row. */
+  /** Ends with the row's closing parenthesis. */
   readonly text: string;
-  /** Number of its parameters. */
+  /** The number of parameters. */
   readonly width: number;
-  /** Which of them is the rowid, from 0; undefined for none. */
+  /** The zero-based parameter that is the rowid, if any. */
   readonly keyAt: number | undefined;
 }
 
-/** Of its tokens, with `n` for each name; 32 values at most. */
+/** The token sequence, with `n` for each name and at most 32 values. */
 const plainForm = /^insert into n (?:\( n (?:, n )*\) )?values \( \? (?:, \? ){0,31}\)$/;
 
 /** Beyond ASCII, SQLite and JavaScript do not agree on which names are equal. */
 const notAscii = /\P{ASCII}/u;
 
-/**
- * What leaves rows out or ends transactions, is done at the end of a statement, differs from one
- * statement to the next, or has no rowids.
- */
+/** Features that skip rows, end transactions, act per statement, or remove the rowid. */
 const notPlain = /conflict|references|autoincrement|random|changes|last_insert_rowid|without/i;
 
 /** The table, unless there are triggers on it; and whether its key is other than the rowid. */
@@ -37,7 +34,7 @@ const columnsText = `SELECT lower(name), pk, hidden, dflt_value FROM temp.pragma
 /** A text, a number, or a word such as NULL and CURRENT_TIME. */
 const literal = /^(?:'[^']*'|-?[\w.]+)$/;
 
-/** SQLite computes what is constant once a statement, and the first row may change it in place. */
+/** SQLite evaluates a constant once per statement, and the first row may modify it in place. */
 const isComputed = ([, , hidden, standard]: readonly SqlValue[]): boolean =>
   hidden !== 0 || !literal.test(String(standard));
 
@@ -47,7 +44,7 @@ const formOf = (text: string, { kind, start, end }: Token): string => {
   return isName ? 'n' : raw;
 };
 
-/** Of a statement that can be prepared; undefined when it is not plain under the present schema. */
+/** Analyzes a valid statement. Returns undefined unless it is plain under the current schema. */
 export const plainInsertOf = (engine: Engine, parsed: ParsedStatement): PlainInsert | undefined => {
   const { text, tokens } = parsed;
   const form = tokens.map((token) => formOf(text, token));
@@ -61,7 +58,7 @@ export const plainInsertOf = (engine: Engine, parsed: ParsedStatement): PlainIns
   const columns = engine.prepare(columnsText).all(bindings, false);
   if (columns.some(isComputed)) return undefined;
   const names = columns.map(([column]) => column);
-  // A name twice, or one of the rowid's own.
+  // A duplicate column, or an alias of the rowid.
   if (names.filter((column) => listed.includes(String(column))).length !== listed.length) {
     return undefined;
   }

@@ -61,11 +61,10 @@ export interface StatementOutcome {
   readonly message?: string;
   readonly rowsAffected: number;
   readonly lastInsertId: bigint;
-  /** Element of `results`; '' when nobody wants it. */
+  /** Element of `results`; '' if no client waits for it. */
   readonly text: string;
 }
 
-/** What statements are run with. */
 export interface RunnerParts {
   readonly engine: Engine;
   readonly transactions: Transactions;
@@ -88,8 +87,8 @@ export class StatementRunner {
   readonly #merged: MergedInserts;
   readonly #added: AddedObjects;
   /**
-   * A virtual table keeps rows in memory until a savepoint or the COMMIT, and how it stores them
-   * depends on how many came together: while there is one each write gets a savepoint.
+   * Whether the schema has a virtual table. Those buffer rows until a savepoint or COMMIT, and
+   * their storage depends on the grouping, so each write then gets a savepoint.
    */
   #virtual = false;
   #seesCounters = true;
@@ -217,7 +216,7 @@ export class StatementRunner {
   }
 
   /**
-   * Runs one unit; `render` says how its result is written, 0 that nobody wants it.
+   * Runs one unit. `render` selects the result's format; 0 omits the result.
    *
    * @throws MachineError
    */
@@ -238,14 +237,14 @@ export class StatementRunner {
     // Before preparing, which may call a function to choose a plan.
     this.#functions.startStatement(unit.number, buildsIndex || alters);
     if (isSchemaEdit(parsed)) return this.#editSchema(unit, parsed, render);
-    // They are created again whether it succeeds or is undone.
+    // The triggers are recreated whether or not ALTER succeeds.
     if (alters) dropTimeTriggers(this.#engine);
     let prepared: CachedStatement;
     try {
       const clockReads = this.#functions.clockReads();
       prepared = this.texts.prepare(cached, at);
-      // With statistics a plan may follow from 'now': replicas must not keep those of other times.
-      // A PRAGMA does much of its work while it is prepared.
+      // Do not cache a plan that depends on 'now' through statistics, or a PRAGMA, which does much
+      // of its work while it is prepared.
       if (this.#functions.clockReads() !== clockReads || parsed.verb === 'PRAGMA') {
         cached.prepared[at] = undefined;
       }
@@ -270,13 +269,12 @@ export class StatementRunner {
   }
 
   /**
-   * Runs several units from `from` on at once, where merged-inserts.ts can: all of them succeeded.
-   * Undefined: none was run.
+   * Runs several units as one INSERT (merged-inserts.ts). Returns undefined if none ran.
    *
    * @throws MachineError
    */
   runMerged(plan: Plan, from: number, render: number): readonly StatementOutcome[] | undefined {
-    // To undo a merge would make either read again what it has in memory.
+    // Undoing a merge would reload the in-memory state of the virtual tables or the schema.
     if (this.#virtual || plan.touchesSchema) return undefined;
     const started = this.#startedMs(render);
     const rowids = this.#merged.run(plan.units, from, plan.units.length);
@@ -289,9 +287,9 @@ export class StatementRunner {
   }
 
   /**
-   * Within a transaction SQLite undoes a statement only where it has foreseen the failure: not for
-   * a wrong type in a STRICT table, broken JSON in json_each, or a sum that overflows. The guards
-   * of rowids have it foresee one for each INSERT, unless the schema has something without them.
+   * Within a transaction, SQLite undoes a statement only for failures that it anticipated. A wrong
+   * type in a STRICT table, malformed JSON or an overflowing sum can leave partial writes. The
+   * rowid triggers make it anticipate failure for every INSERT, if all tables have them.
    */
   #mayLeaveHalf(parsed: ParsedStatement, prepared: CachedStatement): boolean {
     if (!this.#undoesFailed || prepared.writesLast === true) return false;
@@ -324,7 +322,7 @@ export class StatementRunner {
     return { code: '', rowsAffected, lastInsertId: 0n, text };
   }
 
-  /** Within a savepoint of its own. */
+  /** Runs a statement in its own savepoint. */
   #runWithin(
     parsed: ParsedStatement,
     prepared: CachedStatement,
@@ -334,11 +332,11 @@ export class StatementRunner {
     this.#transactions.statement.begin();
     this.#checkTriggerFired();
     const outcome = this.#runPrepared(parsed, prepared, bindings, render);
-    // RAISE(ROLLBACK) takes the savepoint along with the transaction.
+    // RAISE(ROLLBACK) has ended the transaction, including the savepoint.
     if (!this.#transactions.open) return outcome;
-    // What virtual tables write as they are flushed sets them.
+    // Flushing virtual tables changes the counters.
     const counters = this.#virtual && this.#keepsCounters ? this.counters.read() : undefined;
-    // Left to the next statement or the COMMIT it would be nobody's error.
+    // Flush now, so that an error is attributed to this statement.
     const flushed = this.#virtual ? this.#transactions.statement.flush() : undefined;
     const isWatched = parsed.verb !== 'DROP';
     const refused = this.#checkTriggerFired() ? rowidError : undefined;
@@ -367,7 +365,7 @@ export class StatementRunner {
       this.#forgetSchema();
       return;
     }
-    // The same, without a look at the objects that were there before.
+    // Like #forgetSchema, but examines only the new objects.
     this.#forgetStatements();
     addCheckTriggers(this.#engine, added);
     this.#seesCounters ||= added.some(objectSeesCounters);
@@ -391,7 +389,7 @@ export class StatementRunner {
         : this.#runForRows(parsed, prepared, bindings, render);
     } catch (thrown) {
       const { code, message } = rowidErrorFrom(statementErrorFrom(thrown, parsed.verb));
-      // The number counts what this connection has opened, and results may be kept under a key.
+      // The cursor number differs between replicas, and the message may be stored.
       const told = message.replace(/^(no such cursor): \d+$/, '$1');
       return this.#failed(render, code, told, parsed.access === 'read');
     }
@@ -422,14 +420,13 @@ export class StatementRunner {
   ): StatementOutcome {
     const started = this.#startedMs(render);
     const show = render !== 0 && (parsed.returning || (render & renderBits.rows) !== 0);
-    // As in rqlite, what RETURNING gives keeps its plain names.
+    // As in rqlite, RETURNING columns are never qualified.
     const named = parsed.access === 'write' ? render & ~renderBits.qualifyColumns : render;
     const rows =
       show && shape !== undefined
         ? new RowsText(shape, named, { ...this.#bounds, bytesMax: this.#bytesLeft })
         : undefined;
-    // To the last row, whoever waits: a later row may hold an error, which undoes the statement on
-    // every replica alike.
+    // Always step to the end: a later row may fail, which must undo the statement on every replica.
     let tooMuch: ResultError | undefined;
     for (const row of statement.iterate(bindings, true)) {
       if (rows !== undefined && tooMuch === undefined) tooMuch = addRow(rows, row);
@@ -481,12 +478,12 @@ type Effect = Pick<StatementOutcome, 'rowsAffected' | 'lastInsertId'>;
 
 const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
 
-/** To look at a program costs as much as so many savepoints. */
+/** Analyzing a program costs about as much as this many savepoints. */
 const runsBeforeLook = 16;
 
 const plainInsertStart = /^\s*insert\s+into\s/i;
 
-/** Of a constraint SQLite has undone the statement, or kept its first rows as `FAIL` wants it. */
+/** After a constraint error SQLite has undone the statement, or kept rows as `FAIL` requires. */
 const leavesWhatItShould = (code: string): boolean =>
   code === '' || (code.startsWith('SQLITE_CONSTRAINT') && code !== 'SQLITE_CONSTRAINT_DATATYPE');
 

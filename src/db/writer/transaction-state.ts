@@ -98,9 +98,8 @@ export class TransactionState {
   }
 }
 
-// BEGIN, COMMIT and savepoints on the writer's connection.
 
-/** A savepoint that is used again and again. */
+/** A reusable savepoint. */
 export class Savepoint {
   readonly #savepoint: EngineStatement;
   readonly #release: EngineStatement;
@@ -112,12 +111,12 @@ export class Savepoint {
     this.#rollbackTo = engine.prepare(`ROLLBACK TO ${name}`);
   }
 
-  /** @throws MachineError, like every method here: none of these can fail for a statement's sake */
+  /** @throws MachineError, like every method here */
   begin(): void {
     run(this.#savepoint);
   }
 
-  /** Has virtual tables write what they keep in memory, as a new savepoint does; their error. */
+  /** Makes virtual tables write their buffered rows, and returns their error, if any. */
   flush(): SqlError | undefined {
     try {
       this.#savepoint.run(noBindings);
@@ -128,12 +127,12 @@ export class Savepoint {
     return undefined;
   }
 
-  /** Undoes what happened since, and keeps the savepoint. */
+  /** Rolls back to the savepoint without releasing it. */
   rollBack(): void {
     run(this.#rollbackTo);
   }
 
-  /** Keeps or undoes what happened since. */
+  /** Releases the savepoint, after rolling back unless `keep` is set. */
   end(keep: boolean): void {
     if (!keep) run(this.#rollbackTo);
     run(this.#release);
@@ -159,7 +158,6 @@ export class Transactions {
     this.#commit = engine.prepare('COMMIT');
   }
 
-  /** Whether one is open. */
   get open(): boolean {
     return this.#engine.inTransaction;
   }
@@ -196,7 +194,7 @@ export class Transactions {
     return false;
   }
 
-  /** Ends an open transaction without a trace; nothing when none is open. */
+  /** Does nothing if no transaction is open. */
   rollback(): void {
     if (this.#engine.inTransaction) this.#engine.execute('ROLLBACK');
   }

@@ -1,9 +1,8 @@
-// The database without its free pages, as a generation of its own: readers of the old file go on,
-// and a crash leaves one of the two. What it holds stays the same to the last rowid, those of the
-// schema's rows included (by them SQLite orders triggers, plans and what ANALYZE writes); so a
-// replica that has no room for it goes on with the file that it has, and no other can tell.
+// Vacuums the database into a new generation, so that readers continue and a crash leaves one
+// complete file. All rowids are preserved, including those of sqlite_schema, which affect trigger
+// order, plans and ANALYZE. A replica without the disk space can therefore skip the vacuum.
 
-import { basename, dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
@@ -34,32 +33,24 @@ import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { meansNoRoom } from '#io/file-system.ts';
 
-/**
- * The entry whose VACUUM made the generation of a database file; undefined: it was made otherwise.
- */
-export const vacuumedAt = (databasePath: string): number | undefined => {
-  const index = /^v(\d+)t\d+$/.exec(basename(dirname(databasePath)))?.[1];
-  return index === undefined ? undefined : Number(index);
-};
-
-/** More than any file has schema rows: out of the way of those that are still to be moved. */
+/** A temporary offset that keeps schema rowids from colliding while they are reassigned. */
 const asideBy = 2 ** 40;
 
-/** One that gives back more than it takes may use the room of a low disk, short of critical. */
+/** A vacuum that frees more than it needs has to leave only this share of the usual space. */
 const shrinkingShare = 1 / 3;
 
-/** What it is made of. */
 export interface VacuumOptions extends FileEffects {
   readonly dataDirectory: string;
-  /** The files in use; nothing of them is uncommitted. */
+  /** The current files. No transaction may be open on them. */
   readonly paths: DatabasePaths;
-  /** Behind the entry. */
+  /** The position after the entry. */
   readonly position: Position;
 }
 
 /**
- * Makes it and gives its name; undefined when the disk has no room for a second one. Other errors
- * are this machine's: SQLite's, and the file system's.
+ * Builds the vacuumed generation and returns its name; undefined if disk space is short.
+ *
+ * @throws SQLite and file system errors
  */
 export const vacuumGeneration = (options: VacuumOptions): string | undefined => {
   const { dataDirectory, files, paths } = options;
@@ -103,7 +94,7 @@ const makeGeneration = (options: VacuumOptions): string => {
   const file = files.open(path, 'write');
   file.syncData();
   file.close();
-  // What is wrong is copied as well.
+  // A copy of diverged data is still diverged.
   const mark = readQuarantine(dataDirectory, files);
   if (mark !== undefined) writeQuarantine(dataDirectory, mark, options, directory);
   files.syncDirectory(directory);
@@ -119,10 +110,7 @@ const schemaOf = (engine: Engine): readonly SchemaRow[] =>
     .prepare('SELECT type, name, rowid FROM sqlite_schema ORDER BY rowid')
     .all(noBindings, true);
 
-/**
- * On a connection of its own: the writer's has all places for other files taken. Gives the schema's
- * rows as they are in the old file.
- */
+/** Copies on a separate connection, and returns the old file's schema rows. */
 const copyWithoutFreePages = (from: string, to: string): readonly SchemaRow[] => {
   const source = openEngine(from, { readonly: true, busyTimeoutMs: 5000 });
   try {
@@ -136,7 +124,7 @@ const copyWithoutFreePages = (from: string, to: string): readonly SchemaRow[] =>
 const finish = (path: string, schema: readonly SchemaRow[], position: Position): void => {
   const target = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
-    // It is synced as a whole before it counts for anything.
+    // The whole file is synced before it is used.
     target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
     const store = new PositionStore(target);
     store.write(position);
@@ -148,7 +136,7 @@ const finish = (path: string, schema: readonly SchemaRow[], position: Position):
   }
 };
 
-/** VACUUM writes tables first, then indexes, then the rest: each row goes back to its place. */
+/** VACUUM writes tables first, then indexes, then the rest. This restores the original rowids. */
 const restoreSchemaRows = (target: Engine, schema: readonly SchemaRow[]): void => {
   target.execute(
     'CREATE TEMP TABLE places(type, name, place, PRIMARY KEY(type, name)) WITHOUT ROWID',
@@ -162,6 +150,6 @@ const restoreSchemaRows = (target: Engine, schema: readonly SchemaRow[]): void =
       (SELECT place FROM temp.places AS p WHERE p.type = s.type AND p.name = s.name)`);
   invariant(
     isDeepStrictEqual(schemaOf(target), schema),
-    'the copy has the objects of the schema, each in its place',
+    'the copy has the same schema rows and rowids',
   );
 };

@@ -68,7 +68,7 @@ export interface Stale {
   readonly schemaIndex: number;
 }
 
-/** The request left no trace: answer with this error and `applied: no`. */
+/** The request had no effect: respond with this error and `applied: no`. */
 export interface Refused {
   readonly kind: 'refused';
   readonly code: ErrorCode;

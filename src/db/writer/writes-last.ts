@@ -1,22 +1,22 @@
-// Statements that need no savepoint to be all or nothing: they change one row, and whatever could
-// fail in them comes before that. An UPDATE by key takes a third less without one.
+// Recognizes statements that are atomic without a savepoint: they change one row, after every step
+// that could fail. Skipping the savepoint saves a third of the time of an UPDATE by key.
 import { type Instruction, loopsOf } from '#db/sqlite/explain.ts';
 
 const writes = new Set(['Insert', 'Delete', 'IdxInsert', 'IdxDelete']);
 
-/** Only the machine can fail these. Not so IdxDelete: a stale index lacks the entry. */
+/** These fail only for local faults. IdxDelete also fails if a stale index lacks the entry. */
 const harmless = new Set([
-  ...['Insert', 'Delete', 'IdxInsert'],
-  ...['Column', 'Rowid', 'RealAffinity', 'SCopy', 'IsNull', 'NotExists', 'FinishSeek', 'Close'],
+  'Insert', 'Delete', 'IdxInsert',
+  'Column', 'Rowid', 'RealAffinity', 'SCopy', 'IsNull', 'NotExists', 'FinishSeek', 'Close',
 ]);
 
 const runsMore = new Set(['Program', 'VOpen', 'VUpdate', 'Gosub', 'Yield']);
 
-/** Whether nothing of a program can fail once it has written. */
+/** Whether a program cannot fail after its first write. */
 export const writesLast = (code: readonly Instruction[]): boolean => {
   if (code.some(({ opcode }) => runsMore.has(opcode)) || loopsOf(code).length > 0) return false;
   const first = code.findIndex(({ opcode }) => writes.has(opcode));
-  // The prologue stands behind the Halt that ends it.
+  // The prologue is placed after the final Halt.
   const end = (code[0]?.p2 ?? 0) - 1;
   const isEnd = code[end]?.opcode === 'Halt' && code[end].p1 === 0;
   return (

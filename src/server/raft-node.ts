@@ -21,7 +21,7 @@ import type { Engines } from '#cluster/peers/sqlite-versions.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
@@ -374,7 +374,7 @@ export class RaftNode {
   }
 
   /** A snapshot replaces the database. No later entry has been appended yet. */
-  #restarted({ index, clusterRecord }: TakenSnapshot): void {
+  #restarted({ index, clusterRecord }: ReceivedSnapshot): void {
     this.compactor.restarted(logIndex(index));
     this.writes.sequencer.outcomesUnknown(index);
     this.cluster.membership.restarted(logIndex(index), Buffer.from(clusterRecord, 'base64'));

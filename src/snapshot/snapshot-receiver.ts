@@ -1,7 +1,7 @@
 // Receives snapshots on a follower, one at a time. A child process validates each, and Raft decides
 // whether to restart the log after it. The database is replaced only once that decision is durable.
 // Meanwhile the node keeps voting and appending.
-import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
@@ -44,7 +44,7 @@ export interface SnapshotReceiverOptions {
   /** Passes a message to Raft and processes its output. */
   readonly step: (message: Message) => void;
   /** The log restarts after this snapshot. No more entries go to the old database. */
-  readonly onRestart: (received: TakenSnapshot) => void;
+  readonly onRestart: (received: ReceivedSnapshot) => void;
   readonly repairs: SnapshotRepairs;
   /** The local data may be the only copy of acknowledged writes, and must not be replaced. */
   readonly isKept: () => boolean;
@@ -59,9 +59,9 @@ export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
   #intake: SnapshotIntakeProcess | undefined;
   /** The snapshot that Raft is deciding on. */
-  #deciding: TakenSnapshot | undefined;
+  #deciding: ReceivedSnapshot | undefined;
   /** Accepted by Raft, and waiting for its log record or the new writer. */
-  #adopting: TakenSnapshot | undefined;
+  #adopting: ReceivedSnapshot | undefined;
 
   constructor(options: SnapshotReceiverOptions) {
     this.#options = options;
@@ -187,12 +187,12 @@ export class SnapshotReceiver {
   }
 
   /** The log holds all that follows the snapshot, so only the database changes. */
-  #mayRepair({ index }: TakenSnapshot): boolean {
+  #mayRepair({ index }: ReceivedSnapshot): boolean {
     const { raft, repairs } = this.#options;
     return repairs.isWanted() && index <= raft.commitIndex && index >= repairs.compactedIndex();
   }
 
-  #repair(received: TakenSnapshot): void {
+  #repair(received: ReceivedSnapshot): void {
     const { supervisor, log, repairs, onFailed } = this.#options;
     this.#adopting = received;
     repairs.onTaken(received.index);
@@ -247,19 +247,19 @@ class SnapshotIntakeProcess implements SnapshotSink {
     this.ended = this.#process.ended;
     const { directory, cluster, offer, incoming } = options;
     const late = setTimeout(() => this.#fail(notStarted), intakeStartMs).unref();
-    this.#process.channel.call(startIntake, { directory, cluster, offer }, (answer) => {
+    this.#process.channel.call(startIntake, { directory, cluster, offer }, (response) => {
       clearTimeout(late);
-      if (answer.kind === 'gone') return;
-      if (answer.reply.reason === '') incoming.accept(this);
-      else this.#fail(answer.reply.reason);
+      if (response.kind === 'gone') return;
+      if (response.reply.reason === '') incoming.accept(this);
+      else this.#fail(response.reply.reason);
     });
   }
 
   onChunk(bytes: Buffer): void {
-    this.#process.channel.call(takeBytes, bytes, (answer) => {
-      if (answer.kind === 'gone' || this.#finished) return;
-      if (answer.reply.reason !== '') {
-        this.#fail(answer.reply.reason);
+    this.#process.channel.call(takeBytes, bytes, (response) => {
+      if (response.kind === 'gone' || this.#finished) return;
+      if (response.reply.reason !== '') {
+        this.#fail(response.reply.reason);
         return;
       }
       this.#written += bytes.length;
@@ -283,8 +283,8 @@ class SnapshotIntakeProcess implements SnapshotSink {
   }
 
   #check(): void {
-    this.#process.channel.call(finishIntake, undefined, (answer) => {
-      if (answer.kind === 'reply') this.#finish(answer.reply);
+    this.#process.channel.call(finishIntake, undefined, (response) => {
+      if (response.kind === 'reply') this.#finish(response.reply);
     });
   }
 

@@ -1,5 +1,5 @@
 // The node's IPC methods for the processes that create and receive snapshots, and their limits.
-import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { bytesCodec, type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 
@@ -27,7 +27,7 @@ export interface SnapshotIntakeStart {
 }
 
 /** The result of receiving and validating a snapshot. */
-export type SnapshotFinished = ({ readonly kind: 'taken' } & TakenSnapshot) | SnapshotFailed;
+export type SnapshotFinished = ({ readonly kind: 'taken' } & ReceivedSnapshot) | SnapshotFailed;
 
 /** Two little-endian doubles. */
 export const chunkRangeCodec: ChannelCodec<ChunkRange> = {
@@ -88,7 +88,6 @@ export const discardIntake: Method<undefined, undefined> = {
   reply: emptyCodec,
 };
 
-
 /** Concurrent outgoing transfers. Each costs the leader CPU and bandwidth. */
 export const snapshotsOutMax = 2;
 
@@ -106,7 +105,6 @@ export const alarmLastsMs = 10 * 60_000;
 
 /** Startup timeout of the intake process, which blocks other snapshots while it lives. */
 export const intakeStartMs = 60_000;
-
 
 /** The message of an error, for the log and the peer. */
 export const reasonOf = (error: unknown): string =>

@@ -30,14 +30,14 @@ export interface SnapshotSenderOptions {
   readonly isQuarantined: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   /** Local corruption was found while creating a snapshot for this follower. */
-  readonly onDamaged: (needy: NodeName) => void;
+  readonly onDamaged: (follower: NodeName) => void;
   /** A transfer has succeeded or failed. */
   readonly onEnd: (to: NodeName, sent: boolean) => void;
 }
 
 interface Transfer {
   readonly maker: SnapshotMaker;
-  giveUp: () => void;
+  abort: () => void;
 }
 
 const quarantined = 'the data of this node is quarantined';
@@ -50,7 +50,7 @@ export class SnapshotSender {
   readonly #running = new Map<NodeName, Transfer>();
   readonly #retries = new Map<NodeName, { pauseMs: number; timer: NodeJS.Timeout | undefined }>();
   #maker: SnapshotMaker | undefined;
-  #askedIndex = 0;
+  #requestedIndex = 0;
   /** Resolves when the previous maker process has exited. */
   #idle: Promise<unknown> = Promise.resolve();
   #stopped = false;
@@ -66,7 +66,7 @@ export class SnapshotSender {
    */
   get heldIndex(): number | undefined {
     const held = [...this.#waiting.values()];
-    if (this.#maker !== undefined) held.push(this.#askedIndex);
+    if (this.#maker !== undefined) held.push(this.#requestedIndex);
     return held.length === 0 ? undefined : Math.min(...held);
   }
 
@@ -88,7 +88,7 @@ export class SnapshotSender {
     this.#stopped = true;
     this.#waiting.clear();
     for (const { timer } of this.#retries.values()) clearTimeout(timer);
-    for (const { giveUp } of [...this.#running.values()]) giveUp();
+    for (const { abort } of [...this.#running.values()]) abort();
     this.#maker?.release();
   }
 
@@ -98,7 +98,7 @@ export class SnapshotSender {
       this.#waiting.delete(to);
       const transfer = {
         maker: this.#makerFor(appliedIndex, this.#retries.has(to)),
-        giveUp: () => undefined,
+        abort: () => undefined,
       };
       this.#running.set(to, transfer);
       void this.#send(to, transfer);
@@ -108,7 +108,7 @@ export class SnapshotSender {
   /** Shares the current snapshot or starts one. A retry checks the pages first. */
   #makerFor(appliedIndex: number, checks: boolean): SnapshotMaker {
     if (this.#maker === undefined) {
-      this.#askedIndex = appliedIndex;
+      this.#requestedIndex = appliedIndex;
       this.#maker = new SnapshotMaker(
         { directory: this.#options.directory, checks },
         this.#idle,
@@ -130,7 +130,7 @@ export class SnapshotSender {
     else if (senderTerm === undefined) fail('this node is no longer the leader');
     else if (this.#options.isQuarantined()) fail(quarantined);
     else {
-      transfer.giveUp = this.#options.transport.sendSnapshot(to, {
+      transfer.abort = this.#options.transport.sendSnapshot(to, {
         announcement: { ...made.offer, formatVersion: snapshotFormatVersion, senderTerm },
         read: (position, bytes) =>
           this.#options.isQuarantined()
@@ -150,7 +150,7 @@ export class SnapshotSender {
     if (this.#stopped) return;
     if (end.kind === 'taken') {
       this.#retries.delete(to);
-      if (this.#alarm?.to === to) this.#callOff();
+      if (this.#alarm?.to === to) this.#clearAlarm();
       this.#options.log.info({ to }, 'snapshot sent');
       this.#options.onEnd(to, true);
     } else {
@@ -165,23 +165,22 @@ export class SnapshotSender {
     const timer = setTimeout(() => {
       this.#retries.set(to, { pauseMs, timer: undefined });
       this.#options.onEnd(to, false);
-      if (this.#options.ledTerm() === undefined) this.#callOff();
+      if (this.#options.ledTerm() === undefined) this.#clearAlarm();
     }, pauseMs);
     this.#retries.set(to, { pauseMs, timer });
     if (pauseMs < alarmFromPauseMs) return;
     const advice = 'see "A follower gets no snapshot" in docs/DISASTERS.md';
     this.#options.alarms.raise('snapshot_failed', `${to} cannot catch up: ${reason}; ${advice}`);
     clearTimeout(this.#alarm?.timer);
-    this.#alarm = { to, timer: setTimeout(() => this.#callOff(), alarmLastsMs).unref() };
+    this.#alarm = { to, timer: setTimeout(() => this.#clearAlarm(), alarmLastsMs).unref() };
   }
 
-  #callOff(): void {
+  #clearAlarm(): void {
     clearTimeout(this.#alarm?.timer);
     this.#alarm = undefined;
     this.#options.alarms.clear('snapshot_failed');
   }
 }
-
 
 const gone = new Error('the snapshot is gone');
 

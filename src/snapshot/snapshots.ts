@@ -1,7 +1,7 @@
 // Connects the snapshot sender and receiver to Raft, and completes an interrupted installation.
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { hasGeneration, snapshotGeneration } from '#db/storage/generations.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
@@ -29,12 +29,12 @@ export interface SnapshotsOptions {
   readonly gate: PeerGate;
   readonly driver: () => RaftDriver;
   /** The log restarts after this snapshot. The database is replaced next. */
-  readonly onRestart: (snapshot: TakenSnapshot) => void;
+  readonly onRestart: (snapshot: ReceivedSnapshot) => void;
   readonly repairs: SnapshotRepairs;
   readonly isQuarantined: () => boolean;
   readonly isKept: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  readonly onDamaged: (needy: NodeName) => void;
+  readonly onDamaged: (follower: NodeName) => void;
   readonly onFailed: (error: Error) => void;
 }
 

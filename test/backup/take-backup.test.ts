@@ -228,12 +228,12 @@ test('what is fetched is refused: damaged, cut off, too long, another content, n
   const damaged = Buffer.from(good);
   damaged.writeUInt8(damaged.readUInt8(3000) ^ 8, 3000);
   const wrong: readonly (readonly [Buffer, object | undefined, RegExp])[] = [
-    [damaged, {}, /uncompress|digest|sound/],
+    [damaged, {}, /uncompress|digest|valid database/],
     [good.subarray(0, 2000), {}, /uncompress|bytes/],
     [Buffer.concat([good, good]), {}, /longer/],
     [good, { databaseBytes: manifest.databaseBytes - 1 }, /larger database/],
     [good, { content: '0'.repeat(64) }, /content hash differs/],
-    [Buffer.from('not a database at all'.repeat(100)), undefined, /no sound database/],
+    [Buffer.from('not a database at all'.repeat(100)), undefined, /not a valid database/],
     [Buffer.alloc(0), {}, /0 bytes/],
   ];
   for (const [bytes, more, pattern] of wrong) {

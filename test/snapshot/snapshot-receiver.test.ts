@@ -2,7 +2,7 @@
 // was: a real core, a real writer, the real process that checks.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
@@ -59,7 +59,7 @@ const setUp = async (t: TestContext) => {
     silent,
   );
   const { raft } = createLedCluster(['a', 'b']).member('b').node;
-  const restarts: TakenSnapshot[] = [];
+  const restarts: ReceivedSnapshot[] = [];
   const history = { isKept: false };
   const receiver: SnapshotReceiver = new SnapshotReceiver({
     directory,
@@ -103,7 +103,7 @@ test('FRM-10 a snapshot of another version, an earlier term or another node than
   };
   assert.match(refusalOf('a', { formatVersion: 2 }) ?? '', /version 1/);
   assert.match(refusalOf('a', { senderTerm: announcement.senderTerm - 1 }) ?? '', /earlier term/);
-  assert.match(refusalOf('c', {}) ?? '', /another node leads/);
+  assert.match(refusalOf('c', {}) ?? '', /not the leader/);
   assert.deepEqual(leftIn(directory)['incoming'], []);
 });
 
@@ -124,7 +124,7 @@ test('a snapshot is written as it comes, adopted by the core, and in use once it
   await until('it is accepted', () => offered.taker !== undefined);
   const second = offer();
   receiver.offered(leader, announcement, second.incoming);
-  assert.match(second.end ?? '', /another snapshot is under way/);
+  assert.match(second.end ?? '', /another snapshot is being received/);
   const bytes = bytesOf(snapshot);
   offered.taker?.onChunk(bytes.subarray(0, 100));
   await until('a part of it is written', () => offered.acknowledged === 100);
@@ -139,7 +139,7 @@ test('a snapshot is written as it comes, adopted by the core, and in use once it
   assert.equal(supervisor.adoptions, 0);
   const late = offer();
   receiver.offered(leader, { ...announcement, index: announcement.index + 1 }, late.incoming);
-  assert.match(late.end ?? '', /another snapshot is under way/);
+  assert.match(late.end ?? '', /another snapshot is being received/);
   receiver.durable();
   await until('the new one is in use', () => supervisor.adoptions === 1);
   await until('the old one is gone', () => leftIn(directory)['db']?.length === 2);
@@ -157,7 +157,7 @@ test('FRM-10 a snapshot with a wrong digest, or that breaks off: the old state s
       await until('an answer', () => offered.taker !== undefined || offered.end !== undefined);
       // The process of the one before may still be cleaning up.
       if (offered.taker !== undefined) return offered;
-      assert.match(offered.end ?? '', /under way/);
+      assert.match(offered.end ?? '', /being received/);
       await new Promise(setImmediate);
     }
   };

@@ -17,7 +17,7 @@ import {
   shortClusterId,
 } from '#backup/store/catalog.ts';
 import { backupPath } from '#db/backup/backup-copy.ts';
-import { positionIn, type TakenState, takenStateOf } from '#db/backup/backup-state.ts';
+import { type BackupState, backupStateOf, positionIn } from '#db/backup/backup-state.ts';
 import { type StoredForm, storedForm } from '#db/backup/compression.ts';
 import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
 import { CodedError } from '#errors.ts';
@@ -122,13 +122,13 @@ class BackupRun {
       return { kind: 'early', lastMs: last.takenMs };
     }
     this.#phase('copying');
-    let state: TakenState | undefined;
+    let state: BackupState | undefined;
     let made: MadeBackup;
     try {
       made = await makeBackup(this.#source, this.#task.vacuum, (snapshot) => {
         const { index, term } = positionIn(snapshot);
         if (last?.index === index && last.term === term) throw new Unchanged();
-        state = takenStateOf(snapshot);
+        state = backupStateOf(snapshot);
         if (last?.content === state.digest) throw new Unchanged();
       });
     } catch (error) {
@@ -157,7 +157,7 @@ class BackupRun {
 
   async #send(
     form: StoredForm,
-    taken: TakenState & { readonly takenMs: number; readonly databaseBytes: number },
+    taken: BackupState & { readonly takenMs: number; readonly databaseBytes: number },
   ): Promise<BackupResult> {
     const { cluster, node, version, compress: compressed } = this.#task;
     const { index, term, takenMs, databaseBytes, digest: content, rows } = taken;

@@ -41,9 +41,9 @@ export const openBackupCopy = async (
   source: BackupSource,
   path: string,
   times: number,
-  look?: (snapshot: Engine) => void,
+  inspect?: (snapshot: Engine) => void,
 ): Promise<Engine> => {
-  await copyDatabase(source.dataDirectory, path, times, source.files, look);
+  await copyDatabase(source.dataDirectory, path, times, source.files, inspect);
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     engine.execute('PRAGMA journal_mode = DELETE');

@@ -14,7 +14,7 @@ export interface FileContent {
 }
 
 /** The state that a backup is taken from. */
-export interface TakenState extends FileContent {
+export interface BackupState extends FileContent {
   readonly index: number;
   readonly term: number;
 }
@@ -30,7 +30,7 @@ export const positionIn = (snapshot: Engine): { readonly index: number; readonly
  *
  * @throws CodedError `storage_failed`
  */
-export const takenStateOf = (snapshot: Engine): TakenState => {
+export const backupStateOf = (snapshot: Engine): BackupState => {
   const { digest, rows } = hashContent(snapshot, false);
   return { ...positionIn(snapshot), digest, rows };
 };

@@ -43,21 +43,21 @@ const requireSound = (engine: Engine): void => {
 /**
  * Creates a backup of the committed state.
  *
- * @param look runs before the copy, in the same read transaction; it may throw to cancel
+ * @param inspect runs before the copy, in the same read transaction; it may throw to cancel
  * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a corrupt
  *   database; SQLite and file system errors
  */
 export const makeBackup = async (
   source: BackupSource,
   vacuum: boolean,
-  look?: (snapshot: Engine) => void,
+  inspect?: (snapshot: Engine) => void,
 ): Promise<MadeBackup> => {
   const copy = backupPath(source);
   const compact = vacuum ? backupPath(source) : copy;
   const { files } = source;
   let file: OpenFile;
   try {
-    const engine = await openBackupCopy(source, copy, vacuum ? vacuumTimes : plainTimes, look);
+    const engine = await openBackupCopy(source, copy, vacuum ? vacuumTimes : plainTimes, inspect);
     try {
       dropOwnTables(engine);
       if (vacuum) compactCopy(engine, compact);

@@ -1,7 +1,7 @@
 // Captures row changes by reading committed transactions from the WAL. Nothing runs on the writer's
 // connection, so enabling capture cannot affect what a replica computes.
 //
-// The WAL is checkpointed only after `secure`, so events that a crash loses can be read again.
+// The WAL is checkpointed only after `sync`, so events that a crash loses can be read again.
 
 import { WalTail, type WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
@@ -78,25 +78,25 @@ export class Capture {
   }
 
   #skip(written: WrittenPages): void {
-    this.#versions.look(written);
-    this.#versions.pass();
+    this.#versions.begin(written);
+    this.#versions.advance();
   }
 
   /** The last entry that is captured, and how many gaps there were. */
-  get numbers(): { readonly storedIndex: number; readonly gaps: number } {
+  get metrics(): { readonly storedIndex: number; readonly gaps: number } {
     return { storedIndex: this.#index, gaps: this.#gaps };
   }
 
   /** Captures new commits. Never throws: a failure becomes a gap. */
   follow(): void {
     try {
-      if (this.#tail.beganAgain()) this.#versions.forgetLog();
+      if (this.#tail.detectRestart()) this.#versions.forgetLog();
       for (let next = this.#tail.next(); next !== undefined; next = this.#tail.next()) {
         this.#take(next);
       }
     } catch (thrown) {
       this.#options.onProblem(thrown);
-      this.#beginAgain();
+      this.#resumeAtEnd();
     }
     this.#store();
   }
@@ -126,7 +126,7 @@ export class Capture {
   }
 
   /** After a failure, resumes at the end of the WAL. */
-  #beginAgain(): void {
+  #resumeAtEnd(): void {
     try {
       const { database, log } = this.#options;
       this.#tail = new WalTail(log);
@@ -169,7 +169,7 @@ export class Capture {
   }
 
   /** Makes the stored events durable. Call this before a checkpoint. */
-  secure(): void {
+  sync(): void {
     this.#options.store.sync();
   }
 }

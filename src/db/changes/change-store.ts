@@ -9,7 +9,7 @@ import {
 } from '#db/sqlite/connection.ts';
 import { fileBytes, makeDirectory, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
-import { secureLeftLog } from '#db/storage/write-ahead-log.ts';
+import { resyncWal } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { bytesOf, type ChangeEvent } from './change-event.ts';
@@ -109,7 +109,7 @@ export class ChangeStore {
     const path = changeStorePath(dataDirectory);
     makeDirectory(join(dataDirectory, 'changes'), files);
     if (files.status(path) === undefined) files.create(path).close();
-    secureLeftLog(`${path}-wal`, files);
+    resyncWal(`${path}-wal`, files);
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
     try {
       engine.execute('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL');

@@ -94,7 +94,7 @@ export class CommitReader {
    */
   read(written: WrittenPages): CommitChanges {
     const versions = this.#versions;
-    versions.look(written);
+    versions.begin(written);
     const next = this.#schemaChanged(written)
       ? shapesOf(versions.after, this.#shapes)
       : this.#shapes;
@@ -105,7 +105,7 @@ export class CommitReader {
     this.#shapes = next;
     const position = positionIn(versions.after, next);
     if (changed) for (const { root } of next.tables.values()) this.#map.add(versions.after, root);
-    versions.pass();
+    versions.advance();
     return { position, events: known === undefined ? undefined : events.all };
   }
 

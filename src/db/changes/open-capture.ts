@@ -13,7 +13,7 @@ export interface CaptureSettings {
 }
 
 /** Metrics of change capture. */
-export interface CaptureNumbers {
+export interface CaptureMetrics {
   /** Every change up to this entry is stored, or a gap in its place. */
   readonly storedIndex: number;
   /** The size of the retained events. */
@@ -27,19 +27,19 @@ export interface OpenCapture {
   /** Captures the changes of the last batch. Never throws. */
   follow(): void;
   /** Makes the stored events durable. Call this before a checkpoint. */
-  secure(): void;
+  sync(): void;
   /** Records delivery up to this entry. */
   noteHighWater(index: number): void;
-  numbers(): CaptureNumbers;
+  metrics(): CaptureMetrics;
   /** Call this after closing the database. */
   close(): void;
 }
 
 /** Captures nothing. The missed entries become a gap when capture resumes. */
-const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'secure' | 'numbers'> => ({
+const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'sync' | 'metrics'> => ({
   follow: () => undefined,
-  secure: () => undefined,
-  numbers: () => ({ storedIndex: store.position.index, keptBytes: store.bytes, gaps: 0 }),
+  sync: () => undefined,
+  metrics: () => ({ storedIndex: store.position.index, keptBytes: store.bytes, gaps: 0 }),
 });
 
 /**
@@ -77,8 +77,8 @@ export const captureFrom = (
     return {
       ...common,
       follow: () => capture.follow(),
-      secure: () => capture.secure(),
-      numbers: () => ({ ...capture.numbers, keptBytes: store.bytes }),
+      sync: () => capture.sync(),
+      metrics: () => ({ ...capture.metrics, keptBytes: store.bytes }),
     };
   } catch (thrown) {
     onProblem(thrown);

@@ -54,13 +54,13 @@ export class PageVersions {
   }
 
   /** Sets the current transaction. */
-  look(written: WrittenPages): void {
+  begin(written: WrittenPages): void {
     this.#written = written;
     if (this.#pageBytes === 0) this.#readSizes();
   }
 
   /** Makes the current transaction part of `before`. */
-  pass(): void {
+  advance(): void {
     for (const [number, place] of this.#written) this.#places.set(number, place);
     this.#written = new Map();
   }

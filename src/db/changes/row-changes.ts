@@ -26,7 +26,7 @@ export interface RowChange {
 
 type Cells = Map<Cell['id'], Cell>;
 
-/** What a row costs in memory besides its payload. */
+/** What a row costs in memory skip its payload. */
 const cellBytes = 200;
 
 /** The rows of one tree in the pages that changed. */
@@ -46,14 +46,14 @@ class Walk {
   readonly #overflow = new Set<number>();
   #bytes = 0;
   /** The changed rows exceed `changedBytesMax`. */
-  overfull = false;
+  tooLarge = false;
   readonly touched = new Map<number, Touched>();
   /** Clean children of dirty pages, before and after the transaction. */
   readonly #detached = new Map<number, number>();
   readonly #attached = new Set<number>();
   /** Dirty descendants of a detached page. They are visited once it is attached again. */
   readonly #waiting = new Map<number, number[]>();
-  readonly #hung: (readonly [number: number, above: number])[] = [];
+  readonly #links: (readonly [number: number, parent: number])[] = [];
   /** Pages with rows that overflow, by number: there may be millions. */
   readonly #overflowing = { after: [] as number[], before: [] as number[] };
   readonly #freed: number[] = [];
@@ -68,29 +68,29 @@ class Walk {
 
   /** A write to an overflow page dirties the page that holds its row. */
   #touchOwner(number: number): void {
-    const above = this.#map.above(number);
-    if (above === 0 || !holdsRows(this.#before.page(above), above)) return;
-    if (readTreePage(this.#before, above).children.includes(number)) return;
+    const parent = this.#map.parent(number);
+    if (parent === 0 || !holdsRows(this.#before.page(parent), parent)) return;
+    if (readTreePage(this.#before, parent).children.includes(number)) return;
     this.#overflow.add(number);
-    this.#dirty.add(above);
+    this.#dirty.add(parent);
   }
 
   run(): void {
     const alive: (readonly [number: number, root: number])[] = [];
     for (const number of this.#dirty) {
       if (!this.#map.knows(number) || this.#overflow.has(number)) continue;
-      this.#lookBefore(number, alive);
+      this.#visitBefore(number, alive);
     }
     for (let next = alive.pop(); next !== undefined; next = alive.pop()) {
-      this.#lookAfter(next, alive);
+      this.#visitAfter(next, alive);
     }
     for (const [number, root] of this.#detached) {
-      if (!this.#attached.has(number)) this.#takeOut(number, root);
+      if (!this.#attached.has(number)) this.#removeSubtree(number, root);
     }
     this.#update();
   }
 
-  #lookBefore(number: number, alive: (readonly [number: number, root: number])[]): void {
+  #visitBefore(number: number, alive: (readonly [number: number, root: number])[]): void {
     const root = this.#map.rootOf(number);
     const page = readTreePage(this.#before, number);
     this.#keep(root, 'before', number, page);
@@ -98,8 +98,8 @@ class Walk {
       this.#freed.push(child);
       if (!this.#dirty.has(child)) this.#detached.set(child, root);
     }
-    const [top, above] = this.#unwrittenAbove(number);
-    if (above !== 0) {
+    const [top, parent] = this.#unwrittenAbove(number);
+    if (parent !== 0) {
       if (top !== number) this.#waiting.set(top, [...(this.#waiting.get(top) ?? []), number]);
     } else {
       alive.push([number, root]);
@@ -107,9 +107,9 @@ class Walk {
   }
 
   #keep(root: number, side: keyof Touched, number: number, page: TreePage): void {
-    const cells = this.overfull ? page.overflowing() : page.cells();
+    const cells = this.tooLarge ? page.overflowing() : page.cells();
     if (cells.some(({ overflow }) => overflow !== 0)) this.#overflowing[side].push(number);
-    if (this.overfull || cells.length === 0) return;
+    if (this.tooLarge || cells.length === 0) return;
     const tree = this.touched.get(root) ?? { before: new Map(), after: new Map() };
     this.touched.set(root, tree);
     for (const cell of cells) {
@@ -117,28 +117,28 @@ class Walk {
       if (typeof cell.id === 'string') this.#bytes += cell.id.length;
       tree[side].set(cell.id, cell);
     }
-    this.overfull = this.#bytes > changedBytesMax;
-    if (this.overfull) this.touched.clear();
+    this.tooLarge = this.#bytes > changedBytesMax;
+    if (this.tooLarge) this.touched.clear();
   }
 
   /** The nearest dirty ancestor (or 0), and the last page on the path up to it. */
   #unwrittenAbove(number: number): readonly [top: number, written: number] {
     let top = number;
-    for (let above = this.#map.above(top); above !== 0; above = this.#map.above(top)) {
-      if (this.#dirty.has(above)) return [top, above];
-      top = above;
+    for (let parent = this.#map.parent(top); parent !== 0; parent = this.#map.parent(top)) {
+      if (this.#dirty.has(parent)) return [top, parent];
+      top = parent;
     }
     return [top, 0];
   }
 
-  #lookAfter(
+  #visitAfter(
     [number, root]: readonly [number: number, root: number],
     alive: (readonly [number: number, root: number])[],
   ): void {
     const page = readTreePage(this.#after, number);
     this.#keep(root, 'after', number, page);
     for (const child of page.children) {
-      this.#hung.push([child, number]);
+      this.#links.push([child, number]);
       if (this.#dirty.has(child)) {
         alive.push([child, root]);
         continue;
@@ -150,9 +150,9 @@ class Walk {
   }
 
   /** Handles a subtree that was freed without being written. */
-  #takeOut(top: number, root: number): void {
-    const besides = (page: number): boolean => this.#dirty.has(page);
-    for (const [number, page] of treeBelow(this.#before, top, besides)) {
+  #removeSubtree(top: number, root: number): void {
+    const skip = (page: number): boolean => this.#dirty.has(page);
+    for (const [number, page] of treeBelow(this.#before, top, skip)) {
       this.#freed.push(...page.children);
       this.#keep(root, 'before', number, page);
     }
@@ -161,12 +161,20 @@ class Walk {
   /** Updates the map, removing old links before adding new ones. */
   #update(): void {
     for (const number of this.#overflowing.before) {
-      this.#map.hangOverflow(this.#before, 0, readTreePage(this.#before, number).overflowing());
+      this.#map.setOverflowParent(
+        this.#before,
+        0,
+        readTreePage(this.#before, number).overflowing(),
+      );
     }
-    for (const number of this.#freed) this.#map.hang(number, 0);
-    for (const [number, above] of this.#hung) this.#map.hang(number, above);
+    for (const number of this.#freed) this.#map.setParent(number, 0);
+    for (const [number, parent] of this.#links) this.#map.setParent(number, parent);
     for (const number of this.#overflowing.after) {
-      this.#map.hangOverflow(this.#after, number, readTreePage(this.#after, number).overflowing());
+      this.#map.setOverflowParent(
+        this.#after,
+        number,
+        readTreePage(this.#after, number).overflowing(),
+      );
     }
   }
 }
@@ -194,7 +202,7 @@ export const changedRows = (
   }
   const walk = new Walk(versions, map, written);
   walk.run();
-  if (walk.overfull) return undefined;
+  if (walk.tooLarge) return undefined;
   return new Map([...walk.touched].map(([root, tree]) => [root, changesOf(versions, tree)]));
 };
 

@@ -5,7 +5,7 @@ import type { PageReader } from './page-versions.ts';
 import { type Cell, overflowPages, readTreePage, treeBelow } from './tree-page.ts';
 
 export class TreeMap {
-  #above = new Uint32Array(1024);
+  #parent = new Uint32Array(1024);
   readonly #roots = new Set<number>();
   #knowsOverflow = false;
 
@@ -25,7 +25,7 @@ export class TreeMap {
   }
 
   /** All leaves have the same depth, so only one of them is read. */
-  #mapInner(reader: PageReader, root: number, hangs: boolean): void {
+  #mapInner(reader: PageReader, root: number, isLinked: boolean): void {
     let level = [root];
     for (;;) {
       const [first] = level;
@@ -33,7 +33,7 @@ export class TreeMap {
       const next: number[] = [];
       for (const number of level) {
         for (const child of readTreePage(reader, number).children) {
-          this.hang(child, hangs ? number : 0);
+          this.setParent(child, isLinked ? number : 0);
           next.push(child);
         }
       }
@@ -41,10 +41,10 @@ export class TreeMap {
     }
   }
 
-  #mapOverflow(reader: PageReader, root: number, hangs: boolean): void {
+  #mapOverflow(reader: PageReader, root: number, isLinked: boolean): void {
     if (!this.#knowsOverflow) return;
     for (const [number, page] of treeBelow(reader, root)) {
-      this.hangOverflow(reader, hangs ? number : 0, page.overflowing());
+      this.setOverflowParent(reader, isLinked ? number : 0, page.overflowing());
     }
   }
 
@@ -56,36 +56,36 @@ export class TreeMap {
   }
 
   /** The parent page; 0 for a root or an unmapped page. */
-  above(number: number): number {
-    return this.#above[number] ?? 0;
+  parent(number: number): number {
+    return this.#parent[number] ?? 0;
   }
 
   /** Whether the page is mapped. */
   knows(number: number): boolean {
-    return this.#roots.has(number) || this.above(number) !== 0;
+    return this.#roots.has(number) || this.parent(number) !== 0;
   }
 
-  hang(number: number, above: number): void {
-    if (number >= this.#above.length) {
-      const larger = new Uint32Array(Math.max(number + 1, this.#above.length * 2));
-      larger.set(this.#above);
-      this.#above = larger;
+  setParent(number: number, parent: number): void {
+    if (number >= this.#parent.length) {
+      const larger = new Uint32Array(Math.max(number + 1, this.#parent.length * 2));
+      larger.set(this.#parent);
+      this.#parent = larger;
     }
-    this.#above[number] = above;
+    this.#parent[number] = parent;
   }
 
   /** Sets the parent of the cells' overflow pages; 0 unmaps them. */
-  hangOverflow(reader: PageReader, above: number, cells: readonly Cell[]): void {
+  setOverflowParent(reader: PageReader, parent: number, cells: readonly Cell[]): void {
     if (!this.#knowsOverflow) return;
     for (const cell of cells) {
-      for (const number of overflowPages(reader, cell)) this.hang(number, above);
+      for (const number of overflowPages(reader, cell)) this.setParent(number, parent);
     }
   }
 
   /** The root of the page's tree. */
   rootOf(number: number): number {
     let at = number;
-    for (let above = this.above(at); above !== 0; above = this.above(at)) at = above;
+    for (let parent = this.parent(at); parent !== 0; parent = this.parent(at)) at = parent;
     return at;
   }
 }

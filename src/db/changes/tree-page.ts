@@ -154,21 +154,20 @@ export const payloadOf = (reader: PageReader, cell: Cell): Buffer => {
   return Buffer.concat(parts);
 };
 
-/** Walks a tree in preorder, skipping the subtrees for which `besides` is true. */
+/** Walks a tree in preorder, skipping the subtrees for which `skip` is true. */
 export function* treeBelow(
   reader: PageReader,
   root: number,
-  besides: (number: number) => boolean = () => false,
+  skip: (number: number) => boolean = () => false,
 ): Generator<readonly [number: number, page: TreePage]> {
   const open = [root];
   for (let number = open.pop(); number !== undefined; number = open.pop()) {
-    if (besides(number)) continue;
+    if (skip(number)) continue;
     const page = readTreePage(reader, number);
     yield [number, page];
     open.push(...page.children.toReversed());
   }
 }
-
 
 type TextOf = (bytes: Buffer) => string;
 

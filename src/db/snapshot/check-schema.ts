@@ -52,16 +52,16 @@ const withoutShadows = (
 /**
  * Validates the schema, and returns its triggers, views and virtual tables for logging.
  *
- * @param standing the cluster already has this schema, perhaps from an earlier version
+ * @param isReplicated the cluster already has this schema, perhaps from an earlier version
  * @throws the error from `refuse` for the first object that is not allowed
  */
 export const checkSchema = (
   engine: Engine,
   refuse: Refuse,
-  standing = false,
+  isReplicated = false,
 ): readonly string[] => {
   const rows = inLoadOrder(withoutShadows(objectsOf(engine), refuse).filter((row) => !isOwn(row)));
-  const authorizer = new Authorizer([], { origin: standing ? 'snapshot' : 'file' });
+  const authorizer = new Authorizer([], { origin: isReplicated ? 'snapshot' : 'file' });
   try {
     const texts = rows.map(({ sql }) => sql);
     for (const [at, authorization] of authorizer.authorize({ texts }).entries()) {

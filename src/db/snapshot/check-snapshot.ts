@@ -2,7 +2,7 @@
 // untrusted files, it is opened read-only with trusted_schema off, in a process that can be killed.
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
-import { clusterKey, hasOwnTables, PositionStore } from '#db/storage/position.ts';
+import { clusterKey, hasMetadataTables, PositionStore } from '#db/storage/position.ts';
 import { storedConfiguration } from '#db/storage/stored-configuration.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -59,7 +59,7 @@ export const checkSnapshot = (
 };
 
 const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapshot => {
-  if (!hasOwnTables(engine)) throw refuseSnapshot('it is not a Stockade database');
+  if (!hasMetadataTables(engine)) throw refuseSnapshot('it is not a Stockade database');
   const store = new PositionStore(engine);
   const { index, term } = store.read();
   if (index !== expected.index || term !== expected.term) {
@@ -89,7 +89,6 @@ const requireRecord = (encoded: string): void => {
     throw refuseSnapshot('its record of the members cannot be read');
   }
 };
-
 
 /** The error for an invalid snapshot; `why` completes its sentence. */
 export const refuseSnapshot = (why: string, cause?: unknown): CodedError =>

@@ -10,7 +10,7 @@ import { requireDiskSpace } from './snapshot-file.ts';
  * Copies the committed state to a new file at `path`.
  *
  * @param times the free space required, in multiples of the database's size
- * @param look runs before the copy, in the same read transaction
+ * @param inspect runs before the copy, in the same read transaction
  * @throws CodedError `disk_full`, `data_directory_foreign`; SQLite and file system errors
  */
 export const copyDatabase = async (
@@ -18,7 +18,7 @@ export const copyDatabase = async (
   path: string,
   times: number,
   files: FileSystem,
-  look: (snapshot: Engine) => void = () => undefined,
+  inspect: (snapshot: Engine) => void = () => undefined,
 ): Promise<void> => {
   const { database } = currentDatabaseFiles(dataDirectory, files);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs });
@@ -28,7 +28,7 @@ export const copyDatabase = async (
     const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));
     const pageBytes = Number(engine.value('SELECT page_size FROM temp.pragma_page_size'));
     requireDiskSpace(dirname(path), times * pages * pageBytes, files);
-    look(engine);
+    inspect(engine);
     await engine.copyTo(path, () => writeOut(path, files));
     engine.execute('ROLLBACK');
   } finally {

@@ -23,7 +23,8 @@ export const damagedPages = (engine: Engine): string | undefined => {
 };
 
 /** Whether a finding is b-tree corruption rather than an index that mismatches its table. */
-export const isOfTrees = (found: string | undefined): boolean => found?.startsWith('***') === true;
+export const isTreeCorruption = (found: string | undefined): boolean =>
+  found?.startsWith('***') === true;
 
 /** Tables with virtual columns, which SQLite's check computes for each row. */
 const computingTables = (engine: Engine): readonly SchemaObject[] =>
@@ -32,7 +33,7 @@ const computingTables = (engine: Engine): readonly SchemaObject[] =>
   );
 
 /** Replaces each generated column's expression with NULL. */
-const computingNothing = (sql: string): string => {
+const withNullExpressions = (sql: string): string => {
   let [result, copied] = ['', 0];
   for (const { expression } of generatedColumnsOf(sql)) {
     result += `${sql.slice(copied, expression[0]?.start)}NULL`;
@@ -48,7 +49,7 @@ const computingNothing = (sql: string): string => {
 export const damagedPagesQuickly = (engine: Engine): string | undefined => {
   engine.execute('PRAGMA ignore_check_constraints = ON');
   const changes = computingTables(engine).map(
-    ({ name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(computingNothing(sql))}
+    ({ name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(withNullExpressions(sql))}
       WHERE type = 'table' AND name = ${literal(name)};`,
   );
   if (changes.length === 0) return damagedPages(engine);
@@ -88,7 +89,7 @@ export const hasSoundPages = (path: string): boolean => {
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
     try {
       engine.execute('PRAGMA cell_size_check = ON');
-      return !isOfTrees(damagedPagesQuickly(engine));
+      return !isTreeCorruption(damagedPagesQuickly(engine));
     } finally {
       engine.close();
     }

@@ -13,7 +13,7 @@ import { PositionStore } from '#db/storage/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import { copyDatabase } from './copy-database.ts';
-import { damagedPagesQuickly, isOfTrees } from './find-damage.ts';
+import { damagedPagesQuickly, isTreeCorruption } from './find-damage.ts';
 import { chunkBytes, chunksOf, compressionLevel, type SnapshotOffer } from './snapshot-file.ts';
 
 /** An unlinked snapshot file, which disappears when it is closed or the process exits. */
@@ -81,7 +81,7 @@ const settleCopy = (
     engine.execute('PRAGMA journal_mode = DELETE');
     const message = checks ? damagedPagesQuickly(engine) : undefined;
     // An index mismatch may exist on all nodes, so it does not count as local corruption.
-    const code = isOfTrees(message) ? 'SQLITE_CORRUPT' : 'SQLITE_CORRUPT_INDEX';
+    const code = isTreeCorruption(message) ? 'SQLITE_CORRUPT' : 'SQLITE_CORRUPT_INDEX';
     if (message !== undefined) throw new MachineError({ code, message });
     return new PositionStore(engine).read();
   } catch (thrown) {

@@ -28,7 +28,7 @@ import {
   windowLogMax,
 } from './snapshot-file.ts';
 
-export interface TakeSnapshotOptions {
+export interface ReceiveSnapshotOptions {
   readonly dataDirectory: string;
   readonly offer: SnapshotOffer;
   /** The id of the cluster that the snapshot must belong to. */
@@ -37,24 +37,24 @@ export interface TakeSnapshotOptions {
 }
 
 /** A validated snapshot, stored as a generation that is not current yet. */
-export interface TakenSnapshot extends CheckedSnapshot {
+export interface ReceivedSnapshot extends CheckedSnapshot {
   readonly generation: string;
 }
 
 /** One snapshot that is being received. */
 export class SnapshotIntake {
-  readonly #options: TakeSnapshotOptions;
+  readonly #options: ReceiveSnapshotOptions;
   readonly #file: OpenFile;
   readonly #hash = createHash('sha256');
   #bytes = 0;
 
-  private constructor(options: TakeSnapshotOptions, file: OpenFile) {
+  private constructor(options: ReceiveSnapshotOptions, file: OpenFile) {
     this.#options = options;
     this.#file = file;
   }
 
   /** Begins; leftovers of earlier snapshots are removed. @throws CodedError `disk_full` */
-  static open(options: TakeSnapshotOptions): SnapshotIntake {
+  static open(options: ReceiveSnapshotOptions): SnapshotIntake {
     const { dataDirectory, offer, files } = options;
     const directory = incomingDirectory(dataDirectory);
     emptyDirectory(directory, files);
@@ -85,7 +85,7 @@ export class SnapshotIntake {
    *
    * @throws CodedError `bad_request` with the reason, after removing the files
    */
-  async finish(): Promise<TakenSnapshot> {
+  async finish(): Promise<ReceivedSnapshot> {
     const { dataDirectory, offer, cluster, files } = this.#options;
     const { index, term, digest } = offer;
     const generation = snapshotGeneration(index, term);

@@ -21,14 +21,14 @@ const [structureId, secondFormat] = [10, 0xff_00_00_01];
  * segments. Neither needs more than two bytes.
  */
 const isCrowded = (structure: Buffer): boolean => {
-  const goesOn = (at: number): boolean => (structure[at] ?? 0) >= 0x80;
+  const continues = (at: number): boolean => (structure[at] ?? 0) >= 0x80;
   const numberAt = (at: number): number => {
     const [first = 0, second = 0] = structure.subarray(at);
-    if (!goesOn(at)) return first;
-    return goesOn(at + 1) ? Number.POSITIVE_INFINITY : (first & 0x7f) * 128 + second;
+    if (!continues(at)) return first;
+    return continues(at + 1) ? Number.POSITIVE_INFINITY : (first & 0x7f) * 128 + second;
   };
   const levelsAt = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
-  const segmentsAt = levelsAt + (goesOn(levelsAt) ? 2 : 1);
+  const segmentsAt = levelsAt + (continues(levelsAt) ? 2 : 1);
   return numberAt(levelsAt) > levelsMax || numberAt(segmentsAt) > segmentsMax;
 };
 
@@ -46,7 +46,7 @@ export const crowdingOf = (engine: Engine, index: string): (() => boolean) => {
 const crowdedFromBytes = 3 * segmentsMax;
 
 /** Indexes checked by one statement. SQLite limits expression depth to 1,000. */
-const indexesPerLook = 100;
+const indexesPerCheck = 100;
 
 const anyIsLong = (engine: Engine, indexes: readonly string[]): (() => boolean) => {
   const terms = indexes.map(
@@ -63,11 +63,11 @@ export const watchCrowding = (engine: Engine): (() => SqlError | undefined) => {
     .filter(({ virtual }) => virtual?.keepsTombstones === true)
     .map(({ name }) => ({ name, isCrowded: unlessFailing(() => crowdingOf(engine, name)) }));
   const names = watched.flatMap(({ name, isCrowded }) => (isCrowded === undefined ? [] : [name]));
-  const looks = Array.from({ length: Math.ceil(names.length / indexesPerLook) }, (_, at) =>
-    anyIsLong(engine, names.slice(at * indexesPerLook, (at + 1) * indexesPerLook)),
+  const checks = Array.from({ length: Math.ceil(names.length / indexesPerCheck) }, (_, at) =>
+    anyIsLong(engine, names.slice(at * indexesPerCheck, (at + 1) * indexesPerCheck)),
   );
   return () => {
-    if (!runInternal(() => looks.some((isLong) => isLong()))) return undefined;
+    if (!runInternal(() => checks.some((isLong) => isLong()))) return undefined;
     const name = runInternal(() => watched.find(({ isCrowded }) => isCrowded?.()))?.name;
     if (name === undefined) return undefined;
     const message = `the full-text index ${name} has too many segments: give it the command 'optimize'`;

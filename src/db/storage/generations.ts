@@ -145,7 +145,7 @@ export const removeLeftovers = (
     .filter((name) => name !== 'CURRENT' && name !== current && !isRetired(name))
     .filter((name) => files.status(claimPath(dataDirectory, name)) === undefined);
   for (const name of others) {
-    keepDiffered(
+    keepDiverged(
       dataDirectory,
       { old: join(directory, name), current: join(directory, current) },
       files,
@@ -156,7 +156,6 @@ export const removeLeftovers = (
   if (others.length > 0) files.syncDirectory(directory);
   return others.length;
 };
-
 
 /** Smaller files are deleted at once. */
 export const retiredFromBytes = 16 * 1024 * 1024;
@@ -181,7 +180,6 @@ const retire = (directory: string, generation: string, name: string, files: File
   }
 };
 
-
 /** Free share of the disk needed to keep both databases: twice that at which writes stop. */
 const freeShareMin = 0.2;
 
@@ -193,7 +191,7 @@ const isMarked = (generation: string, files: FileSystem): boolean =>
  * Keeps a quarantined database that a snapshot has replaced: if the majority was wrong, it is the
  * only correct copy. Only the latest is kept, and only if disk space allows.
  */
-const keepDiffered = (
+const keepDiverged = (
   dataDirectory: string,
   generations: { readonly old: string; readonly current: string },
   files: FileSystem,

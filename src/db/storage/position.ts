@@ -59,10 +59,7 @@ const createValues = `
   ) STRICT, WITHOUT ROWID;`;
 
 const numberFrom = (value: SqlValue | undefined): number => {
-  invariant(
-    typeof value === 'number' || typeof value === 'bigint',
-    'position fields are numeric',
-  );
+  invariant(typeof value === 'number' || typeof value === 'bigint', 'position fields are numeric');
   return Number(value);
 };
 
@@ -86,19 +83,19 @@ const ownTablesText = `SELECT count(*) FROM sqlite_schema WHERE type = 'table'
   AND name IN ('_stockade_meta', '_stockade_values')`;
 
 /** Whether the metadata tables exist. */
-export const hasOwnTables = (engine: Engine): boolean => engine.value(ownTablesText) === 2;
+export const hasMetadataTables = (engine: Engine): boolean => engine.value(ownTablesText) === 2;
 
 const formatText = "SELECT value FROM _stockade_values WHERE name = 'format'";
 
 /** Creates the tables in a new database. Must run inside a transaction. */
 export const makeTables = (engine: Engine): void => {
-  if (hasOwnTables(engine)) return;
+  if (hasMetadataTables(engine)) return;
   engine.execute(createMeta + createValues);
   engine.execute(`INSERT INTO _stockade_values VALUES ('format', ${formatVersion}), ('epoch', 0)`);
 };
 
 const checkVersion = (engine: Engine): void => {
-  if (!hasOwnTables(engine)) {
+  if (!hasMetadataTables(engine)) {
     throw new CodedError('data_directory_foreign', 'the database was not created by Stockade', {
       hint: 'start a node on this directory first, which creates the metadata tables',
     });
@@ -183,7 +180,6 @@ export class PositionStore {
     return epoch;
   }
 }
-
 
 /** Metadata key of the log time (milliseconds since 1970) at which maintenance last ran. */
 export const maintainedKey = (kind: MaintenanceKind): string => `maintained ${kind}`;

@@ -38,7 +38,7 @@ const isInLog = (page: number, log: string, files: FileSystem): boolean => {
  * @param beginsEmpty this is the first generation, which may be empty
  * @throws CodedError `storage_failed`
  */
-export const refuseCutFile = (
+export const refuseTruncatedFile = (
   { database, writeAheadLog }: DatabasePaths,
   beginsEmpty: boolean,
   files: FileSystem,
@@ -82,7 +82,7 @@ const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
 };
 
 /**
- * Refuses a WAL in which a checkpointed frame is corrupt. Call this before `forgetWalIndex`.
+ * Refuses a WAL in which a checkpointed frame is corrupt. Call this before `resetWalIndex`.
  *
  * SQLite treats the first frame with a bad checksum as the end of the WAL. That is correct after a
  * power failure. If the frame was checkpointed, however, recovery replays older frames over a newer
@@ -90,7 +90,7 @@ const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
  *
  * @throws CodedError `storage_failed`
  */
-export const refuseRottedLog = (paths: DatabasePaths, files: FileSystem): void => {
+export const refuseCorruptWal = (paths: DatabasePaths, files: FileSystem): void => {
   const indexPath = `${paths.database}-shm`;
   if (fileBytes(indexPath, files) === 0 || fileBytes(paths.writeAheadLog, files) === 0) return;
   const [index, log] = [files.open(indexPath, 'read'), files.open(paths.writeAheadLog, 'read')];
@@ -106,7 +106,6 @@ export const refuseRottedLog = (paths: DatabasePaths, files: FileSystem): void =
   });
 };
 
-
 /** Both copies of the WAL index header. */
 const headerBytes = 96;
 
@@ -117,7 +116,7 @@ const headerBytes = 96;
  * The index is updated before any sync, and readers keep it alive between writers. After a failed
  * sync, the next writer would otherwise trust pages that never reached the disk.
  */
-export const forgetWalIndex = (database: string, files: FileSystem): void => {
+export const resetWalIndex = (database: string, files: FileSystem): void => {
   const path = `${database}-shm`;
   if ((files.status(path)?.bytes ?? 0) < headerBytes) return;
   const file = files.open(path, 'write');

@@ -73,7 +73,7 @@ export class WalTail {
 
   constructor(file: OpenFile) {
     this.#file = file;
-    this.beganAgain();
+    this.detectRestart();
   }
 
   get position(): WalPosition {
@@ -84,7 +84,7 @@ export class WalTail {
    * Rewinds and returns true if the WAL has restarted since the last call. SQLite restarts it only
    * after a complete checkpoint.
    */
-  beganAgain(): boolean {
+  detectRestart(): boolean {
     const header = readHeader(this.#file);
     if (header?.salts === this.#header?.salts) return false;
     this.#header = header;

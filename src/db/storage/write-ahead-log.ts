@@ -29,7 +29,7 @@ export const checkpointRetryMs = 50;
 const ownBytesMax = 2 * mib;
 
 /** Writes may outpace the background. After this many rounds with progress, they wait. */
-const roundsAsideMax = 3;
+const backgroundRoundsMax = 3;
 
 /** Checkpoints concurrently with the writer, one round at a time (checkpoint.ts). */
 export interface BackgroundCheckpointer {
@@ -51,7 +51,7 @@ export const busyTimeoutMs = 5000;
  * Rewrites and syncs the WAL that a previous writer left; no other writer may be running. After a
  * failed sync the kernel marks unwritten pages as clean, so a sync alone would write nothing.
  */
-export const secureLeftLog = (path: string, files: FileSystem): void => {
+export const resyncWal = (path: string, files: FileSystem): void => {
   const size = files.status(path)?.bytes ?? 0;
   if (size === 0) return;
   const file = files.open(path, 'write');
@@ -85,7 +85,7 @@ const withoutUncommittedTail = (file: OpenFile, size: number): number => {
 };
 
 interface Checkpoint {
-  readonly isHeldUp: boolean;
+  readonly isBusy: boolean;
   /** Frames in the WAL, and how many of them are checkpointed. */
   readonly pages: number;
   readonly written: number;
@@ -99,12 +99,12 @@ export class WriteAheadLog {
   /** The size below which nothing is done. */
   #nextBytes = checkpointBytes;
   /** When a checkpoint that readers held up is tried again. */
-  #againMs = 0;
+  #retryAtMs = 0;
   readonly #nowMs: () => number;
-  readonly #aside: BackgroundCheckpointer | undefined;
+  readonly #checkpointer: BackgroundCheckpointer | undefined;
   /** Checkpointed frames when the last background round began; undefined once evaluated. */
   #writtenBefore: number | undefined;
-  #roundsAside = 0;
+  #backgroundRounds = 0;
   /** Opened before the first round: a later descriptor would not report its failed sync. */
   #file: OpenFile | undefined;
 
@@ -114,9 +114,9 @@ export class WriteAheadLog {
     path: string,
     files: FileSystem,
     nowMs: () => number,
-    aside?: BackgroundCheckpointer,
+    checkpointer?: BackgroundCheckpointer,
   ) {
-    this.#aside = aside;
+    this.#checkpointer = checkpointer;
     this.#nowMs = nowMs;
     this.#engine = engine;
     this.#path = path;
@@ -142,64 +142,68 @@ export class WriteAheadLog {
    * Checkpoints if the WAL is large, and returns whether it tried.
    *
    * @param before runs before any checkpoint
-   * @param beginAgain must commit a write, which restarts and truncates the checkpointed WAL
+   * @param restartWal must commit a write, which restarts and truncates the checkpointed WAL
    */
-  maintain(before: () => void, beginAgain: () => void): boolean {
-    if (this.#aside?.isRunning() === true) return false;
+  maintain(before: () => void, restartWal: () => void): boolean {
+    if (this.#checkpointer?.isRunning() === true) return false;
     this.#requireNoFailure();
     const bytes = fileBytes(this.#path, this.#files);
     if (bytes < checkpointBytes) {
-      [this.#nextBytes, this.#writtenBefore, this.#roundsAside] = [checkpointBytes, undefined, 0];
+      [this.#nextBytes, this.#writtenBefore, this.#backgroundRounds] = [
+        checkpointBytes,
+        undefined,
+        0,
+      ];
       return false;
     }
     const hasGrown = bytes >= this.#nextBytes;
-    if (!hasGrown && this.#nowMs() < this.#againMs) return false;
+    if (!hasGrown && this.#nowMs() < this.#retryAtMs) return false;
     before();
     // The remainder of a background round is also worth waiting for.
     const waits = hasGrown || this.#writtenBefore !== undefined;
-    if (bytes > ownBytesMax && this.#goesAside(bytes)) return false;
-    this.#roundsAside = 0;
+    if (bytes > ownBytesMax && this.#startBackgroundRound(bytes)) return false;
+    this.#backgroundRounds = 0;
     if (hasGrown) this.#nextBytes = bytes + retryBytes;
     if (this.#restart(waits ? readersWaitMs : 0)) {
-      beginAgain();
+      restartWal();
       this.#nextBytes = checkpointBytes;
     }
-    this.#againMs = this.#nowMs() + checkpointRetryMs;
+    this.#retryAtMs = this.#nowMs() + checkpointRetryMs;
     return true;
   }
 
   /** Call this before closing the connection, which checkpoints the rest. */
   settle(): void {
-    this.#aside?.settle();
+    this.#checkpointer?.settle();
   }
 
   /** Call this after closing the connection. */
   close(): void {
-    this.#aside?.close();
+    this.#checkpointer?.close();
     this.#file?.close();
   }
 
   /** A failed background sync is as fatal as one of the writer's own. */
   #requireNoFailure(): void {
-    const failure = this.#writtenBefore === undefined ? undefined : this.#aside?.failure();
+    const failure = this.#writtenBefore === undefined ? undefined : this.#checkpointer?.failure();
     if (failure === undefined) return;
     throw machineFault('the write-ahead log cannot be checkpointed', failure);
   }
 
   /** Starts a background round if the backlog is large. Returns whether it did. */
-  #goesAside(bytes: number): boolean {
-    if (this.#aside === undefined) return false;
+  #startBackgroundRound(bytes: number): boolean {
+    if (this.#checkpointer === undefined) return false;
     const { pages, written } = this.#checkpoint('NOOP');
     const hasGained = written > (this.#writtenBefore ?? written);
     this.#writtenBefore = undefined;
-    if (hasGained) this.#roundsAside += 1;
+    if (hasGained) this.#backgroundRounds += 1;
     const isLittle = (pages - written) * bytes <= pages * ownBytesMax;
-    if (isLittle || this.#roundsAside >= roundsAsideMax) return false;
+    if (isLittle || this.#backgroundRounds >= backgroundRoundsMax) return false;
     this.#writtenBefore = written;
     this.#nextBytes = bytes + retryBytes;
-    this.#againMs = this.#nowMs() + checkpointRetryMs;
+    this.#retryAtMs = this.#nowMs() + checkpointRetryMs;
     this.#file ??= this.#files.open(this.#path, 'write');
-    this.#aside.begin();
+    this.#checkpointer.begin();
     return true;
   }
 
@@ -207,7 +211,7 @@ export class WriteAheadLog {
   #restart(waitMs: number): boolean {
     this.#engine.execute(`PRAGMA busy_timeout = ${waitMs}`);
     try {
-      return !this.#checkpoint('RESTART').isHeldUp;
+      return !this.#checkpoint('RESTART').isBusy;
     } finally {
       this.#engine.execute(`PRAGMA busy_timeout = ${busyTimeoutMs}`);
     }
@@ -216,6 +220,6 @@ export class WriteAheadLog {
   #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART'): Checkpoint {
     const statement = this.#engine.prepare(`PRAGMA wal_checkpoint(${mode})`);
     const [[busy, pages, written] = []] = statement.all(noBindings, false);
-    return { isHeldUp: busy !== 0, pages: Number(pages ?? 0), written: Number(written ?? 0) };
+    return { isBusy: busy !== 0, pages: Number(pages ?? 0), written: Number(written ?? 0) };
   }
 }

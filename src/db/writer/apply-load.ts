@@ -41,7 +41,7 @@ export type LoadApplied =
   /** A new generation is now current. */
   | { readonly kind: 'replaced'; readonly outcome: Outcome; readonly position: Position };
 
-const said = (error: string): Outcome => ({
+const outcomeOf = (error: string): Outcome => ({
   kind: 'results',
   json: Buffer.alloc(0),
   error,
@@ -96,7 +96,7 @@ export class LoadApplier {
     txState.startEntry(entry);
     txState.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
     txState.moveTo(txState.after(entry, proposal.timeMs, false));
-    return { kind: 'recorded', outcome: said(problem ?? '') };
+    return { kind: 'recorded', outcome: outcomeOf(problem ?? '') };
   }
 
   #database(load: LoadEntry, step: LoadEnd): LoadApplied {
@@ -112,8 +112,8 @@ export class LoadApplier {
       this.#loads.clear();
       return this.#record(load, problem);
     }
-    takeIntoUse(loadGeneration(position), effects);
-    return { kind: 'replaced', outcome: said(''), position };
+    switchGeneration(loadGeneration(position), effects);
+    return { kind: 'replaced', outcome: outcomeOf(''), position };
   }
 }
 
@@ -149,7 +149,7 @@ export const asMachine = <Value>(work: () => Value): Value => {
  *
  * @throws CodedError `storage_failed`, `disk_full`
  */
-export const takeIntoUse = (generation: string, effects: LoadEffects): void => {
+export const switchGeneration = (generation: string, effects: LoadEffects): void => {
   try {
     asMachine(() => makeCurrent(effects.dataDirectory, generation, effects));
   } catch (thrown) {

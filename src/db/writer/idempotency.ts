@@ -15,7 +15,7 @@ import type { Idempotency } from '#protocol/command.ts';
 import type { KeptOutcome } from '#protocol/proposal.ts';
 
 /** Creates the table, within a transaction. */
-export const makeKeptTable = (engine: Engine): void => {
+export const createIdempotencyTable = (engine: Engine): void => {
   engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_kept (
     entry INTEGER PRIMARY KEY,
     user TEXT NOT NULL,

@@ -16,6 +16,7 @@ import {
   clusterPragmas,
   writerSettings,
 } from '#db/storage/connection-settings.ts';
+import { type DataLock, takeDataLock } from '#db/storage/data-lock.ts';
 import {
   currentDatabaseFiles,
   type DatabasePaths,
@@ -26,16 +27,19 @@ import {
   reusableBytesOf,
 } from '#db/storage/database-files.ts';
 import { makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
-import { type DataLock, takeDataLock } from '#db/storage/data-lock.ts';
 import { clusterKey, maintainedIn, makeTables, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine } from '#db/storage/quarantine-mark.ts';
 import { RetiredDatabases } from '#db/storage/retired-databases.ts';
-import { forgetWalIndex, refuseCutFile, refuseRottedLog } from '#db/storage/startup-checks.ts';
+import {
+  refuseCorruptWal,
+  refuseTruncatedFile,
+  resetWalIndex,
+} from '#db/storage/startup-checks.ts';
 import { storedConfiguration } from '#db/storage/stored-configuration.ts';
 import {
   type BackgroundCheckpointer,
   busyTimeoutMs,
-  secureLeftLog,
+  resyncWal,
   WriteAheadLog,
 } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
@@ -45,7 +49,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { EndedTransactions, makeEndedTable } from './ended-transactions.ts';
-import { IdempotencyStore, makeKeptTable } from './idempotency.ts';
+import { createIdempotencyTable, IdempotencyStore } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
 import { StateMachine } from './state-machine.ts';
@@ -66,7 +70,7 @@ export interface WriterOptions {
   /** Enables change capture. */
   readonly changes?: CaptureSettings;
   /** Creates the background checkpointer. Without one, writes wait for every checkpoint. */
-  readonly aside?: (paths: DatabasePaths) => BackgroundCheckpointer;
+  readonly checkpointer?: (paths: DatabasePaths) => BackgroundCheckpointer;
   /** Rows and bytes of one request's results (defaults: limits.ts). */
   readonly rowsMax?: number;
   readonly bytesMax?: number;
@@ -88,18 +92,18 @@ const requireCluster = (store: PositionStore, cluster: string | undefined): void
 };
 
 /** The state of a writer that has fenced its predecessors. */
-interface Leadership {
+interface Claim {
   readonly store: PositionStore;
   readonly epoch: number;
   readonly settings: ClusterSettings;
 }
 
 /** Creates the internal tables and raises the epoch, in one transaction. */
-const takeLeadership = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Leadership => {
+const claimDatabase = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Claim => {
   engine.execute('BEGIN IMMEDIATE');
   makeTables(engine);
   makeLoadTable(engine);
-  makeKeptTable(engine);
+  createIdempotencyTable(engine);
   makeEndedTable(engine);
   const store = new PositionStore(engine);
   requireCluster(store, cluster);
@@ -140,7 +144,7 @@ const openOn = (
 ): OpenGeneration => {
   checkVersion(engine);
   applySettings(engine, writerSettings);
-  const { store, epoch, settings } = takeLeadership(engine, options);
+  const { store, epoch, settings } = claimDatabase(engine, options);
   applySettings(engine, clusterPragmas(settings));
   // Opening has created the -wal file, whose directory entry must be durable.
   options.files.syncDirectory(dirname(paths.writeAheadLog));
@@ -178,7 +182,7 @@ const openOn = (
     close: () => {
       // A failed batch may have committed some entries.
       capture?.follow();
-      capture?.secure();
+      capture?.sync();
       marker.close();
       functions.close();
       writeAheadLog.settle();
@@ -194,15 +198,21 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   const paths = currentDatabaseFiles(options.dataDirectory, options.files);
   // The previous writer may not have synced its changes, including CURRENT.
   options.files.syncDirectory(generationsDirectory(options.dataDirectory));
-  refuseCutFile(paths, basename(dirname(paths.database)) === firstGeneration, options.files);
-  secureLeftLog(paths.writeAheadLog, options.files);
-  refuseRottedLog(paths, options.files);
-  forgetWalIndex(paths.database, options.files);
+  refuseTruncatedFile(paths, basename(dirname(paths.database)) === firstGeneration, options.files);
+  resyncWal(paths.writeAheadLog, options.files);
+  refuseCorruptWal(paths, options.files);
+  resetWalIndex(paths.database, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
   const nowMs = (): number => options.clock.monotonicMs();
   // Capture reads old page versions, which a background checkpoint could overwrite.
-  const aside = options.changes === undefined ? options.aside?.(paths) : undefined;
-  const writeAheadLog = new WriteAheadLog(engine, paths.writeAheadLog, options.files, nowMs, aside);
+  const checkpointer = options.changes === undefined ? options.checkpointer?.(paths) : undefined;
+  const writeAheadLog = new WriteAheadLog(
+    engine,
+    paths.writeAheadLog,
+    options.files,
+    nowMs,
+    checkpointer,
+  );
   try {
     return openOn(engine, writeAheadLog, paths, options);
   } catch (thrown) {
@@ -251,12 +261,12 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       mismatches: [...batch.mismatches, ...rest.mismatches],
     };
   };
-  const beforeCheckpoint = (): void => open.capture?.secure();
+  const beforeCheckpoint = (): void => open.capture?.sync();
   /** Restarts the WAL now, because after a crash capture cannot resume in a WAL it has not seen. */
   const beginLog = (): void => {
     open.machine.commitNothing();
     open.capture?.follow();
-    open.capture?.secure();
+    open.capture?.sync();
   };
   return {
     get state() {
@@ -294,7 +304,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     }),
     noteHighWater: (index) => open.capture?.noteHighWater(index),
     get captured() {
-      return open.capture?.numbers();
+      return open.capture?.metrics();
     },
     maintain: () => {
       retired.step();

@@ -22,7 +22,7 @@ import { isMaintenance, maintenanceFrom } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/wire.ts';
-import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from './apply-load.ts';
+import { asMachine, LoadApplier, type LoadEffects, switchGeneration } from './apply-load.ts';
 import { Commands, type Job } from './commands.ts';
 import { StatementRunner } from './statement-runner.ts';
 import { type EntryPlace, TransactionState } from './transaction-state.ts';
@@ -294,7 +294,7 @@ export class StateMachine {
       txState.moveTo(position);
       return;
     }
-    takeIntoUse(generation, effects);
+    switchGeneration(generation, effects);
     this.#replacedAt = position;
   }
 

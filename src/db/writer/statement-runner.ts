@@ -256,7 +256,7 @@ export class StatementRunner {
       return this.#failed(render, 'REFUSED', 'unknown kind of statement');
     const bound = bindParameters(parsed, unit.statement, unit.taken);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
-    if (parsed.access === 'write' && (this.#virtual || this.#mayLeaveHalf(parsed, prepared))) {
+    if (parsed.access === 'write' && (this.#virtual || this.#mayWritePartially(parsed, prepared))) {
       return this.#runWithin(parsed, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(parsed) ? this.#added.mark() : undefined;
@@ -291,11 +291,11 @@ export class StatementRunner {
    * type in a STRICT table, malformed JSON or an overflowing sum can leave partial writes. The
    * rowid triggers make it anticipate failure for every INSERT, if all tables have them.
    */
-  #mayLeaveHalf(parsed: ParsedStatement, prepared: CachedStatement): boolean {
+  #mayWritePartially(parsed: ParsedStatement, prepared: CachedStatement): boolean {
     if (!this.#undoesFailed || prepared.writesLast === true) return false;
     if (!this.#seesCounters && plainInsertStart.test(parsed.text)) return false;
     prepared.runs += 1;
-    if (prepared.runs === runsBeforeLook) {
+    if (prepared.runs === runsBeforeAnalysis) {
       // EXPLAIN of a write sets changes(), and replicas come here at different times.
       prepared.writesLast = this.counters.preserve(() =>
         unlessFailing(() => writesLast(explain(this.#engine, parsed))),
@@ -342,7 +342,7 @@ export class StatementRunner {
     const refused = this.#checkTriggerFired() ? rowidError : undefined;
     const error = refused ?? flushed ?? (isWatched ? this.#crowding?.() : undefined);
     const { code } = outcome;
-    const stands = this.#undoesFailed ? leavesWhatItShould(code) : code !== rowidsExhausted;
+    const stands = this.#undoesFailed ? isHandledBySqlite(code) : code !== rowidsExhausted;
     this.#transactions.statement.end(error === undefined && stands);
     if (counters !== undefined && counters.changes !== this.counters.read().changes) {
       this.counters.set(counters);
@@ -390,8 +390,8 @@ export class StatementRunner {
     } catch (thrown) {
       const { code, message } = rowidErrorFrom(statementErrorFrom(thrown, parsed.verb));
       // The cursor number differs between replicas, and the message may be stored.
-      const told = message.replace(/^(no such cursor): \d+$/, '$1');
-      return this.#failed(render, code, told, parsed.access === 'read');
+      const stableMessage = message.replace(/^(no such cursor): \d+$/, '$1');
+      return this.#failed(render, code, stableMessage, parsed.access === 'read');
     }
   }
 
@@ -479,12 +479,12 @@ type Effect = Pick<StatementOutcome, 'rowsAffected' | 'lastInsertId'>;
 const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
 
 /** Analyzing a program costs about as much as this many savepoints. */
-const runsBeforeLook = 16;
+const runsBeforeAnalysis = 16;
 
 const plainInsertStart = /^\s*insert\s+into\s/i;
 
 /** After a constraint error SQLite has undone the statement, or kept rows as `FAIL` requires. */
-const leavesWhatItShould = (code: string): boolean =>
+const isHandledBySqlite = (code: string): boolean =>
   code === '' || (code.startsWith('SQLITE_CONSTRAINT') && code !== 'SQLITE_CONSTRAINT_DATATYPE');
 
 const virtualTables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";

@@ -34,7 +34,7 @@ import { invariant } from '#invariant.ts';
 import { meansNoRoom } from '#io/file-system.ts';
 
 /** A temporary offset that keeps schema rowids from colliding while they are reassigned. */
-const asideBy = 2 ** 40;
+const rowidOffset = 2 ** 40;
 
 /** A vacuum that frees more than it needs has to leave only this share of the usual space. */
 const shrinkingShare = 1 / 3;
@@ -61,7 +61,7 @@ export const vacuumGeneration = (options: VacuumOptions): string | undefined => 
     requireDiskSpace(dataDirectory, needed, files, reusable > needed ? shrinkingShare : 1);
     return makeGeneration(options);
   } catch (thrown) {
-    if (!isLackOfRoom(thrown)) throw thrown;
+    if (!isOutOfSpace(thrown)) throw thrown;
     clearDirectory(loadingDirectory(dataDirectory), files);
     return undefined;
   }
@@ -76,7 +76,7 @@ const reusableIn = (path: string): number => {
   }
 };
 
-const isLackOfRoom = (thrown: unknown): boolean => {
+const isOutOfSpace = (thrown: unknown): boolean => {
   if (thrown instanceof CodedError) return thrown.code === 'disk_full';
   if (sqlErrorFrom(thrown)?.code === 'SQLITE_FULL') return true;
   return meansNoRoom(thrown);
@@ -145,7 +145,7 @@ const restoreSchemaRows = (target: Engine, schema: readonly SchemaRow[]): void =
   for (const row of schema) place.run({ anonymous: row });
   target.executeUndefended(`
     PRAGMA writable_schema = ON;
-    UPDATE sqlite_schema SET rowid = rowid + ${asideBy};
+    UPDATE sqlite_schema SET rowid = rowid + ${rowidOffset};
     UPDATE sqlite_schema AS s SET rowid =
       (SELECT place FROM temp.places AS p WHERE p.type = s.type AND p.name = s.name)`);
   invariant(

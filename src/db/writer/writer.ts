@@ -4,7 +4,7 @@
 // that it returns, and calls `commit` once Raft has committed all of them, or else `rollback`. An
 // interactive transaction replaces `execute` with `beginHeld`, `stepHeld` and `finishHeld`.
 
-import type { CaptureNumbers } from '#db/changes/open-capture.ts';
+import type { CaptureMetrics } from '#db/changes/open-capture.ts';
 import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Idempotency } from '#protocol/command.ts';
@@ -210,7 +210,7 @@ export interface Writer {
   /** Captured changes up to this entry have been delivered. */
   noteHighWater(index: number): void;
   /** Metrics of change capture; undefined if it is off. */
-  readonly captured: CaptureNumbers | undefined;
+  readonly captured: CaptureMetrics | undefined;
   /** Checkpoints if the WAL is large and no transaction is open. Returns whether it did. */
   maintain(): boolean;
   /** Syncs the WAL and returns the committed index, which now survives a power failure. */

@@ -140,7 +140,7 @@ channel.serve(startWriter, (start, reply) => {
       dataDirectory: start.directory,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
-      aside: backgroundCheckpointer,
+      checkpointer: backgroundCheckpointer,
       ...changesOf(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,

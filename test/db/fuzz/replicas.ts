@@ -1,6 +1,6 @@
 // Two replicas fed through the authorizer, and the checks that any allowed schema must pass.
 import assert from 'node:assert/strict';
-import { contentOfFile, takenStateOf } from '#db/backup/backup-state.ts';
+import { backupStateOf, contentOfFile } from '#db/backup/backup-state.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
 import type { Reader } from '#db/reader/reader.ts';
@@ -116,7 +116,7 @@ export class Replicas {
     backup.read(bytes, 0);
     backup.close();
     const path = fileWith(this.#context, bytes);
-    const { digest } = inDatabase(this.directory, takenStateOf);
+    const { digest } = inDatabase(this.directory, backupStateOf);
     assert.equal(contentOfFile(path).digest, digest, 'the backup does not verify');
     const loaded = fileWith(this.#context, converted(this.#context, path));
     assert.equal(contentOfFile(loaded).digest, digest, 'the backup loads as something else');

@@ -217,7 +217,7 @@ const spoilt: Readonly<Record<string, Spoilt>> = {
     }),
     reason: /cannot be unpacked/,
   },
-  'no database': { database: () => Buffer.alloc(8192), reason: /no database/ },
+  'no database': { database: () => Buffer.alloc(8192), reason: /not a database/ },
   'a database without its end': {
     database: (bytes) => bytes.subarray(0, bytes.length - 4096),
     reason: /header says/,
@@ -253,7 +253,7 @@ const spoilt: Readonly<Record<string, Spoilt>> = {
   },
   'a view in the place of an own table': {
     sql: 'DROP TABLE _stockade_meta; CREATE VIEW _stockade_meta AS SELECT 0, 9 AS applied_index, 1 AS applied_term',
-    reason: /no database of this program/,
+    reason: /not a Stockade database/,
   },
   'a trigger that writes to an own table': {
     sql: 'CREATE TRIGGER evil AFTER INSERT ON names BEGIN UPDATE _stockade_meta SET applied_index = 9; END',

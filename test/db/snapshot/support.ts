@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type MadeSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
-import { SnapshotIntake, type TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import { type ReceivedSnapshot, SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
@@ -78,7 +78,7 @@ export const take = async (
   offer: SnapshotOffer,
   bytes: Uint8Array,
   files: FileSystem = systemFiles,
-): Promise<TakenSnapshot> => {
+): Promise<ReceivedSnapshot> => {
   const intake = SnapshotIntake.open({ dataDirectory, offer, cluster, files });
   for (let at = 0; at < bytes.length; at += 10_007) intake.write(bytes.subarray(at, at + 10_007));
   const taken = await intake.finish();

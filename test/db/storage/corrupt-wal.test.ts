@@ -39,7 +39,7 @@ test('damage among the frames that were written back refuses the start; behind t
     flipped(written - 1),
     (log: Buffer) => log.subarray(0, written - 1),
   ]) {
-    assert.throws(() => startedWith(damage), /cannot be read any more \(SQLITE_CORRUPT\)/);
+    assert.throws(() => startedWith(damage), /checkpointed frame is corrupt \(SQLITE_CORRUPT\)/);
   }
   reading.close();
   engine.close();

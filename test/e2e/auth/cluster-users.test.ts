@@ -152,7 +152,7 @@ test('USR-01 users survive a load, and reach a node through a snapshot', async (
   await ready(2);
   assert.equal(await read(2, basic('u0')), 401);
   assert.equal(await read(2, basic('app')), 200);
-  await nodes[2]?.says(/(snapshot|snapshot) is in use/);
+  await nodes[2]?.says(/snapshot installed/);
 });
 
 test('USR-04 without a quorum, auth.source=file gives access, and recovery keeps the replicated users', async () => {

@@ -226,7 +226,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       writeFileSync(place('broken.db'), 'SQLite format 3\0 and then nothing');
       const broken = await stockade(['import', '--database', place('broken.db'), ...to]);
       assert.equal(broken.code, 1);
-      assert.match(broken.stderr, /it is no database/);
+      assert.match(broken.stderr, /it is not a database/);
     },
   );
 });

@@ -100,7 +100,7 @@ test('LOAD-05 what is refused says why, changed nothing and leaves nothing on th
       /load_extension/,
     ],
     [sound.subarray(0, 5000), /truncated/],
-    [Buffer.from('SQLite format 2, which nobody reads'), /no database/],
+    [Buffer.from('SQLite format 2, which nobody reads'), /not a database/],
     [
       Buffer.concat([Buffer.from([0xff, 0xfe, 0x13]), sound.subarray(3)]),
       /neither a database file nor text/,

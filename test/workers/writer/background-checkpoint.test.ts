@@ -25,7 +25,7 @@ const large = `INSERT INTO t VALUES(zeroblob(${8 * mib}))`;
 const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
   const directory = temporaryDirectory(t);
   const seen = { rounds: 0, settle: (): void => undefined };
-  const aside: WriterOptions['aside'] = (paths): BackgroundCheckpointer => {
+  const checkpointer: WriterOptions['checkpointer'] = (paths): BackgroundCheckpointer => {
     const real = backgroundCheckpointer(paths);
     seen.settle = () => real.settle();
     const begin = (): void => {
@@ -36,7 +36,7 @@ const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
   };
   let nowMs = 0;
   const clock = { ...effects.clock, monotonicMs: () => nowMs };
-  const writer = writerIn(t, directory, { aside, clock, ...options });
+  const writer = writerIn(t, directory, { checkpointer, clock, ...options });
   const maintain = (): boolean => {
     nowMs += 50;
     return writer.maintain();
@@ -116,7 +116,7 @@ test('a round that fails stops the writer', (t) => {
   maintain();
   seen.settle();
   renameSync(`${paths.database}.away`, paths.database);
-  assert.throws(() => writer.durableIndex(), { code: 'storage_failed', message: /written back/ });
+  assert.throws(() => writer.durableIndex(), { code: 'storage_failed', message: /checkpointed/ });
 });
 
 test('rounds leave the writer its locks, and a writer that closes waits for one', (t) => {

@@ -95,14 +95,14 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
 test('a cut of power in the middle of a round, or behind it, loses nothing that was durable', (t) => {
   const [directory, expected, draw] = [temporaryDirectory(t), undisturbed(t), drawer(5)];
   let settle = (): void => undefined;
-  const aside: WriterOptions['aside'] = (paths) => {
+  const checkpointer: WriterOptions['checkpointer'] = (paths) => {
     const real = backgroundCheckpointer(paths);
     settle = () => real.settle();
     return real;
   };
   let nowMs = 0;
   const clock = { ...effects.clock, monotonicMs: () => (nowMs += 50) };
-  const writer = writerIn(t, directory, { aside, clock });
+  const writer = writerIn(t, directory, { checkpointer, clock });
   const write = (count: number): void => {
     writer.apply(entriesBehind(writer.state.appliedIndex, count));
   };

@@ -1,6 +1,5 @@
-// The adoption of a snapshot is killed before each of its changes to the disk, one after the other,
-// with SIGKILL; then a node's start finds what is left. It must find the old state or the new one,
-// each whole, log and database of one mind, and leave nothing lying about.
+// Kills a snapshot installation before each of its disk operations. Startup must find the old or
+// the new state, with a matching log and database, and leave no temporary files.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { cpSync, rmSync, writeFileSync } from 'node:fs';
@@ -22,14 +21,14 @@ import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/sna
 import { temporaryDirectory } from '#test/db/support.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
-// Directories that are copied are nobody else's either.
+// Copied directories must be private too.
 process.umask(0o077);
 
 const program = fileURLToPath(new URL('./adoption-main.ts', import.meta.url));
 
 const silent = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
 
-/** A vote in a term after the entries': what no adoption may forget. */
+/** A vote in a later term, which installation must preserve. */
 const hardState = { term: term(7), votedFor: nodeId('n2'), commitIndex: logIndex(2) };
 
 const openLog = async (directory: string) => {
@@ -66,7 +65,7 @@ const prepareOld = async (t: TestContext, directory: string): Promise<void> => {
   await log.close();
 };
 
-/** Runs the program; which change it was killed before, or `adopted`. */
+/** Returns the operation before which the program was killed, or `adopted`. */
 const adoptUntil = (words: readonly string[]): Promise<string> =>
   new Promise((resolve, reject) => {
     const child = spawn(
@@ -124,7 +123,7 @@ const tablesIn = (directory: string): readonly unknown[] => {
   }
 };
 
-test('an adoption killed before any of its changes to the disk: the next start has the old state or the new', async (t) => {
+test('an installation killed at any disk operation recovers to the old or the new state', async (t) => {
   const [origin, old, directory] = [
     temporaryDirectory(t),
     temporaryDirectory(t),
@@ -176,7 +175,7 @@ test('an adoption killed before any of its changes to the disk: the next start h
       { snapshots: [], incoming: [], db: [generation, 'CURRENT'].sort() },
       what,
     );
-    // No record of the snapshot, no snapshot; and from its record on nothing but the snapshot.
+    // The snapshot is in use exactly if its log record was written.
     assert.ok(isNew || outcomes.at(-1) !== 'new', `${what}: the new state was there before`);
     outcomes.push(where === 'adopted' ? where : isNew ? 'new' : 'old');
   }
@@ -185,7 +184,7 @@ test('an adoption killed before any of its changes to the disk: the next start h
   assert.ok(outcomes.filter((outcome) => outcome === 'new').length > 5, outcomes.join(' '));
 });
 
-test('a log that begins behind the database without a snapshot for it is refused', async (t) => {
+test('a log that begins after the applied index is refused without a snapshot', async (t) => {
   const directory = temporaryDirectory(t);
   await prepareOld(t, directory);
   const { log, written } = await openLog(directory);

@@ -1,5 +1,4 @@
-// What an API server's readers see when a snapshot has taken the place of the database: the new
-// one, at once, also for what was under way.
+// An API server's readers switch to the new database when a snapshot is installed.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -44,7 +43,7 @@ const ask = (pool: ReaderPool): Promise<string> =>
     pool.read({ user: 'ada', requestId: 'r' }, read, 600_000, answered);
   });
 
-test('readers that are renewed read the adopted snapshot, and answer what was under way from it', async (t) => {
+test('renewed readers use the installed snapshot, also for pending queries', async (t) => {
   const [origin, directory] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, ['CREATE TABLE new (x)']).close();
   const snapshot = await snapshotOf(t, origin);
@@ -54,7 +53,7 @@ test('readers that are renewed read the adopted snapshot, and answer what was un
   old.close();
   const { generation } = await take(directory, snapshot.offer, bytesOf(snapshot));
   writerIn(t, directory, { cluster, generation }).removeLeftovers(false);
-  // Until they are told, readers keep what they have open, whole.
+  // Until they are renewed, readers keep the old database.
   assert.match(await ask(pool), /\["old"\]/);
   const underWay = ask(pool);
   pool.renew();

@@ -1,5 +1,4 @@
-// Which snapshots a node takes at all, and that one which is refused later leaves everything as it
-// was: a real core, a real writer, the real process that checks.
+// Accepting and refusing snapshots, with real Raft, writer and intake process.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
@@ -94,7 +93,7 @@ const setUp = async (t: TestContext) => {
   return { directory, snapshot, supervisor, raft, receiver, restarts, announcement, history };
 };
 
-test('FRM-10 a snapshot of another version, an earlier term or another node than the leader is refused before a byte', async (t) => {
+test('FRM-10 an offer with a wrong version, an earlier term or from a non-leader is refused', async (t) => {
   const { receiver, announcement, directory } = await setUp(t);
   const refusalOf = (from: string, changes: Partial<SnapshotAnnouncement>): string | undefined => {
     const offered = offer();
@@ -107,7 +106,7 @@ test('FRM-10 a snapshot of another version, an earlier term or another node than
   assert.deepEqual(leftIn(directory)['incoming'], []);
 });
 
-test('a snapshot of what this node has is taken without a byte', async (t) => {
+test('a snapshot of committed entries is acknowledged without a transfer', async (t) => {
   const { receiver, announcement, restarts, raft } = await setUp(t);
   const offered = offer();
   receiver.offered(leader, { ...announcement, index: raft.commitIndex }, offered.incoming);
@@ -116,7 +115,7 @@ test('a snapshot of what this node has is taken without a byte', async (t) => {
   assert.deepEqual(restarts, []);
 });
 
-test('a snapshot is written as it comes, adopted by the core, and in use once its record is durable', async (t) => {
+test('a snapshot is streamed to disk, accepted by Raft, and used once its record is durable', async (t) => {
   const { receiver, announcement, snapshot, directory, supervisor, restarts, raft } =
     await setUp(t);
   const offered = offer();
@@ -146,7 +145,7 @@ test('a snapshot is written as it comes, adopted by the core, and in use once it
   assert.deepEqual(leftIn(directory), { snapshots: [], incoming: [], db: ['CURRENT', generation] });
 });
 
-test('FRM-10 a snapshot with a wrong digest, or that breaks off: the old state stays, the next one is taken', async (t) => {
+test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next one succeeds', async (t) => {
   const { receiver, announcement, snapshot, directory, restarts } = await setUp(t);
   const bytes = bytesOf(snapshot);
   const old = { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] };
@@ -155,7 +154,7 @@ test('FRM-10 a snapshot with a wrong digest, or that breaks off: the old state s
       const offered = offer();
       receiver.offered(leader, { ...announcement, ...changes }, offered.incoming);
       await until('an answer', () => offered.taker !== undefined || offered.end !== undefined);
-      // The process of the one before may still be cleaning up.
+      // The previous intake process may still be cleaning up.
       if (offered.taker !== undefined) return offered;
       assert.match(offered.end ?? '', /being received/);
       await new Promise(setImmediate);

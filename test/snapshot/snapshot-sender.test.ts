@@ -1,5 +1,4 @@
-// Which snapshot goes to whom, with the real process that makes it and a real database; what stands
-// for the network only takes what it is handed.
+// Scheduling of outgoing snapshots, with a real database and maker process and a fake transport.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -53,7 +52,7 @@ test('two followers share one snapshot, the third waits for one of them to end',
   sender.request(b, 2);
   sender.request(c, 2);
   sender.request(d, 2);
-  // The core may ask again: it changes nothing.
+  // A repeated request has no effect.
   sender.request(b, 2);
   await until('two snapshots are on their way', () => sent.size === 2);
   assert.deepEqual([...sent.keys()], [b, c]);
@@ -66,7 +65,7 @@ test('two followers share one snapshot, the third waits for one of them to end',
   execute(writer, ['INSERT INTO x VALUES (1)']);
   first?.onEnd({ kind: 'taken' });
   await until('the third', () => sent.size === 3);
-  // As long as somebody reads it, the snapshot is the same.
+  // The snapshot is shared for as long as a transfer reads it.
   assert.deepEqual(sent.get(d)?.announcement, second?.announcement);
   const { bytes = 0, digest } = second?.announcement ?? {};
   const content = (await second?.read(0, bytes)) ?? Buffer.alloc(0);
@@ -81,14 +80,14 @@ test('two followers share one snapshot, the third waits for one of them to end',
   assert.equal(sent.get(b)?.announcement.index, writer.state.appliedIndex);
 });
 
-test('a snapshot that was not taken is reported after a pause, not at once', async (t) => {
+test('a failed transfer is reported after a pause', async (t) => {
   const { sender, sent, ends, isClean } = setUp(t);
   sender.request(b, 2);
   await until('a snapshot is on its way', () => sent.size === 1);
   const since = performance.now();
   sent.get(b)?.onEnd({ kind: 'failed', reason: 'no room' });
   assert.deepEqual(ends, []);
-  // The core would not ask before it hears of the end; if it did, nothing would happen.
+  // A request during the pause is ignored.
   sender.request(b, 2);
   assert.equal(sent.size, 1);
   await until('the pause is over', () => ends.length > 0);
@@ -108,7 +107,7 @@ test('a database that cannot be copied fails the transfer, with nothing left ove
   await until('its files are gone', isClean);
 });
 
-test('a node that stops gives up its transfers and leaves no files', async (t) => {
+test('a stopping node aborts its transfers and leaves no files', async (t) => {
   const { sender, sent, givenUp, ends, isClean } = setUp(t);
   sender.request(b, 2);
   await until('a snapshot is on its way', () => sent.size === 1);
@@ -120,7 +119,7 @@ test('a node that stops gives up its transfers and leaves no files', async (t) =
   await assert.rejects(sent.get(b)?.read(0, 10) ?? Promise.resolve());
 });
 
-test('no snapshot leaves a node that is quarantined, or that was deposed while it made one', async (t) => {
+test('a quarantined or deposed node sends no snapshot', async (t) => {
   const { node, sender, sent, ends } = setUp(t);
   sender.request(b, 2);
   node.isQuarantined = true;
@@ -133,7 +132,7 @@ test('no snapshot leaves a node that is quarantined, or that was deposed while i
   assert.deepEqual([ends.toSorted(), sent.size], [['b failed', 'c failed', 'd failed'], 0]);
 });
 
-test('a snapshot under way is cut off when its data is found to be wrong', async (t) => {
+test('a quarantine aborts a running transfer', async (t) => {
   const { node, sender, sent } = setUp(t);
   sender.request(b, 2);
   await until('it is on its way', () => sent.size === 1);
@@ -141,7 +140,7 @@ test('a snapshot under way is cut off when its data is found to be wrong', async
   await assert.rejects(async () => sent.get(b)?.read(0, 1), /quarantined/);
 });
 
-test('behind a snapshot that was refused the pages are checked here; the third failure is an alarm', async (t) => {
+test('a retry checks the local pages, and the third failure raises an alarm', async (t) => {
   const { directory, writer, sender, sent, ends, said } = setUp(t);
   execute(writer, ["INSERT INTO x VALUES ('the mark')"]);
   writer.close();

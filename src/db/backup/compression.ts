@@ -59,7 +59,6 @@ export async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<
   }
 }
 
-
 const chunkBytes = 1024 * 1024;
 
 /** A backup ready for upload. It allows random access, so a failed part can be sent again. */

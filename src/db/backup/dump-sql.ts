@@ -200,7 +200,6 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
   }
 }
 
-
 /** Bytes of a BLOB in one chunk of its literal. */
 const chunkBytes = 64 * 1024;
 

@@ -186,7 +186,6 @@ function* rowsOf(reader: PageReader, root: number): Generator<RowChange> {
   }
 }
 
-
 /** SQLite's sort order of storage classes: NULL, numeric, text, BLOB. */
 const rankOf = (value: SqlValue): number => {
   if (value === null) return 0;

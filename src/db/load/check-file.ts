@@ -96,7 +96,6 @@ const checkCounters = (engine: Engine): void => {
   }
 };
 
-
 /**
  * Finds malformed sqlite_schema rows. Only a constraint's index lacks SQL, and triggers have their
  * own namespace. SQLite ends a name at NUL when reading it, but not when dropping it. VACUUM
@@ -169,7 +168,6 @@ export const checkRows = (engine: Engine): void => {
   checkShadows(engine);
 };
 
-
 /** A primary key without an index is the rowid. */
 const keyText = `SELECT name FROM temp.pragma_table_info(:table) WHERE pk > 0
   AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_list(:table) WHERE origin = 'pk')`;
@@ -193,7 +191,6 @@ const exhaustedTable = (engine: Engine): string | undefined =>
     .filter((table) => table.kind !== 'virtual' && hasRowids(table))
     .find(({ name }) => isExhausted(engine, name))?.name;
 
-
 const isFull = (engine: Engine, index: string): boolean => {
   const table = (suffix: string): string => quoted(`${index}_${suffix}`);
   if (crowdingOf(engine, index)()) return true;
@@ -208,7 +205,6 @@ const isFull = (engine: Engine, index: string): boolean => {
 const fullIndex = (engine: Engine): string | undefined =>
   tablesOf(engine).find(({ name, virtual }) => virtual?.module === 'fts5' && isFull(engine, name))
     ?.name;
-
 
 /** The error for an invalid database file; `why` completes its sentence. */
 export const refuseFile = (why: string, cause?: unknown): CodedError =>

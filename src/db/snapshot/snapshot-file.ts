@@ -21,7 +21,6 @@ export const windowLogMax = 24;
 export const freeBytesKept = 1024 * mib;
 export const freeShareKept = 0.1;
 
-
 /** Version of a snapshot's bytes: a database file, compressed with zstd. */
 export const snapshotFormatVersion = 1;
 
@@ -38,7 +37,6 @@ export interface SnapshotOffer {
   readonly digest: string;
 }
 
-
 /** Reads the first `bytes` of a file, each chunk into a new buffer. */
 export function* chunksOf(file: OpenFile, bytes: number, chunkBytes: number): Generator<Buffer> {
   for (let at = 0; at < bytes; at += chunkBytes) {
@@ -47,7 +45,6 @@ export function* chunksOf(file: OpenFile, bytes: number, chunkBytes: number): Ge
     yield chunk;
   }
 }
-
 
 /**
  * Checks that a copy of the database would not fill the disk.
@@ -70,7 +67,6 @@ export const requireDiskSpace = (
     { hint: 'Free some space on this disk. Snapshots for other nodes are retried automatically.' },
   );
 };
-
 
 const headerBytes = 100;
 

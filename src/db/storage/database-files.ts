@@ -176,7 +176,6 @@ export const syncFile = (path: string, files: FileSystem): void => {
   }
 };
 
-
 /** The first bytes of every database file. */
 export const headerMagic = 'SQLite format 3\0';
 
@@ -188,7 +187,6 @@ export const pageBytesFrom = (header: Buffer): number => {
   const stored = header.readUInt16BE(pageSizeEnd - 2);
   return stored === 1 ? 65_536 : stored;
 };
-
 
 /** The total size of the free pages. Deleting rows does not shrink the file. */
 export const reusableBytesOf = (engine: Engine): number =>

@@ -98,7 +98,6 @@ export class TransactionState {
   }
 }
 
-
 /** A reusable savepoint. */
 export class Savepoint {
   readonly #savepoint: EngineStatement;

@@ -6,8 +6,17 @@ const writes = new Set(['Insert', 'Delete', 'IdxInsert', 'IdxDelete']);
 
 /** These fail only for local faults. IdxDelete also fails if a stale index lacks the entry. */
 const harmless = new Set([
-  'Insert', 'Delete', 'IdxInsert',
-  'Column', 'Rowid', 'RealAffinity', 'SCopy', 'IsNull', 'NotExists', 'FinishSeek', 'Close',
+  'Insert',
+  'Delete',
+  'IdxInsert',
+  'Column',
+  'Rowid',
+  'RealAffinity',
+  'SCopy',
+  'IsNull',
+  'NotExists',
+  'FinishSeek',
+  'Close',
 ]);
 
 const runsMore = new Set(['Program', 'VOpen', 'VUpdate', 'Gosub', 'Yield']);

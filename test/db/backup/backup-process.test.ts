@@ -1,5 +1,4 @@
-// Backups from a process of their own: whole or an error, nothing left on the disk, and no more in
-// memory than a few chunks.
+// The backup process delivers a complete backup or an error, in small chunks, and leaves no files.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,7 +15,7 @@ const completeBackups = (directory: string): readonly string[] =>
 test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerWithEverything(t, directory);
-  // Longer than a chunk, every character a pair of surrogates, at odd places.
+  // Longer than a chunk, with surrogate pairs at odd offsets.
   const text = `x${'\u{1F980}'.repeat(600_000)}'`;
   executed(writer, [['INSERT INTO a(x, n) VALUES(?, zeroblob(3000000))', text]]);
   const chunks: Buffer[] = [];
@@ -55,7 +54,7 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
   assert.deepEqual(completeBackups(directory), []);
 });
 
-test('a dump that nobody takes any more is removed, with its process', async (t) => {
+test('an abandoned dump is removed and its process ends', async (t) => {
   const directory = temporaryDirectory(t);
   writerWithEverything(t, directory);
   const dump = await openBackup({
@@ -74,7 +73,7 @@ test('a dump that nobody takes any more is removed, with its process', async (t)
   assert.deepEqual(completeBackups(directory), []);
 });
 
-test('what cannot be made is an error with its code: no database, an index that keeps no text', async (t) => {
+test('a missing database or a contentless index gives a coded error', async (t) => {
   const empty = temporaryDirectory(t);
   await assert.rejects(
     openBackup({ directory: empty, format: 'file', vacuum: false, tables: [], compress: false }),
@@ -91,7 +90,7 @@ test('what cannot be made is an error with its code: no database, an index that 
   }
 });
 
-test('the copy of a process that is killed is removed, and no other', async (t) => {
+test('only the copy of the killed process is removed', async (t) => {
   const directory = temporaryDirectory(t);
   writerWithEverything(t, directory);
   const request = { directory, format: 'sql', vacuum: false, tables: [], compress: false } as const;

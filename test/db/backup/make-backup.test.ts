@@ -1,4 +1,4 @@
-// Backups as SQLite files: any SQLite opens them, they hold what users stored and nothing else.
+// A backup is a plain SQLite file with only the users' data.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,7 +24,7 @@ const bytesOf = (backup: MadeBackup): Buffer => {
 };
 
 for (const vacuum of [false, true]) {
-  test(`a backup ${vacuum ? 'with' : 'without'} vacuum opens anywhere and holds what users stored, nothing of ours`, async (t) => {
+  test(`a backup ${vacuum ? 'with' : 'without'} vacuum is a plain SQLite file without internal tables`, async (t) => {
     const directory = temporaryDirectory(t);
     const writer = writerWithEverything(t, directory);
     executed(writer, ['CREATE TABLE gone AS SELECT zeroblob(500000) AS b']);
@@ -45,7 +45,7 @@ for (const vacuum of [false, true]) {
   });
 }
 
-test('what is written while a backup is made is not in it, whole commands are', async (t) => {
+test('a backup holds whole commands and excludes concurrent writes', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerWithEverything(t, directory);
   executed(writer, ['CREATE TABLE both(a)']);
@@ -69,7 +69,7 @@ test('what is written while a backup is made is not in it, whole commands are', 
   assert.ok(rows < during && rows % 2 === 0, `${rows} of ${during}`);
 });
 
-test('no backup is begun where the disk has no room for it', async (t) => {
+test('no backup starts without enough disk space', async (t) => {
   const directory = temporaryDirectory(t);
   writerWithEverything(t, directory);
   const { bsize, blocks } = statfsSync(directory);
@@ -81,7 +81,7 @@ test('no backup is begun where the disk has no room for it', async (t) => {
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
 });
 
-test('no backup is made of a damaged page, with virtual columns or without', async (t) => {
+test('a corrupt page fails the backup, with or without virtual columns', async (t) => {
   for (const columns of ['a', 'a, b AS (hex(a))']) {
     const dataDirectory = temporaryDirectory(t);
     const writer = writerIn(t, dataDirectory);
@@ -99,7 +99,7 @@ test('no backup is made of a damaged page, with virtual columns or without', asy
   }
 });
 
-test('counters that no table has any more are the same in a compact copy', (t) => {
+test('a compact copy preserves orphaned AUTOINCREMENT counters', (t) => {
   const directory = temporaryDirectory(t);
   const open = (name: string) => {
     const engine = openEngine(join(directory, name), { readonly: false, busyTimeoutMs: 0 });
@@ -114,7 +114,7 @@ test('counters that no table has any more are the same in a compact copy', (t) =
   assert.equal(hashContent(open('compact')).digest, hashContent(whole).digest);
 });
 
-test('a virtual column hides no page that is both free and in use, and stays as it is', async (t) => {
+test('a virtual column is preserved and does not hide a corrupt freelist', async (t) => {
   const dataDirectory = temporaryDirectory(t);
   const writer = writerIn(t, dataDirectory);
   executed(writer, [
@@ -129,7 +129,7 @@ test('a virtual column hides no page that is both free and in use, and stays as 
   assert.ok(made.includes("AS (hex(a) || 'it''s')"));
   const path = currentDatabaseFiles(dataDirectory, systemFiles).database;
   const bytes = readFileSync(path);
-  // The first leaf of the list of free pages is made the page of that row.
+  // Points the first freelist leaf at the row's page.
   const trunk = (bytes.readUInt32BE(32) - 1) * 4096;
   const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
   const root = Number(engine.value("SELECT rootpage FROM sqlite_schema WHERE name = 't'"));

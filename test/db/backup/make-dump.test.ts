@@ -1,4 +1,4 @@
-// SQL dumps: loaded into an empty SQLite they give what was dumped, full-text indexes included.
+// Loading a SQL dump into an empty database reproduces the content, including full-text indexes.
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -26,7 +26,7 @@ const loaded = (t: TestContext, text: string): Database.Database => {
   return database;
 };
 
-test('a dump loads into an empty SQLite and gives the same content, whatever there is', async (t) => {
+test('a dump of every kind of object loads into plain SQLite with the same content', async (t) => {
   const directory = temporaryDirectory(t);
   writerWithEverything(t, directory);
   const text = await dumped(directory);
@@ -74,7 +74,7 @@ COMMIT;
   );
 });
 
-test('a dump shows the moment it was begun, comes in bounded chunks and holds up no checkpoint', async (t) => {
+test('a dump is consistent, has bounded chunks and blocks no checkpoint', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
@@ -93,7 +93,7 @@ test('a dump shows the moment it was begun, comes in bounded chunks and holds up
   assert.deepEqual(copy.prepare('SELECT length(a) FROM t').pluck().all(), [3_000_000, 1]);
 });
 
-test('a full-text index that keeps no text is an error before the first byte, not a dump without it', async (t) => {
+test('a contentless full-text index fails the dump before its first byte', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)', "CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
@@ -106,7 +106,7 @@ test('a full-text index that keeps no text is an error before the first byte, no
   assert.match(await dumped(directory, ['t']), /CREATE TABLE t/);
 });
 
-test('texts that are no UTF-8 keep their bytes, and keys that differ in them stay two', async (t) => {
+test('invalid UTF-8 keeps its bytes, so distinct keys stay distinct', async (t) => {
   const directory = temporaryDirectory(t);
   const rows =
     "('first', 1), (CAST(x'ff' AS TEXT), x'ff'), ('\ufffd', 2.5), (CAST(x'fe' AS TEXT), 'b')";

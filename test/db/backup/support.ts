@@ -1,4 +1,4 @@
-// What the tests of backups share: a database with something of everything, and how it compares.
+// Helpers for backup tests.
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import type Database from 'better-sqlite3';
@@ -54,7 +54,7 @@ const everything: readonly Written[] = [
   "INSERT INTO boxes VALUES(4, 0.1, 2.5, 'label'), (2, -1, 1, NULL)",
 ];
 
-/** A writer with something of everything, and members that are nobody's business. */
+/** A writer with every kind of object, and member details that must not leak. */
 export const writerWithEverything = (t: TestContext, directory: string): Writer => {
   const writer = writerIn(t, directory);
   const member = { name: 'a', storeId: secretStore, keyPin: 'k', peerAddress: 'p', apiUrl: 'u' };
@@ -81,7 +81,7 @@ export const writerWithEverything = (t: TestContext, directory: string): Writer 
   return writer;
 };
 
-/** Statistics of this program's own tables stay behind, as the tables do. */
+/** Backups omit the statistics of internal tables. */
 const isOurs = (row: unknown): boolean =>
   Array.isArray(row) && String(row[0]).startsWith('_stockade_');
 
@@ -111,7 +111,7 @@ const contentOf = (database: Database.Database): unknown => ({
   settings: database.prepare('SELECT k, v FROM docs_config ORDER BY k').all(),
 });
 
-/** The other database is sound and holds what the directory's does, and nothing of this program. */
+/** Asserts that the other database is intact, has the same content, and has no internal tables. */
 export const assertSameContent = (directory: string, other: Database.Database): void => {
   const origin = lookInto(directory);
   assert.equal(other.pragma('integrity_check', { simple: true }), 'ok');

@@ -1,5 +1,4 @@
-// What is captured of each kind of write: the rows that differ behind an entry from what they were
-// before it, whatever statement, trigger or key action it was.
+// Capture reports an entry's net row changes, whether from statements, triggers or foreign keys.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { capturing, executed, temporaryDirectory, type Written, writerIn } from '../support.ts';
@@ -59,7 +58,7 @@ test('REPLACE reports the rows that it removed, and an upsert the row that it ch
   ]);
 });
 
-test('key actions and triggers are reported, and what an entry undid itself is not', (t) => {
+test('foreign key actions and triggers are reported, but undone changes are not', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing, foreignKeys: true });
   executed(writer, ['CREATE TABLE p(id INTEGER PRIMARY KEY)']);
@@ -80,7 +79,7 @@ test('key actions and triggers are reported, and what an entry undid itself is n
   ]);
 });
 
-test('a change in the tail of a large value is reported, though the page of its row stays as it was', (t) => {
+test('a change that touches only an overflow page is reported', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
@@ -118,7 +117,7 @@ test('a DELETE of a whole table of many pages reports every row', (t) => {
   assert.ok(events.every((event) => event.startsWith('{"op":"DELETE"')));
 });
 
-test('rows of tables WITHOUT ROWID are known by their primary key, whatever its place and kind', (t) => {
+test('WITHOUT ROWID rows are matched by primary keys of any position and type', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, ['CREATE TABLE w(a, k TEXT, r REAL, l, PRIMARY KEY (l DESC, k)) WITHOUT ROWID']);
@@ -141,7 +140,7 @@ test('rows of tables WITHOUT ROWID are known by their primary key, whatever its 
   );
 });
 
-test('a large table WITHOUT ROWID tells of each row once, those in inner pages and long ones too', (t) => {
+test('each WITHOUT ROWID row is reported once, including interior and overflowing ones', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, ['CREATE TABLE w(k PRIMARY KEY, a) WITHOUT ROWID']);
@@ -156,7 +155,7 @@ test('a large table WITHOUT ROWID tells of each row once, those in inner pages a
       (op) => `${op} ${events.filter(({ text }) => text.startsWith(`{"op":"${op}"`)).length}`,
     );
   };
-  // Each entry stays below what the events of one may have.
+  // Each entry stays below the event size limit.
   executed(writer, [fill(1, 300)]);
   assert.deepEqual(counted(), ['INSERT 300', 'UPDATE 0', 'DELETE 0']);
   executed(writer, [fill(301, 600)]);
@@ -168,7 +167,7 @@ test('a large table WITHOUT ROWID tells of each row once, those in inner pages a
   assert.match(counted()[2] ?? '', /^DELETE (?:[5-9]\d|1\d\d)$/);
 });
 
-test('of a migration in one transaction no change is left out, and no row is told under another name', (t) => {
+test('a migration in one transaction reports every change under the right table', (t) => {
   for (const [migration, told] of [
     ['ALTER TABLE t ADD b; UPDATE t SET b = 42', /^UPDATE.*"b":42/],
     ['ALTER TABLE t RENAME a TO b; UPDATE t SET b = NULL', /^UPDATE.*"b":null/],
@@ -188,7 +187,7 @@ test('of a migration in one transaction no change is left out, and no row is tol
   }
 });
 
-test('keys that are no UTF-8 are told apart; a row that is too long to write out is a gap', (t) => {
+test('invalid UTF-8 keys stay distinct, and an oversized row becomes a gap', (t) => {
   const keyed = ['CREATE TABLE k(a TEXT PRIMARY KEY) WITHOUT ROWID'];
   assert.equal(run(t, keyed, ["INSERT INTO k VALUES (x'fe' || ''), (x'ff' || '')"]).length, 2);
   const long = run(t, [], ['CREATE TABLE l AS SELECT CAST(zeroblob(100000000) AS TEXT) AS a']);

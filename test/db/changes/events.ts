@@ -1,4 +1,4 @@
-// What a node's store of changes holds, as a test reads it.
+// Reads a node's change store for tests.
 import { changeStorePath } from '#db/changes/change-store.ts';
 import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 
@@ -27,7 +27,7 @@ export const storedEvents = (directory: string): readonly StoredEvent[] => {
   }
 };
 
-/** The same as one text, a line an event. */
+/** All events as text, one per line. */
 export const eventsIn = (directory: string): string =>
   storedEvents(directory)
     .map(({ entry, table, text }) => `${entry} ${table} ${text}`)

@@ -1,4 +1,4 @@
-// What is missing from the stream is told, and nothing is told to be missing that is not.
+// A gap is reported exactly when changes are missing from the stream.
 import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -41,7 +41,7 @@ const vacuumEntry = (index: number): CommittedEntry => ({
 const texts = (directory: string): readonly string[] =>
   storedEvents(directory).map(({ entry, text }) => `${entry} ${text}`);
 
-test('a VACUUM is no gap, and what is written behind it is captured', (t) => {
+test('a VACUUM leaves no gap, and later writes are captured', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
@@ -53,7 +53,7 @@ test('a VACUUM is no gap, and what is written behind it is captured', (t) => {
   ]);
 });
 
-test('what was written while capture was off is a gap with its range, and then changes go on', (t) => {
+test('writes made while capture was off become a gap, and capture resumes', (t) => {
   const directory = temporaryDirectory(t);
   const run = (changes: boolean, ...statements: readonly string[]): void => {
     const writer = openWriter({
@@ -77,7 +77,7 @@ test('what was written while capture was off is a gap with its range, and then c
   ]);
 });
 
-test('an entry that changes more than is kept is a gap, and the next one is captured', (t) => {
+test('an oversized entry becomes a gap, and the next one is captured', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
@@ -91,7 +91,7 @@ test('an entry that changes more than is kept is a gap, and the next one is capt
   ]);
 });
 
-test('when its room is full the oldest events go, and a reader is told up to which entry', (t) => {
+test('a full store drops its oldest events and reports the last dropped index', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: { ...capturing, keptBytes: 100_000 } });
   executed(writer, [table]);
@@ -124,12 +124,12 @@ test('a database file that is loaded is a gap, and writes to it are captured', (
   ]);
 });
 
-test('a database whose pages are not what they must be is served all the same, and that is told', (t) => {
+test('a database that capture cannot parse stays available, and the problem is reported', (t) => {
   const directory = temporaryDirectory(t);
   const first = openWriter({ dataDirectory: directory, ...effects });
   executed(first, [table]);
   first.close();
-  // UTF-16, as no database is that this program makes.
+  // Stockade never creates a UTF-16 database.
   const { database } = currentDatabaseFiles(directory, systemFiles);
   const bytes = readFileSync(database);
   const encodingAt = 56;
@@ -160,7 +160,7 @@ test('a database whose pages are not what they must be is served all the same, a
   assert.ok(problems.length > 0);
 });
 
-test('what is captured of an entry fits into a frame between processes, whatever its texts are', (t) => {
+test('the events of an entry always fit in an IPC frame', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
@@ -184,7 +184,7 @@ test('what is captured of an entry fits into a frame between processes, whatever
   assert.match(texts(directory).at(-1) ?? '', /too_large/);
 });
 
-test('what was captured of data that differed goes with it; a snapshot alone takes nothing away', (t) => {
+test('a snapshot discards captured events only if the data had diverged', (t) => {
   for (const differs of [false, true]) {
     const directory = temporaryDirectory(t);
     const writer = writerIn(t, directory, { changes: capturing });

@@ -1,5 +1,5 @@
-// Random logs over hostile schemas: the events of each entry are exactly the difference between the
-// tables before and behind it. `STOCKADE_CHANGE_SEEDS=2000` runs more of them.
+// Compares captured events with table differences, on random logs over hostile schemas.
+// STOCKADE_CHANGE_SEEDS=2000 runs more logs.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openWriter } from '#db/writer/open-writer.ts';
@@ -37,7 +37,7 @@ const parse = (text: string): Parsed => {
   return { table, numbered: rowid !== undefined, id: rowid ?? key, before, after };
 };
 
-/** An entry of several transactions changes a row more than once: what they come to together. */
+/** Combines several events for one row into their net change. */
 const net = (texts: readonly string[]): readonly string[] => {
   const rows = new Map<string, Parsed>();
   for (const event of texts.map(parse)) {
@@ -92,7 +92,7 @@ const compare = (parent: string, seed: number): number => {
   return events;
 };
 
-test('the events of an entry are the difference between the tables before and behind it', (t) => {
+test('the events of an entry equal the difference between the tables before and after it', (t) => {
   const parent = temporaryDirectory(t);
   let events = 0;
   for (let seed = 40_001; seed < 40_001 + seeds; seed++) events += compare(parent, seed);

@@ -1,4 +1,4 @@
-// What an entry changed, found the slow way: every table read whole before and behind it.
+// A reference implementation of capture, which reads every table before and after an entry.
 
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -67,7 +67,7 @@ export const tablesIn = (directory: string): ReadonlyMap<string, Table> => {
   }
 };
 
-/** Whether a table's rows can be told: it is what it was, or new. A renamed one is neither. */
+/** Whether a table can be compared: it is unchanged or new, and was not renamed. */
 export const isComparable = (
   name: string,
   before: ReadonlyMap<string, Table>,
@@ -79,10 +79,7 @@ export const isComparable = (
   return ![...before].some(([was, { root }]) => root === now.root && !after.has(was));
 };
 
-/**
- * The events that lead from one state to the other, sorted; of tables whose definition is another
- * nothing.
- */
+/** The sorted events between two states, excluding tables whose definition changed. */
 export const eventsBetween = (
   before: ReadonlyMap<string, Table>,
   after: ReadonlyMap<string, Table>,

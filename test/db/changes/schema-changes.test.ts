@@ -1,5 +1,4 @@
-// Changes of the schema under capture: pages go from one table to the next, and what one costs goes
-// with the tables that it concerns.
+// Capture across schema changes: reused pages, and cost limited to the affected tables.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
@@ -11,7 +10,7 @@ import { eventsBetween, tablesIn } from './net-changes.ts';
 const numbers = (count: number): string =>
   `WITH RECURSIVE c(i) AS (VALUES(1) UNION ALL SELECT i + 1 FROM c WHERE i < ${count})`;
 
-test('long rows are told right in pages that dropped tables have left', (t) => {
+test('long rows are reported correctly in pages reused from dropped tables', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   const draw = drawFrom(7);
@@ -22,7 +21,7 @@ test('long rows are told right in pages that dropped tables have left', (t) => {
   ];
   const names = ['t', 'u', 'v'];
   executed(writer, names.flatMap(make), { transaction: true, changesSchema: true });
-  // The last character, which lies in an overflow page: that of the row is not written.
+  // The last character is in an overflow page, so the row's own page is not written.
   const change = (name: string, round: number): string =>
     `UPDATE ${name} SET a = substr(a, 1, length(a) - 1) || '${round % 10}'`;
   for (let round = 1; round <= 40; round++) {
@@ -71,7 +70,7 @@ test('a change of the schema reads no rows of other tables, also when some rows 
   assert.ok(reads > 0 && reads < 100, `${reads} reads`);
 });
 
-test('more rewritten values than are compared are a gap; fewer are no event', (t) => {
+test('a table rewrite gives no events, or a gap above the comparison limit', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { changes: capturing });
   const columns = Array.from({ length: 1000 }, (_none, at) => `c${at} DEFAULT 0`);

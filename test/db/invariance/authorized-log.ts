@@ -1,5 +1,5 @@
-// Makes a log as a leader does: each command judged by the guard under the schema of the moment,
-// then executed and committed alone. What the guard refuses is in no log.
+// Builds a log as a leader does: each command is authorized for the current schema, then executed
+// and committed alone. Refused commands are left out.
 
 import type { Reader } from '#db/reader/reader.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
@@ -15,16 +15,16 @@ import {
 } from '#test/db/support.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 
-/** A log, and what its leader answered, by index. */
+/** A log, and its leader's outcomes by index. */
 export interface AuthorizedLog {
   readonly foreignKeys: boolean;
   readonly entries: readonly CommittedEntry[];
   readonly outcomes: ReadonlyMap<number, Uint8Array>;
-  /** Commands that the guard let none of into the log. */
+  /** Commands that the authorizer refused. */
   readonly refused: number;
 }
 
-/** The texts that go into the log, and the schema they were judged under. */
+/** The texts that enter the log, and the schema that they were authorized for. */
 interface RequestToAuthorize {
   readonly texts: readonly string[];
   readonly schemaIndex: number;
@@ -43,10 +43,7 @@ const authorized = (reader: Reader, { texts }: DrawnCommand): RequestToAuthorize
   return { texts: logged, schemaIndex };
 };
 
-/**
- * The key of the command at an index, of half the commands, and how often it is sent: some twice,
- * some take the key of another one.
- */
+/** Gives half of the commands an idempotency key. Some are sent twice, and some reuse a key. */
 const keyAt = (index: number): { readonly key: string | undefined; readonly times: number } => {
   if (index % 2 === 0) return { key: undefined, times: 1 };
   return { key: index % 13 === 0 ? 'k1' : `k${index}`, times: index % 3 === 0 ? 2 : 1 };
@@ -88,8 +85,8 @@ const asSteps: Execute = (writer, index, texts, options) => {
 };
 
 /**
- * Applies a drawn log to the directory, entry by entry, and gives it; `keyed`: some under keys or
- * as interactive transactions.
+ * Applies a random log entry by entry and returns it. With `keyed`, some commands have idempotency
+ * keys or run as interactive transactions.
  */
 export const authorizeLog = (
   directory: string,

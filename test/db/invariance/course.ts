@@ -1,5 +1,5 @@
-// A course: where the batches of a log end, where the writer is opened again, what it is asked for
-// in between, when it breaks off. Applies a log along one, in this process.
+// Applies a log in this process along a random schedule of batches, restarts, rollbacks and
+// interruptions.
 
 import assert from 'node:assert/strict';
 import type { CaptureSettings } from '#db/changes/open-capture.ts';
@@ -13,7 +13,7 @@ import { effects, interactiveOf } from '../support.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
 
-/** What happens behind a batch. */
+/** A batch, and what happens after it. */
 export interface Stop {
   /** Index of the last entry of the batch. */
   readonly through: number;
@@ -37,7 +37,7 @@ export const drawStops = (draw: Draw, entries: number): readonly Stop[] => {
 
 class BrokenOff extends Error {}
 
-/** A clock that breaks the work off when it is read for the nth time. */
+/** A clock that interrupts the work on its nth reading. */
 const breakingClock = (reads: number): Clock => {
   let left = reads;
   return {
@@ -91,7 +91,7 @@ const lead = (writer: Writer, entries: readonly CommittedEntry[]): AppliedBatch 
   return { ...writer.commit(), outcomes };
 };
 
-/** Applies the batches from where the database stands. */
+/** Applies the batches after the database's applied index. */
 export const applyStops = (
   writer: Writer,
   entries: readonly CommittedEntry[],
@@ -112,10 +112,7 @@ export const applyStops = (
   return undefined;
 };
 
-/**
- * Applies a log along random batches, with restarts, rollbacks and breaks in the middle of
- * statements; what was answered, by index.
- */
+/** Applies a log along a random schedule, and returns the outcomes by index. */
 export const applyAlong = (
   directory: string,
   { foreignKeys, entries }: AuthorizedLog,

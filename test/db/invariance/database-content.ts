@@ -1,6 +1,4 @@
-// Everything a database holds, as one text that two databases can be compared by: every table with
-// its rowids, shadow tables and statistics included, and all that the state machine keeps beside
-// them.
+// Serializes a database for comparison, including rowids, shadow tables, statistics and metadata.
 
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -21,14 +19,14 @@ const rowsOf = (engine: Engine, name: string, withoutRowid: boolean): unknown =>
       .all(noBindings, true)
       .map((row) => (name === 'ft_data' ? withoutCookie(row) : row).map(readable));
   } catch (error) {
-    // A generated column may fail where it is read: on both sides alike.
+    // Reading a generated column may fail, equally on both sides.
     return String(error);
   }
 };
 
 /**
- * The structure record of a full-text index begins with a number that says when its settings have
- * changed; it also counts changes that were undone, and no write can read it.
+ * The structure record of a full-text index starts with a settings cookie. It also counts undone
+ * changes, but no write can read it.
  */
 const structureRow = 10n;
 const withoutCookie = (row: readonly SqlValue[]): readonly SqlValue[] =>
@@ -47,7 +45,7 @@ const readable = (value: SqlValue): unknown =>
 const line = (name: SqlValue | undefined, rows: unknown): string =>
   `${String(name)} ${JSON.stringify(rows, printable)}`;
 
-/** The content seen by a connection, a line a table. */
+/** The content seen by a connection, one line per table. */
 export const contentOn = (engine: Engine): string =>
   engine
     .prepare(tables)

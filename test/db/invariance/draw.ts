@@ -1,4 +1,4 @@
-// Draws from a seed: the same in every run, on every machine, so that a number names a whole log.
+// A seeded random generator, so that a seed reproduces a whole log on any machine.
 
 /** A source of draws. */
 export interface Draw {

@@ -1,5 +1,5 @@
-// Random commands for such schemas: every verb with every conflict clause, values that differ where
-// anything but the entry decides them, rowids at their end, statistics, changes of the schema.
+// Random commands for hostile schemas: all verbs and conflict clauses, values that expose
+// nondeterminism, extreme rowids, statistics and schema changes.
 import type { Draw } from './draw.ts';
 import {
   drawObject,
@@ -10,13 +10,13 @@ import {
   tableNames,
 } from './hostile-schema.ts';
 
-/** A command before it is judged. */
+/** A command before authorization. */
 export interface DrawnCommand {
   readonly texts: readonly string[];
   readonly transaction: boolean;
 }
 
-/** A whole log before it is judged. */
+/** A log before authorization. */
 export interface DrawnLog {
   readonly foreignKeys: boolean;
   readonly commands: readonly DrawnCommand[];
@@ -190,7 +190,7 @@ const command = (draw: Draw, features: Features): DrawnCommand => {
   };
 };
 
-/** The log that a seed names. */
+/** Generates the log for a seed. */
 export const drawLog = (draw: Draw): DrawnLog => {
   const features = {
     fullText: draw.chance(50),

@@ -30,7 +30,7 @@ test('the same log gives the same content, rowids and outcome chain in three var
   t.diagnostic(`${victims.kills} SIGKILLs; the naive loop differed in ${naive} of ${all.length}`);
 });
 
-test('what is remembered of requests under keys is the same too, and none of them is done twice', async (t) => {
+test('idempotency records are invariant, and no request is applied twice', async (t) => {
   const victims = new Victims(25);
   t.after(() => victims.close());
   for (let seed = 20_001; seed <= 20_012; seed++) {
@@ -48,7 +48,7 @@ test('what is remembered of requests under keys is the same too, and none of the
   }
 });
 
-test('capturing changes what a database holds in nothing, and batches and kills nothing of what is captured', async (t) => {
+test('capture does not affect the database, and batches and kills do not affect capture', async (t) => {
   const victims = new Victims(25);
   t.after(() => victims.close());
   for (let seed = 30_001; seed <= 30_005; seed++) {
@@ -57,17 +57,17 @@ test('capturing changes what a database holds in nothing, and batches and kills 
   }
 });
 
-test('many more constructs of SQL end alike in batches, restarts, kills and another time zone', async (t) => {
+test('a wide range of SQL is invariant under batches, restarts, kills and time zones', async (t) => {
   const victims = new Victims(25);
   t.after(() => victims.close());
-  // With 21 a trigger on what a full-text index keeps for itself ended the process.
+  // With seed 21, a trigger on a shadow table crashed the process.
   for (const seed of [21, 40_001, 40_002, 40_003, 40_004, 40_005]) {
     const { difference } = await runSeed(seed, { victims, wide: true });
     assert.equal(difference, undefined, `seed ${seed}`);
   }
 });
 
-test('transactions, savepoints, pragmas and TEMP objects within requests end alike', async (t) => {
+test('transactions, savepoints, pragmas and TEMP objects within requests are invariant', async (t) => {
   const victims = new Victims(25);
   t.after(() => victims.close());
   for (let seed = 50_001; seed <= 50_010; seed++) {
@@ -76,7 +76,7 @@ test('transactions, savepoints, pragmas and TEMP objects within requests end ali
   }
 });
 
-test('the logs are worth something: most of what they hold is done, and every kind of failure occurs', () => {
+test('generated logs mostly succeed and cover every kind of failure', () => {
   const parent = mkdtempSync(join(tmpdir(), 'stockade-invariance-'));
   try {
     const texts = Array.from({ length: 20 }, (_, at) => {

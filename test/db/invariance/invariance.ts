@@ -18,7 +18,7 @@ import { applyNaively } from './naive-loop.ts';
 import type { Victims } from './victims.ts';
 import { drawWideLog } from './wide-log.ts';
 
-/** How a seed went. */
+/** The result of one seed. */
 export interface SeedResult {
   readonly entries: number;
   readonly refused: number;
@@ -41,7 +41,7 @@ const firstDifference = (name: string, left: string, right: string): string | un
   return `${name}, ${table}: ${one.slice(start, from + 60)}\n  instead of ${other.slice(start, from + 60)}`;
 };
 
-/** What a client would see of an outcome; how long it took is nobody's business here. */
+/** An outcome as a client sees it, without its duration. */
 const seen = (bytes: Uint8Array): string => {
   const outcome = decodeOutcome(bytes);
   return outcome.kind === 'results'
@@ -87,10 +87,9 @@ const applyCaptured = (directory: string, { foreignKeys, entries }: AuthorizedLo
 };
 
 /**
- * Runs a seed. `victims` undefined: without the variant that is killed. `keyed`: half the commands
- * under keys, some of them sent twice. `captured`: the variants capture what entries change, the
- * first one, which they are compared with, does not; and what they captured is compared as well.
- * `wide`: a log of many constructs instead of one of hostile schemas.
+ * Runs one seed. Without `victims`, the killed variant is skipped. `keyed` adds idempotency keys.
+ * `captured` enables capture in all variants but the reference, and compares the events. `wide`
+ * uses a wide range of SQL instead of hostile schemas.
  */
 export const runSeed = async (
   seed: number,

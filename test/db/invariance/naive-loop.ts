@@ -1,5 +1,5 @@
-// How a state machine over SQLite is written at first: a transaction for each batch, in it one
-// statement after the other. The proof that the rules of the real one are needed.
+// A naive state machine that runs each batch in one transaction. Its divergence shows that the test
+// can fail, and that the real writer's rules are needed.
 
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
@@ -24,7 +24,7 @@ const endTransaction = (engine: Engine): void => {
   attempt(() => engine.execute('ROLLBACK'));
 };
 
-/** Applies the log in batches that end behind these indexes, and gives the content. */
+/** Applies the log in batches that end at these indexes, and returns the content. */
 export const applyNaively = (
   { entries, foreignKeys }: AuthorizedLog,
   ends: ReadonlySet<number>,

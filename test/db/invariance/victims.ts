@@ -1,5 +1,4 @@
-// Writers in processes of their own that are killed with SIGKILL at random moments; the next one
-// goes on where the database stands.
+// Writer processes that are killed at random moments. Each successor resumes at the applied index.
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,11 +8,11 @@ import type { AuthorizedLog } from './authorized-log.ts';
 import { drawStops, type Stop } from './course.ts';
 import type { Draw } from './draw.ts';
 
-/** What a victim is told; it answers `done` when the log is applied. */
+/** A request to a victim, which responds `done` when the log is applied. */
 export interface VictimTask {
   readonly directory: string;
   readonly foreignKeys: boolean;
-  /** What they change is captured. */
+  /** Enables change capture. */
   readonly captured: boolean;
   readonly entries: readonly CommittedEntry[];
   readonly stops: readonly Stop[];
@@ -21,7 +20,7 @@ export interface VictimTask {
 
 const program = fileURLToPath(new URL('./victim-main.ts', import.meta.url));
 
-/** Another place, language and CPU than those of the process that they are compared with. */
+/** A different time zone, locale and CPU from those of the reference process. */
 const elsewhere = {
   TZ: 'Asia/Kathmandu',
   LC_ALL: 'tr_TR.UTF-8',
@@ -35,7 +34,7 @@ const start = (): ChildProcess =>
     env: { ...process.env, ...elsewhere },
   });
 
-/** What it says, or undefined when it ends first. */
+/** The next message, or undefined if the process exits first. */
 const firstWordOf = (victim: ChildProcess): Promise<string | undefined> =>
   new Promise((resolve) => {
     const settle = (word: string | undefined): void => {
@@ -49,7 +48,7 @@ const firstWordOf = (victim: ChildProcess): Promise<string | undefined> =>
     victim.on('exit', onExit);
   });
 
-/** A victim at work and one that waits, so that a kill costs no start. */
+/** Keeps a spare process ready, so that a kill does not wait for startup. */
 export class Victims {
   #current = start();
   #next = start();
@@ -60,12 +59,12 @@ export class Victims {
   #usualMs = 30;
   readonly #killPercent: number;
 
-  /** `killPercent`: how many of a hundred starts on a log are to be killed. */
+  /** `killPercent` is the chance that an attempt is killed. */
   constructor(killPercent: number) {
     this.#killPercent = killPercent;
   }
 
-  /** Applies a log, however often it takes. */
+  /** Applies a log, resuming after each kill. */
   async apply(
     directory: string,
     { foreignKeys, entries }: AuthorizedLog,

@@ -23,7 +23,7 @@ const paths = ["'$'", "'$.a'", "'$[1]'", "'$.a.b[#-1]'", "'$.c'"];
 
 type Made = (draw: Draw, inner: () => string) => string;
 
-/** Functions whose result is one of their arguments, as the guard says. */
+/** Functions that the authorizer treats as returning one of their arguments. */
 const one =
   `abs ceil char coalesce(1, floor hex json_quote length lower octet_length quote round sign
   soundex sqrt trim typeof unhex unicode upper json_valid json_type sin cos tan exp ln log2 asinh
@@ -225,7 +225,7 @@ const command = (draw: Draw): DrawnCommand =>
     ? { texts: ['ANALYZE'], transaction: false }
     : { texts: many(draw, 4, () => statement(draw)), transaction: draw.chance(30) };
 
-/** The log that a seed names. */
+/** Generates the log for a seed. */
 export const drawWideLog = (draw: Draw): DrawnLog => {
   const first = schemaOf(draw).map((text) => ({ texts: [text], transaction: false }));
   const rest = Array.from({ length: 25 + draw.below(20) }, () => command(draw));

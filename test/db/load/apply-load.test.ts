@@ -1,5 +1,5 @@
-// Loads as the writer applies them: all or nothing, the same on every replica, whatever the batches
-// and restarts, and never a chunk of one in another.
+// Loads are atomic, isolated from each other, and equal on all replicas across batches and
+// restarts.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
@@ -47,7 +47,7 @@ const sample = `
   INSERT INTO blobs VALUES (zeroblob(60000));
   PRAGMA user_version = 42;`;
 
-test('a loaded file takes the place of the database, and later entries are applied to it', (t) => {
+test('a loaded file replaces the database, and later entries are applied to it', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { cluster: 'c1' });
   executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
@@ -64,7 +64,7 @@ test('a loaded file takes the place of the database, and later entries are appli
     commandEntry(appliedIndex + 2, ["INSERT INTO people(name) VALUES ('eve')"], {
       schemaIndex: appliedIndex + 1,
     }),
-    // Judged under the old schema: refused, and nothing of it runs.
+    // Authorized for the old schema, so it does not run.
     commandEntry(appliedIndex + 3, ['INSERT INTO old VALUES (2)'], { schemaIndex: 1 }),
   ]);
   assert.equal(batch.replaced, true);
@@ -90,7 +90,7 @@ test('a loaded file takes the place of the database, and later entries are appli
   writer.removeLeftovers(false);
   const before = writer.state;
   writer.close();
-  // It is of the same cluster, and stands where it stood.
+  // The cluster id and the position are preserved.
   const again = writerIn(t, directory, { cluster: 'c1' });
   assert.deepEqual(again.state, before);
   assert.equal(again.durableIndex(), before.appliedIndex);
@@ -136,7 +136,7 @@ test('replicas agree on loads, whatever their batches and restarts are', (t) => 
     }
   };
   load(stepsOf(file, 1).slice(0, 3));
-  // By the log's time the first one is given up.
+  // The first load has expired in log time.
   for (const step of stepsOf(other, 2)) {
     add((index) => stepEntry(index, step, entryTimeMs + 60_000));
   }
@@ -168,7 +168,7 @@ test('replicas agree on loads, whatever their batches and restarts are', (t) => 
   for (const other of [each, restarted, mixed]) assert.deepEqual(other, one);
 });
 
-test('what is wrong with chunks is said alike everywhere, and changes nothing', (t) => {
+test('invalid chunks give a deterministic error and change nothing', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE old(x)']);
@@ -182,7 +182,7 @@ test('what is wrong with chunks is said alike everywhere, and changes nothing', 
   assert.equal(applySteps(writer, [first, first]), done);
   assert.match(applySteps(writer, [end]), /a chunk is missing/);
   assert.match(applySteps(writer, stepsOf(bytes, 2).slice(0, 1)), /another load is under way/);
-  // One chunk is another one than the digest says.
+  // One chunk does not match the digest.
   const wrong = Buffer.from(bytes);
   wrong[bytes.length - 1] = 1 ^ (wrong[bytes.length - 1] ?? 0);
   const mixed = [...stepsOf(wrong).slice(1, -1), end];
@@ -192,7 +192,7 @@ test('what is wrong with chunks is said alike everywhere, and changes nothing', 
   const another = stepsOf(bytes, 2);
   assert.equal(applySteps(writer, another, later), done);
   assert.match(tables(writer), /people/);
-  // Asked again: it was done, and is not done twice.
+  // A repeated step has no effect.
   executed(writer, ['DROP VIEW names']);
   assert.equal(applySteps(writer, another.slice(-1), later), done);
   assert.doesNotMatch(tables(writer), /names/);

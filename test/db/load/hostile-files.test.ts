@@ -1,5 +1,5 @@
-// Database files made to harm: each is refused with its reason before anything is replicated, and
-// when one gets into the log all the same, every replica refuses it alike and keeps what it has.
+// Malicious database files are refused before replication. If one reaches the log anyway, every
+// replica refuses it and keeps its data.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +21,7 @@ const crafted = (make: string, changes: string) => (database: Database.Database)
 const insertInto = (type: string, name: string, table: string, sql: string): string =>
   `INSERT INTO sqlite_schema VALUES ('${type}', '${name}', '${table}', 0, '${sql.replaceAll("'", "''")}')`;
 
-/** What is made, and what the refusal must say. */
+/** Each file, and its expected refusal. */
 const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>[1], RegExp]>> = {
   'a trigger that loads an extension': [
     "CREATE TABLE t(a); CREATE TRIGGER x AFTER INSERT ON t BEGIN SELECT load_extension('x'); END",
@@ -238,7 +238,7 @@ const refusalOf = (context: TestContext, path: string): string => {
 };
 
 for (const [what, [make, reason]] of Object.entries(hostile)) {
-  test(`LOAD-05 ${what} is refused before anything is replicated, and alike when it is`, (t) => {
+  test(`LOAD-05 ${what} is refused both before and after replication`, (t) => {
     const path = fileOf(t, make);
     const bytes = readFileSync(path);
     assert.match(refusalOf(t, path), reason);
@@ -266,14 +266,14 @@ const sound = (t: TestContext): Buffer =>
     ),
   );
 
-test('LOAD-01 a file that is cut off, at any page, is refused', (t) => {
+test('LOAD-01 a file truncated at any page is refused', (t) => {
   const bytes = sound(t);
   for (const length of [0, 15, 99, 100, 4095, 4096, 8192, bytes.length - 4096, bytes.length - 1]) {
     assert.match(refusalOf(t, fileWith(t, bytes.subarray(0, length))), /refused/, `${length}`);
   }
 });
 
-test('LOAD-02 LOAD-04 another magic, page sizes that are none and huge claims are refused', (t) => {
+test('LOAD-02 LOAD-04 a wrong magic, page size or page count is refused', (t) => {
   const bytes = sound(t);
   const changed = (at: number, ...values: number[]): string => {
     const copy = Buffer.from(bytes);
@@ -294,7 +294,7 @@ test('LOAD-02 LOAD-04 another magic, page sizes that are none and huge claims ar
   }
 });
 
-test('LOAD-05 damaged pages are refused, or the file is sound all the same', (t) => {
+test('LOAD-05 a file with modified pages is refused unless it is still valid', (t) => {
   const bytes = sound(t);
   let refused = 0;
   for (let at = 100; at < bytes.length; at += 997) {
@@ -309,7 +309,7 @@ test('LOAD-05 damaged pages are refused, or the file is sound all the same', (t)
   assert.ok(refused > 3);
 });
 
-test('LOAD-03 a file that says WAL is taken as it is; other page sizes become ours', (t) => {
+test('LOAD-03 a file in WAL mode is accepted, and other page sizes are converted', (t) => {
   const path = fileOf(t, (database) => {
     database.pragma('page_size = 512');
     database.pragma('auto_vacuum = FULL');
@@ -334,7 +334,7 @@ test('LOAD-03 a file that says WAL is taken as it is; other page sizes become ou
   }
 });
 
-test("LOAD-06 statistics and tables under this program's prefix stay behind, with every trace", (t) => {
+test('LOAD-06 statistics and internal tables are removed without a trace', (t) => {
   const path = fileOf(
     t,
     "CREATE TABLE t(a); CREATE INDEX i ON t(a); INSERT INTO t VALUES (1); ANALYZE; CREATE TABLE _stockade_secret(x); INSERT INTO _stockade_secret VALUES ('of another cluster'); CREATE INDEX _stockade_i ON _stockade_secret(x)",
@@ -349,7 +349,7 @@ test("LOAD-06 statistics and tables under this program's prefix stay behind, wit
   ]);
 });
 
-test('shadow tables as older versions of SQLite and other tools write them are taken', (t) => {
+test('shadow tables from older SQLite versions and other tools are accepted', (t) => {
   const path = fileOf(
     t,
     crafted(
@@ -365,8 +365,8 @@ test('shadow tables as older versions of SQLite and other tools write them are t
   assert.equal(refusalOf(t, path), 'taken');
 });
 
-test('a full-text index of many empty levels, as older versions leave it, is taken', (t) => {
-  // 1,158 levels without a segment, behind the cookie; then the count of writes.
+test('a full-text index with many empty levels from an older SQLite is accepted', (t) => {
+  // The cookie, 1,158 empty levels, then the write counter.
   const structure = `x'0000000089060000${'0000'.repeat(1158)}'`;
   const make = `CREATE VIRTUAL TABLE f USING fts5(a); UPDATE f_data SET block = ${structure} WHERE id = 10`;
   assert.equal(refusalOf(t, fileOf(t, make)), 'taken');

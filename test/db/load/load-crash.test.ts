@@ -1,6 +1,5 @@
-// The last step of a load is killed before each of its changes to the disk, one after the other,
-// with SIGKILL. The next writer finds the old database or the new one, each whole; applied again,
-// the step ends where it would have, and nothing is left lying about.
+// Kills the last step of a load before each of its disk operations. The next writer must find the
+// old or the new database intact, finish the step, and leave no temporary files.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { cpSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,12 +10,12 @@ import { openReader } from '#db/reader/sqlite-reader.ts';
 import { effects, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, converted, fileOf, stepEntry, stepsOf } from './support.ts';
 
-// Directories that are copied are nobody else's either.
+// Copied directories must be private too.
 process.umask(0o077);
 
 const program = fileURLToPath(new URL('./load-crash-main.ts', import.meta.url));
 
-/** Runs the program; which change it was killed before, or `applied`. */
+/** Returns the operation before which the program was killed, or `applied`. */
 const applyUntil = (words: readonly string[]): Promise<string> =>
   new Promise((resolve, reject) => {
     const child = spawn(

@@ -32,7 +32,7 @@ const within = <Result>(path: string, work: (engine: Engine) => Result): Result 
 const dumpOf = (engine: Engine): string => [...dumpSql(engine, [])].join('');
 const rowsOf = (engine: Engine, text: string) => engine.prepare(text).all(noBindings, true);
 
-/** As the server takes it in. */
+/** Processes a script as the server does. */
 const converted = (path: string): string => {
   convertFile(path, `${path}.converted`, systemFiles);
   return `${path}.converted`;
@@ -71,14 +71,14 @@ const assertWhole = (path: string): void =>
     assert.deepEqual(rowsOf(engine, 'SELECT seq FROM sqlite_sequence'), [[9n]]);
   });
 
-test('a dump of our own gives the same database, wherever its bytes are cut', () => {
+test('a dump reproduces the database for any chunk size', () => {
   assertWhole(built(own));
   for (const chunkBytes of [1, 2, 3, 5, 7, 64]) {
     assert.equal(within(built(own, chunkBytes), dumpOf), own, `chunks of ${chunkBytes}`);
   }
 });
 
-test('a first chunk that ends at any byte of a string, a comment or a trigger ends no statement', () => {
+test('a chunk boundary inside a string, comment or trigger does not end the statement', () => {
   const dump = `BEGIN;CREATE TABLE t(a);-- ;\n/* ; */INSERT INTO t VALUES('😀'';'),(x'3b');
     CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT 1; SELECT 2; END;COMMIT`;
   const whole = within(built(dump), dumpOf);
@@ -94,7 +94,7 @@ const foreignDump = (engine: Engine, writer: 'rqlite' | 'sqlite3' | 'vacuumed'):
   const objects = objectsOf(engine);
   const tables = objects.filter(({ type }) => type === 'table');
   tables.sort((left, right) => (left.name < right.name ? -1 : 1));
-  // VACUUM leaves a virtual table behind its shadow tables.
+  // VACUUM orders a virtual table after its shadow tables.
   if (writer === 'vacuumed') tables.reverse();
   const lines = tables.flatMap(({ name, sql }) => {
     if (writer !== 'rqlite' && sql.startsWith('CREATE VIRTUAL')) {
@@ -167,7 +167,7 @@ test('a dump that is cut off anywhere before its COMMIT is refused', () => {
   }
 });
 
-test('a statement that fails is named by the line in which it begins, behind texts of many lines', () => {
+test('an error names the first line of its statement, also after multi-line strings', () => {
   const dump = `BEGIN;\nCREATE TABLE t(a UNIQUE);\nINSERT INTO t VALUES('\n\n');\n-- c\n
     INSERT INTO t VALUES('\n\n');\nCOMMIT;`;
   for (const bytes of [1, 7, 1000]) assert.throws(() => built(dump, bytes), refusal(8, /UNIQUE/));
@@ -175,7 +175,7 @@ test('a statement that fails is named by the line in which it begins, behind tex
   assert.throws(() => built(latin, 1), refusal(2, /UTF-8/));
 });
 
-test('a BLOB that no request could carry is taken', () => {
+test('a BLOB larger than the request limit is loaded', () => {
   const dump = (values: string): string =>
     `BEGIN; CREATE TABLE t(a);\nINSERT INTO t VALUES(${values});\nCOMMIT;`;
   const path = built(dump(`X'${'AB'.repeat(8_000_000)}'`));

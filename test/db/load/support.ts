@@ -1,4 +1,4 @@
-// What tests of loads share: database files of somebody else, and the entries that bring them.
+// Helpers for load tests: external database files, and the entries that load them.
 
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -29,7 +29,7 @@ export const fileOf = (
   return path;
 };
 
-/** What the product makes of a file before it is replicated. */
+/** Converts a file as the server does before replication. */
 export const converted = (context: Ending, path: string): Buffer => {
   const made = join(temporaryDirectory(context), 'made.sqlite');
   convertFile(path, made, systemFiles);
@@ -43,7 +43,7 @@ export const fileWith = (context: Ending, bytes: Uint8Array): string => {
   return path;
 };
 
-/** An id that says which load. */
+/** A load id. */
 export const idOf = (number: number): Buffer => Buffer.alloc(16, number);
 
 const who = { user: 'ada', requestId: 'r' };
@@ -73,7 +73,7 @@ export const stepEntry = (
   render: 1,
 });
 
-/** Applies steps one by one; what the last of them came to. */
+/** Applies steps one by one, and returns the last outcome. */
 export const applySteps = (writer: Writer, steps: readonly LoadStep[], timeMs?: number): string => {
   let last = '';
   for (const step of steps) {

@@ -1,5 +1,5 @@
-// Snapshots with real databases: what one holds, that making it stops nobody, and that whatever is
-// wrong with one leaves the old state as it was and nothing else on the disk.
+// Creating and receiving snapshots of real databases. An invalid snapshot must leave the old state
+// intact and no files behind.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { copyFileSync, readFileSync, statfsSync } from 'node:fs';
@@ -50,7 +50,7 @@ const select = (directory: string, sql: string): readonly unknown[] => {
   }
 };
 
-test('a snapshot that was taken in and made current holds what its origin held, rowids included', async (t) => {
+test('an installed snapshot has the content and rowids of its source', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   const writer = filledWriter(t, origin, rows);
   const snapshot = await snapshotOf(t, origin);
@@ -78,7 +78,7 @@ test('a snapshot that was taken in and made current holds what its origin held, 
   });
 });
 
-test('a node that took a snapshot in knows what was sent before: a repetition applies nothing there', async (t) => {
+test('a snapshot includes the idempotency keys', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   const writer = filledWriter(t, origin, rows);
   const insert: Written = ['INSERT INTO names VALUES (?) RETURNING rowid', 'once'];
@@ -93,7 +93,7 @@ test('a node that took a snapshot in knows what was sent before: a repetition ap
   assert.equal(resultsText(execute(adopted, [insert], { key: 'k2' })).includes('52'), true);
 });
 
-test('what is written while a snapshot is made is not in it, and the writer does not wait for it', async (t) => {
+test('concurrent writes are neither blocked by a snapshot nor included in it', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = filledWriter(t, directory, [
     'CREATE TABLE bulk (id INTEGER PRIMARY KEY, data BLOB)',
@@ -119,7 +119,7 @@ test('what is written while a snapshot is made is not in it, and the writer does
   assert.ok(offer.index >= before && offer.index < writer.state.appliedIndex, `${offer.index}`);
 });
 
-test('a schema of everything that users may make passes the check of a snapshot', async (t) => {
+test('every kind of schema object passes snapshot validation', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, [
     "CREATE TABLE a (id INTEGER PRIMARY KEY AUTOINCREMENT, x TEXT NOT NULL DEFAULT (datetime('now')), y INT CHECK (y > 0), z GENERATED ALWAYS AS (y * 2) STORED)",
@@ -285,7 +285,7 @@ const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }
   assert.match(refusal, reason);
   assert.deepEqual(leftIn(follower), { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] });
   assert.deepEqual(readFileSync(currentDatabaseFiles(follower, systemFiles).database), before);
-  // And the next good one is taken.
+  // A valid snapshot is still accepted.
   assert.equal(await refusalOf(take(follower, snapshot.offer, bytesOf(snapshot))), 'taken');
 };
 
@@ -294,7 +294,7 @@ for (const [what, spoiltSnapshot] of Object.entries(spoilt)) {
     unchanged(t, spoiltSnapshot));
 }
 
-test('what an earlier version let users make passes the check of a snapshot', async (t) => {
+test('a schema that an earlier version allowed passes snapshot validation', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, [
     'CREATE TABLE docs(a)',
@@ -308,7 +308,7 @@ test('what an earlier version let users make passes the check of a snapshot', as
   assert.equal(await refusalOf(take(follower, snapshot.offer, bytesOf(snapshot))), 'taken');
 });
 
-test('a snapshot that is given up half way leaves nothing, one that is discarded neither', async (t) => {
+test('an aborted or discarded snapshot leaves no files', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, rows).close();
   filledWriter(t, follower).close();
@@ -326,7 +326,7 @@ test('a snapshot that is given up half way leaves nothing, one that is discarded
   assert.deepEqual(leftIn(follower), { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] });
 });
 
-test('no snapshot is made where the disk has no room for it', async (t) => {
+test('no snapshot is created without enough disk space', async (t) => {
   const directory = temporaryDirectory(t);
   filledWriter(t, directory, rows).close();
   const { bsize } = statfsSync(directory);
@@ -345,7 +345,7 @@ test('a database of another cluster is not opened', (t) => {
   assert.throws(() => writerIn(t, other, { cluster: 'f'.repeat(32) }), /another cluster/);
 });
 
-test('nothing tidies a snapshot away between its check and the decision on it', async (t) => {
+test('cleanup keeps a validated snapshot that awaits installation', async (t) => {
   const [origin, dataDirectory] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, []);
   const snapshot = await snapshotOf(t, origin);
@@ -363,7 +363,7 @@ test('nothing tidies a snapshot away between its check and the decision on it', 
   assert.equal(writer.reap().generations, 1);
 });
 
-test('the check of a snapshot computes no virtual column: a user could make that take days', async (t) => {
+test('snapshot validation does not evaluate virtual columns', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, [
     `CREATE TABLE t AS WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 99999)
@@ -378,7 +378,7 @@ test('the check of a snapshot computes no virtual column: a user could make that
   );
 });
 
-test('a database that a snapshot replaces because it differed is put aside, where there is room', async (t) => {
+test('a diverged database is kept after its replacement if disk space allows', async (t) => {
   const origin = temporaryDirectory(t);
   filledWriter(t, origin, rows);
   const snapshot = await snapshotOf(t, origin);

@@ -1,5 +1,4 @@
-// What the tests of snapshots share: directories with a database in use, snapshots of them, and
-// what lies on the disk afterwards.
+// Helpers for snapshot tests.
 
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
@@ -72,7 +71,7 @@ export const bytesOf = (snapshot: MadeSnapshot): Buffer => {
   return bytes;
 };
 
-/** Takes a snapshot in, in chunks that do not divide it evenly. */
+/** Receives a snapshot in chunks that do not divide it evenly. */
 export const take = async (
   dataDirectory: string,
   offer: SnapshotOffer,
@@ -86,7 +85,7 @@ export const take = async (
   return taken;
 };
 
-/** The reason why taking it is refused. */
+/** The reason why receiving a snapshot fails. */
 export const refusalOf = async (taking: Promise<unknown>): Promise<string> => {
   try {
     await taking;
@@ -97,7 +96,7 @@ export const refusalOf = async (taking: Promise<unknown>): Promise<string> => {
   return 'taken';
 };
 
-/** What lies in the directories that snapshots pass through. */
+/** The files in the directories that snapshots pass through. */
 export const leftIn = (dataDirectory: string): Readonly<Record<string, readonly string[]>> => {
   const list = (name: string): readonly string[] => {
     const path = join(dataDirectory, name);

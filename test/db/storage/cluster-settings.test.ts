@@ -1,4 +1,4 @@
-// Settings of the cluster: recorded in every database, the same on every node or no node at all.
+// Cluster settings are stored in every database, and a node that disagrees does not start.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { settingsIn, withSettings } from '#db/storage/cluster-settings.ts';
@@ -40,7 +40,7 @@ const invalid = (error: unknown): boolean =>
 
 const tables = ['CREATE TABLE p(id INTEGER PRIMARY KEY)', 'CREATE TABLE c(p REFERENCES p(id))'];
 
-test('settings travel beside the members and stay with them when these change', () => {
+test('settings survive a membership change', () => {
   assert.deepEqual(settingsIn(enforcing), { foreignKeys: true });
   assert.deepEqual(settingsIn(withSettings(members, { foreignKeys: false })), {
     foreignKeys: false,
@@ -52,7 +52,7 @@ test('settings travel beside the members and stay with them when these change', 
   assert.deepEqual(settingsIn(changed), { foreignKeys: true });
 });
 
-test('a node that is configured differently applies nothing of its cluster; once it agrees it does', (t) => {
+test('a node applies nothing until its settings match those of the cluster', (t) => {
   const directory = temporaryDirectory(t);
   const wrong = writerIn(t, directory, { foreignKeys: false });
   assert.throws(() => wrong.apply([configuration(1, enforcing)]), invalid);
@@ -64,7 +64,7 @@ test('a node that is configured differently applies nothing of its cluster; once
   assert.match(executed(right, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
 });
 
-test('a database keeps the settings of its cluster: another configuration is refused, none follows it', (t) => {
+test('stored settings are the default, and a conflicting configuration is refused', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory, { foreignKeys: true });
   first.apply([configuration(1, enforcing)]);
@@ -77,7 +77,7 @@ test('a database keeps the settings of its cluster: another configuration is ref
   assert.match(executed(following, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
 });
 
-test('settings of a version that is not known here stop the writer before it applies them', (t) => {
+test('an unknown settings version stops the writer before it applies the entry', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   // Field 3 with the message { 1: 2 }: version 2.
   const unknown = Buffer.concat([members, Buffer.from([0x1a, 2, 0x08, 2])]);
@@ -87,7 +87,7 @@ test('settings of a version that is not known here stop the writer before it app
   );
 });
 
-test('a node whose log says that it is configured differently ends: no writer is started again', async (t) => {
+test('a settings mismatch stops the node instead of restarting the writer', async (t) => {
   const { supervisor, writer } = await WriterSupervisor.open(
     { directory: temporaryDirectory(t), cluster: 'c', foreignKeys: false, changeBytes: 0 },
     createLogger('silent', 'json', { node: 'n', part: 'writer' }),

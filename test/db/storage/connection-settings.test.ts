@@ -1,4 +1,4 @@
-// The settings of connections: none is taken for granted.
+// The SQLite version and every connection setting are verified.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
@@ -23,7 +23,7 @@ test('an SQLite whose write-ahead log can corrupt data is refused, newer ones ar
   }
 });
 
-test('a setting that SQLite does not take is an error, whoever would go on without it', () => {
+test('a setting that SQLite ignores is an error', () => {
   const engine = engineOf('3.54.1');
   // A database in memory has no write-ahead log.
   assert.throws(() => applySettings(engine, writerSettings), {

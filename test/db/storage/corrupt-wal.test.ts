@@ -8,7 +8,7 @@ import { effects, executed, temporaryDirectory, writerIn } from '#test/db/suppor
 
 process.umask(0o077);
 
-test('damage among the frames that were written back refuses the start; behind them it is an end', (t) => {
+test('a corrupt checkpointed frame prevents startup; a later one ends the WAL', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   for (const name of 'abcd') executed(writer, [`CREATE TABLE ${name} AS SELECT 1`]);

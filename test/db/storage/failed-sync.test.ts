@@ -1,6 +1,5 @@
-// A sync of the write-ahead log that failed: the kernel reports it once and keeps what it could not
-// write in memory as if it had been written, so the next sync succeeds and proves nothing. What is
-// on the disk then is reckoned page by page, and a power cut leaves exactly that.
+// After a failed sync the kernel marks unwritten pages as clean, so the next sync succeeds without
+// writing them. These tests track page by page what a power failure would then leave.
 import assert from 'node:assert/strict';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -13,15 +12,15 @@ import { directoryWith, filesOf } from './power-cut-files.ts';
 
 const pageBytes = 4096;
 
-/** The disk beneath the write-ahead log of a directory, whose syncs may fail. */
+/** Models the disk under a WAL whose syncs may fail. */
 class ForgetfulDisk {
   directory: string;
   fails = false;
   /** What a power cut would leave. */
   durable: Buffer = Buffer.alloc(0);
-  /** What the kernel takes for written although it is not, since a sync failed. */
+  /** Content that a failed sync left unwritten but marked as clean. */
   #forgotten: Buffer = Buffer.alloc(0);
-  /** Pages that were written again since, with what they held. */
+  /** Pages rewritten since the failure. */
   readonly #again = new Set<number>();
 
   constructor(directory: string) {
@@ -64,7 +63,7 @@ class ForgetfulDisk {
   }
 }
 
-test('what a writer reports as durable is so, although a sync of the writer before it has failed', (t) => {
+test('the durable index is correct after a failed sync in the previous writer', (t) => {
   const disk = new ForgetfulDisk(temporaryDirectory(t));
   const first = writerIn(t, disk.directory, { files: disk.files });
   first.apply(countedEntries(1, 20));
@@ -74,7 +73,7 @@ test('what a writer reports as durable is so, although a sync of the writer befo
   assert.throws(() => first.durableIndex(), { code: 'EIO' });
   disk.fails = false;
 
-  // The process of the first ends without closing anything: the next one finds these files.
+  // The first writer dies without closing its files.
   disk.directory = directoryWith(t, filesOf(disk.directory));
   const second = writerIn(t, disk.directory, { files: disk.files });
   second.apply(countedEntries(61, 70));
@@ -90,7 +89,7 @@ test('what a writer reports as durable is so, although a sync of the writer befo
   content.close();
 });
 
-test('pages of a checkpoint that was half done are written back again by the next writer', (t) => {
+test('the next writer repeats a partial checkpoint', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory);
   const { database } = currentDatabaseFiles(directory, systemFiles);
@@ -103,14 +102,14 @@ test('pages of a checkpoint that was half done are written back again by the nex
   first.maintain();
   reader.exec('ROLLBACK');
   first.close();
-  // What a sync that failed leaves of them, once the kernel has let go of its copies.
+  // The pages after a failed sync, once the kernel has evicted its copies.
   assert.ok(statSync(database).size > 1_000_000);
   writeFileSync(database, readFileSync(database).fill(0, 200 * pageBytes, 210 * pageBytes));
   assert.equal(writerIn(t, directory).maintain(), true);
   assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
 });
 
-test('a page of the log that the kernel has let go of is not built on by the next writer', (t) => {
+test('the next writer does not rely on a WAL page that a failed sync lost', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory);
   const { database, writeAheadLog } = currentDatabaseFiles(directory, systemFiles);

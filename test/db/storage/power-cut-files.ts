@@ -1,5 +1,4 @@
-// What a power cut leaves of a real database: copies of its files in which everything behind the
-// last sync is there, is not, or is there in part.
+// Simulates a power failure by copying a database's files with unsynced writes partly lost.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -13,7 +12,7 @@ export interface Files {
   readonly writeAheadLog: Buffer;
 }
 
-/** Both as they are now. */
+/** Reads both files. */
 export const filesOf = (directory: string): Files => {
   const paths = currentDatabaseFiles(directory, systemFiles);
   return {
@@ -31,7 +30,7 @@ export const drawer = (seed: number): ((below: number) => number) => {
   };
 };
 
-/** The real disk, telling of each sync of the file at `path()`. */
+/** The real file system, with a callback for each sync of `path()`. */
 export const watchedFiles = (path: () => string, onSync: () => void): FileSystem => ({
   ...systemFiles,
   open: (opened, access) => {
@@ -47,12 +46,12 @@ export const watchedFiles = (path: () => string, onSync: () => void): FileSystem
 });
 
 const sectorBytes = 512;
-/** SQLite syncs the head of a WAL that begins again before it writes frames behind it. */
+/** SQLite syncs the header of a restarted WAL before it writes frames. */
 export const headBytes = 32;
 
-/** What is left of `now` when only `synced` was certain: each sector either of the two, cut off. */
+/** Takes each sector from either `synced` or `now`, and truncates the result. */
 export const survivor = (synced: Buffer, now: Buffer, draw: (below: number) => number): Buffer => {
-  // What was appended may be there in part; what was cut off (a WAL that begins again) may be back.
+  // An append may be partial, and a truncation may be lost.
   const shorter = Math.min(synced.length, now.length);
   const length = shorter + draw(Math.max(synced.length, now.length) - shorter + 1);
   const kept = Buffer.alloc(length);

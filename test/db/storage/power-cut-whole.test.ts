@@ -1,8 +1,7 @@
-// Log, database and its write-ahead log under one power cut, as a node has them: entries are
-// durable in the log before they are applied, and the log is trimmed behind what the database holds
-// durably. A cut at each sync: the start finds all that was acknowledged, without a hole.
+// Cuts the power to the Raft log, database and WAL together, at every sync. As in a node, entries
+// are durable before they are applied, and the log is compacted up to the durable index.
 //
-//   STOCKADE_POWER_CUT_BATCHES=1000    how many batches (40)
+// STOCKADE_POWER_CUT_BATCHES sets the number of batches (default 40).
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -28,10 +27,10 @@ import {
 
 const batches = Number(process.env['STOCKADE_POWER_CUT_BATCHES'] ?? 40);
 
-/** Several segments at any time, so that trims free some. */
+/** Small enough that compaction frees segments. */
 const segmentBytes = 6 * 1024;
 
-/** So often the write-ahead log is made large enough to be written back; that takes a while. */
+/** How often a checkpoint is forced, which is slow. */
 const batchesPerCheckpoint = 30;
 
 const loggedOf = ({ index, term: at, kind, data }: CommittedEntry): Entry => ({
@@ -45,12 +44,12 @@ interface Cut {
   readonly disk: SimulatedDisk;
   readonly files: Files;
   readonly acknowledged: number;
-  /** The outcome chain behind `acknowledged`, once it is known. */
+  /** The outcome chain after `acknowledged`, once it is known. */
   readonly chain: string | undefined;
   readonly seed: number;
 }
 
-/** Starts on what is left, as a node does; how many entries the database had lost. */
+/** Recovers as a node does. Returns how many entries the database had lost. */
 const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }: Cut): number => {
   const log = openOn(disk.cutPower(seededRandom(seed)), { segmentBytes });
   const { compactedIndex, lastIndex } = log.log.recovered;
@@ -85,7 +84,7 @@ const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }
   return lastIndex - appliedIndex;
 };
 
-/** Leaves nothing but a write-ahead log that is large enough to be written back. */
+/** Grows the WAL enough for a checkpoint, without changing the data. */
 const large = requestOf(1, ['INSERT INTO counted VALUES(0, zeroblob(34000000))'], {
   schemaIndex: 1,
 });
@@ -97,7 +96,7 @@ const chainNow = (directory: string): string => {
   return chain;
 };
 
-test('a cut of power at any sync of log and database loses nothing that was acknowledged', (t) => {
+test('a power failure at any sync loses no acknowledged write', (t) => {
   const directory = temporaryDirectory(t);
   const draw = drawer(23);
   let synced: Buffer = Buffer.alloc(0);
@@ -107,7 +106,7 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
       synced = filesOf(directory).writeAheadLog;
     },
   );
-  // No sync is added because this machine is slow.
+  // A slow machine must not cause extra syncs.
   const clock = { ...effects.clock, monotonicMs: () => 1 };
   const writer: Writer = writerIn(t, directory, { files, clock });
   const other = temporaryDirectory(t);
@@ -141,7 +140,7 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
       const before = filesOf(directory);
       writer.maintain();
       checkpoints += 1;
-      // SQLite syncs the write-ahead log before it writes pages back, and those before it goes on.
+      // SQLite syncs the WAL before a checkpoint, and the database after it.
       const { database, writeAheadLog } = filesOf(directory);
       const half = { ...before, database: survivor(before.database, database, draw) };
       synced = before.writeAheadLog;

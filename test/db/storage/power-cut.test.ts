@@ -1,5 +1,4 @@
-// Power cuts, by what a disk may keep: of everything written since the last sync any sectors, of
-// the WAL at least what was synced. Such files are made from copies of real ones, and opened.
+// Opens copies of a real database in which any sector written since the last sync may be lost.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -23,7 +22,7 @@ import {
   watchedFiles,
 } from './power-cut-files.ts';
 
-/** Starts on what is left, applies the rest of the log: all as if nothing had happened. */
+/** Recovers, applies the rest of the log, and checks the result. */
 const assertRecovers = (
   t: TestContext,
   files: Files,
@@ -90,14 +89,14 @@ test('after a power cut the database is a prefix that holds at least what durabl
   t.diagnostic(`entries lost in the cuts: ${losses.join(' ')}`);
 });
 
-/** Makes the WAL large enough for `maintain` to write it back. */
+/** Grows the WAL enough for `maintain` to checkpoint it. */
 const fillWriteAheadLog = (writer: Writer): void => {
   const { appliedIndex } = writer.state;
   const text = 'INSERT INTO filling VALUES(zeroblob(34000000))';
   writer.apply([commandEntry(appliedIndex + 1, [text, 'DELETE FROM filling'], { schemaIndex: 1 })]);
 };
 
-test('a power cut while a large WAL is written back, and behind it, loses nothing that was durable', (t) => {
+test('a power failure during or after a checkpoint loses nothing durable', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   const draw = drawer(11);
@@ -110,7 +109,7 @@ test('a power cut while a large WAL is written back, and behind it, loses nothin
     writer.apply(entries);
   };
   insert(3);
-  // SQLite syncs the WAL before it writes pages back, and the database before the WAL is reused.
+  // SQLite syncs the WAL before a checkpoint, and the database before the WAL is reused.
   const before = filesOf(directory);
   writer.maintain();
   const after = filesOf(directory);

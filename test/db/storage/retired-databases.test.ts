@@ -1,5 +1,4 @@
-// The large file of a generation that is not in use any more goes a step at a time, and never from
-// under somebody who reads it.
+// A large retired database is freed gradually, and never truncated while it has a reader.
 import assert from 'node:assert/strict';
 import { linkSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +20,7 @@ import {
 const mib = 2 ** 20;
 const wholeValue = ['SELECT length(hex(b)), count(*) FROM t'];
 
-/** A writer with 20 MB in a generation that `replace` retires, on a clock that stands. */
+/** A writer with a manual clock, and 20 MB in a generation that `replace` retires. */
 const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
   const directory = temporaryDirectory(t);
   const cuts: number[] = [];
@@ -70,7 +69,7 @@ const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
 const tidy = ['CURRENT', 'v2t1'];
 const retired = ['CURRENT', 'retired-00000001', 'v2t1'];
 
-test('it is cut by 4 MiB at a time, when the last reader has left, by the next writer too', (t) => {
+test('a retired file shrinks by 4 MiB per step after its last reader, across writer restarts', (t) => {
   const database = largeDatabase(t);
   const reader = openReader({ dataDirectory: database.directory, ...effects });
   database.replace();
@@ -87,7 +86,7 @@ test('it is cut by 4 MiB at a time, when the last reader has left, by the next w
   assert.equal(database.cuts.length, 4);
 });
 
-test('for a reader that stays it loses its name only', (t) => {
+test('a retired file with a long-lived reader is only unlinked', (t) => {
   const database = largeDatabase(t);
   const reader = openReader({ dataDirectory: database.directory, ...effects });
   t.after(() => reader.close());
@@ -97,7 +96,7 @@ test('for a reader that stays it loses its name only', (t) => {
   assert.match(queried(reader, wholeValue), /\[\[40000000,1\]\]/);
 });
 
-test('a file that somebody has given a second name stays whole', (t) => {
+test('a retired file with a hard link is not truncated', (t) => {
   const database = largeDatabase(t);
   const kept = join(database.directory, 'kept');
   linkSync(currentDatabaseFiles(database.directory, effects.files).database, kept);
@@ -107,14 +106,14 @@ test('a file that somebody has given a second name stays whole', (t) => {
   assert.ok(statSync(kept).size > 20_000_000);
 });
 
-test('on a disk that is short of room it goes at once', (t) => {
+test('a retired file is removed at once if disk space is low', (t) => {
   const database = largeDatabase(t, { space: () => ({ freeBytes: 2 ** 37, totalBytes: 2 ** 40 }) });
   database.replace();
   database.pass(1);
   assert.deepEqual([database.names(), database.cuts], [tidy, []]);
 });
 
-test('one that cannot be removed stops no writer', (t) => {
+test('an undeletable retired file does not stop the writer', (t) => {
   const database = largeDatabase(t, {
     remove: (path) => {
       if (path.includes('retired-')) throw Object.assign(new Error('no'), { code: 'EPERM' });
@@ -126,7 +125,7 @@ test('one that cannot be removed stops no writer', (t) => {
   assert.deepEqual([database.names(), database.cuts], [retired, []]);
 });
 
-test('where CURRENT is lost no empty database is put beside the one that there is', (t) => {
+test('a missing CURRENT does not create an empty database next to the existing one', (t) => {
   const database = largeDatabase(t);
   database.replace();
   rmSync(join(generationsDirectory(database.directory), 'CURRENT'));

@@ -1,4 +1,4 @@
-// A database file that has lost its end is not built on; one that a checkpoint left so is.
+// A truncated database file is refused, unless an interrupted checkpoint explains it.
 import assert from 'node:assert/strict';
 import { copyFileSync, renameSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +21,7 @@ test('a file that ends within a page is refused as damaged', (t) => {
   assert.throws(() => writerIn(t, directory), damaged(/ends within page \d+ \(SQLITE_CORRUPT\)/));
 });
 
-test('one whose last page is still in the write-ahead log opens, with all of it', (t) => {
+test('a file whose partial last page is in the WAL opens without loss', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, writes);
@@ -34,7 +34,7 @@ test('one whose last page is still in the write-ahead log opens, with all of it'
   assert.ok(queried(readerIn(t, directory), ['SELECT a FROM t']).includes(`"${value}"`));
 });
 
-test('a snapshot or a load whose file is empty is refused, not filled again', (t) => {
+test('an empty file from a snapshot or a load is refused', (t) => {
   const directory = temporaryDirectory(t);
   writerIn(t, directory).close();
   renameSync(join(directory, 'db', '00000001'), join(directory, 'db', 'l5t2'));

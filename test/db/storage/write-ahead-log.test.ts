@@ -1,4 +1,4 @@
-// When a writer writes its write-ahead log back, on real SQLite.
+// When the writer checkpoints and syncs its WAL.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { statSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { effects, executed, temporaryDirectory, writerIn } from '#test/db/suppor
 const databaseIn = (directory: string): string =>
   currentDatabaseFiles(directory, effects.files).database;
 
-test('a large WAL is written back between batches, a small one is left', (t) => {
+test('only a large WAL is checkpointed between batches', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   const pages = (): number => statSync(databaseIn(directory)).size;
@@ -25,7 +25,7 @@ test('a large WAL is written back between batches, a small one is left', (t) => 
   assert.ok(pages() > 40_000_000);
 });
 
-test('a WAL that was written back begins again, and the batches behind it cost no checkpoint', (t) => {
+test('a checkpointed WAL restarts, so later batches need no checkpoint', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(zeroblob(40000000))']);
@@ -41,7 +41,7 @@ test('a WAL that was written back begins again, and the batches behind it cost n
   assert.equal(statSync(databaseIn(directory)).mtimeMs, mtimeMs);
 });
 
-test('a WAL that a reader held up is written back when that is gone, without another write', (t) => {
+test('a blocked checkpoint is retried when the reader ends, without another write', (t) => {
   const directory = temporaryDirectory(t);
   let nowMs = 0;
   const writer = writerIn(t, directory, { clock: { ...effects.clock, monotonicMs: () => nowMs } });
@@ -61,7 +61,7 @@ test('a WAL that a reader held up is written back when that is gone, without ano
   assert.ok(statSync(`${databaseIn(directory)}-wal`).size < 1024 * 1024);
 });
 
-test('batches that are each larger than a WAL may be leave none that grows', (t) => {
+test('the WAL stays bounded when every batch exceeds the threshold', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
@@ -74,13 +74,13 @@ test('batches that are each larger than a WAL may be leave none that grows', (t)
   }
 });
 
-test('changes of the first batch behind a write-back are found behind a crash', (t) => {
+test('changes of the first batch after a checkpoint are captured after a crash', (t) => {
   const directory = temporaryDirectory(t);
   const changes = { keptBytes: 1e8, onProblem: assert.ifError };
   const writer = openWriter({ dataDirectory: directory, ...effects, changes });
   executed(writer, ['CREATE TABLE t(a)']);
   while (!writer.maintain()) executed(writer, ['INSERT INTO t VALUES(zeroblob(500000))']);
-  // What a crash leaves: the database with the batch, the store of changes without.
+  // The crash leaves the batch in the database but not in the change store.
   const left = temporaryDirectory(t);
   const copy = (name: string): unknown => execFileSync('cp', ['-a', join(directory, name), left]);
   copy('changes');
@@ -93,7 +93,7 @@ test('changes of the first batch behind a write-back are found behind a crash', 
   assert.deepEqual([captured?.gaps, captured?.storedIndex], [0, appliedIndex]);
 });
 
-test('a batch that took more than a second is synced before it is answered', (t) => {
+test('a batch that took more than a second is synced before the response', (t) => {
   const time = { nowMs: 0, stepMs: 0 };
   let syncs = 0;
   const open: typeof effects.files.open = (path, how) => {

@@ -1,5 +1,5 @@
-// A log whose entries count how often they were applied, for tests that kill: what is applied twice
-// or not at all shows in the rows, and in the outcome chain beside that of an undisturbed writer.
+// A log for crash tests. An entry that is skipped or applied twice shows in the rows and in the
+// outcome chain.
 import assert from 'node:assert/strict';
 import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -23,7 +23,7 @@ export const countedEntry = (index: number): CommittedEntry => {
 export const countedEntries = (from: number, through: number): CommittedEntry[] =>
   Array.from({ length: through - from + 1 }, (_, at) => countedEntry(from + at));
 
-/** Opens the current database of a directory for looking at it, as no writer does. */
+/** Opens the current database for inspection, bypassing the writer. */
 export const lookInto = (directory: string): Database.Database =>
   new Database(currentDatabaseFiles(directory, systemFiles).database, { readonly: true });
 

@@ -38,7 +38,7 @@ for (const [name, schema] of [
     ],
   ],
 ] as const) {
-  test(`they are those of the statement before, ${name}`, (t) => {
+  test(`the counters reflect the previous statement, ${name}`, (t) => {
     const directory = temporaryDirectory(t);
     const writer = writerIn(t, directory, { foreignKeys: true });
     executed(writer, schema);

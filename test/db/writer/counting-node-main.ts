@@ -1,5 +1,5 @@
-// Stands for a node: starts a writer process and sends it entries of the counted log in several
-// frames, then says so with the writer's process id. It is killed by the test.
+// A minimal node for the test to kill. It starts a writer process, sends it the counted log in
+// several frames, and reports the writer's process id.
 import { createLogger } from '#telemetry/logger.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 import { countedEntries } from './counted-log.ts';
@@ -19,7 +19,7 @@ for (let at = 0; at < frames; at++) {
   const from = first + at * entriesPerFrame;
   writer.apply(countedEntries(from, from + entriesPerFrame - 1), () => undefined);
 }
-// Behind the turn in which the frames leave for the pipe.
+// Wait until the frames have been written to the pipe.
 setImmediate(() => {
   setImmediate(() => process.stdout.write(`${JSON.stringify({ pid: writer.pid, first })}\n`));
 });

@@ -1,4 +1,4 @@
-// What a statement that fails leaves behind without `transaction`: the same as in plain SQLite.
+// Without `transaction`, a failed statement has the same effect as in plain SQLite.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
@@ -38,7 +38,7 @@ for (const [where, schema] of [
     [...filled('STRICT'), 'CREATE TABLE r(a UNIQUE ON CONFLICT ROLLBACK)'],
   ],
 ] as const) {
-  test(`a statement that fails midway leaves what it does in SQLite, ${where}`, (t) => {
+  test(`a statement that fails midway has the same effect as in SQLite, ${where}`, (t) => {
     const directory = temporaryDirectory(t);
     const writer = writerIn(t, directory);
     executed(writer, schema);
@@ -55,7 +55,7 @@ for (const [where, schema] of [
   });
 }
 
-test('only what changes one row, and can fail at nothing behind that, goes without a savepoint', (t) => {
+test('only a single-row change that cannot fail after writing skips the savepoint', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   t.after(() => engine.close());
   engine.execute(`${filled('STRICT').join(';')};
@@ -77,7 +77,7 @@ test('only what changes one row, and can fail at nothing behind that, goes witho
   }
 });
 
-test('no statement can tell how often it has run', (t) => {
+test('results do not depend on how often a statement has run', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, filled('STRICT'));

@@ -1,8 +1,9 @@
-// Writes that passed the guard and then stopped all writers, or made replicas differ.
+// Regression tests for writes that passed the authorizer, then stopped or diverged replicas.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import {
+  authorization,
   commandEntry,
   entryTimeMs,
   execute,
@@ -10,7 +11,6 @@ import {
   queried,
   readerIn,
   temporaryDirectory,
-  authorization,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -23,7 +23,7 @@ const opened = (t: TestContext) => {
 
 const withParameter = 'CREATE VIRTUAL TABLE r USING rtree(id, a, b ?)';
 
-test('they are refused', (t) => {
+test('hostile writes are refused', (t) => {
   const { reader } = opened(t);
   for (const text of [
     withParameter,
@@ -52,7 +52,7 @@ test('they are refused', (t) => {
   }
 });
 
-test('their honest kin are not', (t) => {
+test('similar harmless writes are accepted', (t) => {
   const { reader } = opened(t);
   for (const text of [
     "INSERT INTO f(f, rank) VALUES ('pgsz', 8192)",
@@ -78,7 +78,7 @@ test('a parameter that SQLite does not count is an error', (t) => {
   assert.match(executed(opened(t).writer, [[withParameter, 1n]]), /Too many parameter values/);
 });
 
-test('an error is short, whatever it names', (t) => {
+test('an error message is bounded in length', (t) => {
   const table = `CREATE TABLE c(a CONSTRAINT ${'x'.repeat(54_000)} CHECK (a > 0))`;
   assert.match(
     executed(opened(t).writer, [table, 'INSERT INTO c VALUES (0)']),
@@ -96,7 +96,7 @@ test('an index that fails as it is written fails its statement', (t) => {
 
 const lastRowid = 2n ** 63n - 1n;
 
-test('a counter that was used up behind the back of its guard is no full disk', (t) => {
+test('an indirectly exhausted counter is not mistaken for a full disk', (t) => {
   const { writer } = opened(t);
   executed(writer, ['CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)']);
   const draw = `INSERT OR IGNORE INTO n VALUES (iif(random() > 0, ${lastRowid}, 1), NULL)`;
@@ -107,7 +107,7 @@ test('a counter that was used up behind the back of its guard is no full disk', 
   assert.match(executed(writer, ['INSERT INTO n(u) VALUES (1)']), /rowid_space_exhausted/);
 });
 
-test('no trigger behind a foreign key keeps the last rowid', (t) => {
+test('a trigger fired by a foreign key action cannot store the maximum rowid', (t) => {
   const schema = `CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(a REFERENCES p ON UPDATE CASCADE);
     CREATE TRIGGER g AFTER UPDATE ON c BEGIN SELECT RAISE(FAIL, 'x'); END;
     INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)`;
@@ -117,7 +117,7 @@ test('no trigger behind a foreign key keeps the last rowid', (t) => {
   );
 });
 
-test('a plan does not depend on the time at which a replica first met its text', (t) => {
+test('a plan does not depend on when a replica first prepared the statement', (t) => {
   const copy = 'INSERT INTO t SELECT c FROM s WHERE a > unixepoch() AND b > 100';
   const [known, fresh] = [copy, `${copy} `].map((later) => {
     const { writer, reader } = opened(t);
@@ -134,7 +134,7 @@ test('a plan does not depend on the time at which a replica first met its text',
   assert.equal(known, fresh);
 });
 
-test('a text that is too long to be kept has the columns of the moment', (t) => {
+test('a statement too long to cache returns the current columns', (t) => {
   const insert = `INSERT INTO t(a) VALUES (1) ${' '.repeat(20_000)} RETURNING *`;
   assert.match(
     executed(opened(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
@@ -156,7 +156,7 @@ test('the outcomes of a batch are bounded together, but not at the cost of short
   );
 });
 
-test('who repeats a write that failed with a long error does not hear that it was applied', (t) => {
+test('a retry of a write that failed with a long error does not report success', (t) => {
   const { writer } = opened(t);
   const send = () => execute(writer, [`INSERT INTO ${'n'.repeat(200)} VALUES (1)`], { key: 'k' });
   send();
@@ -164,7 +164,7 @@ test('who repeats a write that failed with a long error does not hear that it wa
   assert.ok(again.kind === 'repeated' && !again.lost && again.error.includes('failed'));
 });
 
-test('OR IGNORE gets no rowid past the guard of an R-tree: no backup would load', (t) => {
+test('OR IGNORE does not bypass the rowid limit of an R-tree', (t) => {
   const { writer, reader } = opened(t);
   executed(writer, [
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
@@ -197,7 +197,7 @@ test('a DROP whose cascade leaves an R-tree open fails, and the writer goes on',
   assert.equal(executed(writer, ['DELETE FROM c']), '[{"rows_affected":1}]');
 });
 
-test('nor one of a full-text index through the cascade of a DROP: the next was drawn at random', (t) => {
+test('a cascading DROP does not bypass the rowid limit of a full-text index', (t) => {
   const { writer } = opened(t);
   executed(writer, [
     'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',

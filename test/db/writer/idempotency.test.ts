@@ -1,4 +1,4 @@
-// Requests that may be sent again: applied once, whatever else happens.
+// A request with an idempotency key is applied at most once.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -36,7 +36,7 @@ const textOf = (outcome: Outcome): string =>
       ? `entry ${outcome.index}: lost`
       : outcome.kind;
 
-/** Sends the same twice; what came of the second. */
+/** Sends a request twice and returns the second outcome. */
 const twice = (
   writer: Writer,
   statements: readonly Written[],
@@ -54,13 +54,13 @@ test('a request under a known key applies nothing and gets the first outcome, ro
   assert.equal(rows(writer), '[{"columns":["count(*)"],"types":["integer"],"values":[[1]]}]');
 });
 
-test('nothing is remembered of a request without a key', (context) => {
+test('a request without a key is not recorded', (context) => {
   const writer = opened(context);
   execute(writer, ["INSERT INTO t(v) VALUES('a')"]);
   assert.match(executed(writer, ["INSERT INTO t(v) VALUES('a')"]), /UNIQUE/);
 });
 
-test('another request under a known key is refused, and the first stands', (context) => {
+test('a different request under a used key is refused', (context) => {
   const writer = opened(context);
   execute(writer, insert, { key: 'k' });
   const other = execute(writer, [['INSERT INTO t(v) VALUES(?) RETURNING id', 'b']], { key: 'k' });
@@ -68,7 +68,7 @@ test('another request under a known key is refused, and the first stands', (cont
   assert.match(twice(writer, insert, { user: 'bob' }), /UNIQUE/, 'bob has keys of his own');
 });
 
-test('a request that failed is repeated as failed, also when it would succeed by now', (context) => {
+test('a retry of a failed request fails, even if it would now succeed', (context) => {
   const writer = opened(context);
   const statements = ['INSERT INTO t(id, v) VALUES(1, 1)', 'INSERT INTO t(id, v) VALUES(1, 2)'];
   const options = { key: 'k', transaction: true };
@@ -94,7 +94,7 @@ test('a COMMIT that fails is remembered as the failure of the whole request', (c
   assert.match(twice(writer, orphan, { user: 'bob' }), /entry 5: .*FOREIGN KEY constraint failed/);
 });
 
-test('a rollback by a trigger takes the memory of its request not along', (context) => {
+test('a rollback by a trigger keeps the record of its request', (context) => {
   const writer = opened(
     context,
     "CREATE TRIGGER tr BEFORE INSERT ON t WHEN new.v = 7 BEGIN SELECT RAISE(ROLLBACK, 'seven'); END",
@@ -110,7 +110,7 @@ test('the results of several changes of the schema are remembered', (context) =>
   assert.match(twice(writer, ['CREATE TABLE three(a)'], { key: 'other' }), /^entry 4: \{\}$/);
 });
 
-test('results of more than a few bytes are not kept, a failure of all is said as one', (context) => {
+test('large results are not stored, but a failure is still reported', (context) => {
   const writer = opened(context);
   const long = 'x'.repeat(300);
   assert.equal(twice(writer, [['INSERT INTO t(v) VALUES(?) RETURNING v', long]]), 'entry 2: lost');
@@ -122,7 +122,7 @@ test('results of more than a few bytes are not kept, a failure of all is said as
   assert.equal(told, 'entry 4: the request failed when it was sent first; nothing was applied');
 });
 
-test('a command judged under another schema is not remembered: it was not begun', (context) => {
+test('a command authorized for another schema is not recorded', (context) => {
   const writer = opened(context);
   assert.equal(execute(writer, insert, { key: 'k', schemaIndex: 0 }).kind, 'schema-changed');
   assert.equal(execute(writer, insert, { key: 'k' }).kind, 'results');
@@ -130,7 +130,7 @@ test('a command judged under another schema is not remembered: it was not begun'
   assert.equal(execute(writer, insert, { key: 'k', schemaIndex: 0 }).kind, 'repeated');
 });
 
-test('after an hour by the time of the log a key is free again', (context) => {
+test('a key expires after an hour of log time', (context) => {
   const writer = opened(context);
   execute(writer, insert, { key: 'k' });
   const late = { key: 'k', timeMs: entryTimeMs + keptMs };
@@ -140,7 +140,7 @@ test('after an hour by the time of the log a key is free again', (context) => {
   assert.match(textOf(execute(writer, insert, later)), /^entry 4: .*UNIQUE/);
 });
 
-test('what is remembered survives a writer that is killed, in the transaction of what it did', (context) => {
+test('a key commits with its writes and survives a killed writer', (context) => {
   const directory = temporaryDirectory(context);
   let writer = writerIn(context, directory);
   execute(writer, [table]);
@@ -180,7 +180,7 @@ const keptIn = (directory: string): Kept => {
   }
 };
 
-test('the oldest go, two for each that comes, when their hour is over or there are too many bytes', (context) => {
+test('each insert evicts up to two of the oldest keys, by age or total size', (context) => {
   const directory = temporaryDirectory(context);
   let writer = writerIn(context, directory);
   execute(writer, [table]);

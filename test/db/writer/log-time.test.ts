@@ -1,4 +1,4 @@
-// The time of entries: 'now' while one is applied, and never before that of the entry before.
+// An entry's log time is the value of 'now', and never decreases.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
@@ -7,11 +7,11 @@ const insert = "INSERT INTO t SELECT strftime('%s', 'now') RETURNING a";
 const rows = (second: number): string =>
   `[{"columns":["a"],"types":["text"],"values":[["${second}"]]}]`;
 
-test('an entry whose time is before that of the one before has the time of that one', (t) => {
+test('an entry with an earlier time gets the time of its predecessor', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)'], { timeMs: 1000 });
-  // Ten seconds on, back by nine, alone and with others, and on again; over a restart too.
+  // The clock jumps forwards and back, within and between batches and across a restart.
   assert.equal(executed(writer, [insert], { timeMs: 11_000 }), rows(11));
   assert.equal(executed(writer, [insert], { timeMs: 2000 }), rows(11));
   assert.equal(

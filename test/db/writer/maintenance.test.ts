@@ -1,5 +1,5 @@
-// VACUUM and ANALYZE as entries of the log: what the database holds stays the same, rowids
-// included, every replica records the same whatever became of its file, and a crash leaves either.
+// VACUUM and ANALYZE as log entries. Content and rowids are preserved, replicas agree whether or
+// not they could vacuum, and a crash leaves a complete file.
 
 import assert from 'node:assert/strict';
 import { cpSync, readdirSync } from 'node:fs';
@@ -53,7 +53,7 @@ const withHoles = (t: TestContext): { readonly directory: string; readonly write
   return { directory, writer };
 };
 
-test('a vacuum makes the file smaller, keeps content and rowids, and goes on behind its entry', (t) => {
+test('a vacuum shrinks the file, keeps content and rowids, and advances the position', (t) => {
   const { directory, writer } = withHoles(t);
   const before = hashOf(directory);
   const { schemaIndex } = writer.state;
@@ -77,7 +77,7 @@ test('a vacuum makes the file smaller, keeps content and rowids, and goes on beh
   assert.equal(writer.maintained().lastMs['vacuum'], timeMs);
 });
 
-test('replicas with other pages, restarts and batches end alike', (t) => {
+test('replicas agree despite different page layouts, restarts and batches', (t) => {
   const made = withHoles(t);
   const other = withHoles(t);
   other.writer.close();
@@ -102,7 +102,7 @@ test('replicas with other pages, restarts and batches end alike', (t) => {
   assert.equal(hashOf(made.directory).digest, hashOf(other.directory).digest);
 });
 
-/** As the file has it, for whoever opens it next. */
+/** Read from the file, as a new connection would. */
 const schemaIn = (directory: string): unknown => {
   const { database } = currentDatabaseFiles(directory, effects.files);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs: 1000 });
@@ -133,7 +133,7 @@ const disks: readonly (readonly [when: string, files: FileSystem])[] = [
 ];
 
 for (const [when, files] of disks) {
-  test(`a replica whose room ends ${when} a vacuum keeps its file, and no other can tell`, (t) => {
+  test(`a replica that runs out of space ${when} a vacuum keeps its file and does not diverge`, (t) => {
     const small = withHoles(t);
     const large = withHoles(t);
     small.writer.close();
@@ -166,7 +166,7 @@ for (const [when, files] of disks) {
   });
 }
 
-/** Real files until the call with this number, which ends everything as a crash does. */
+/** The real file system, which simulates a crash at the given call. */
 const filesUntil = (last: number): FileSystem => {
   let calls = 0;
   return new Proxy(effects.files, {
@@ -182,7 +182,7 @@ const filesUntil = (last: number): FileSystem => {
   });
 };
 
-test('a crash at any step of a vacuum leaves a database that goes on to the same', (t) => {
+test('a crash at any step of a vacuum recovers to the same database', (t) => {
   const { directory, writer } = withHoles(t);
   const entry = entryOf(writer, 'vacuum');
   const optimize = { ...entryOf(writer, 'optimize'), index: entry.index + 1 };
@@ -192,7 +192,7 @@ test('a crash at any step of a vacuum leaves a database that goes on to the same
   for (let crashed = true; crashed; ) {
     const copy = temporaryDirectory(t);
     cpSync(directory, copy, { recursive: true });
-    // The real files while it opens, which is not looked at here.
+    // No crash is injected while the writer opens.
     let files: FileSystem = effects.files;
     const through = new Proxy(effects.files, { get: (_, key) => Reflect.get(files, key) });
     const first = writerIn(t, copy, { files: through });
@@ -234,7 +234,7 @@ test('an optimize advances the schema index, so that readers load the statistics
   assert.equal(writer.state.schemaIndex, writer.state.appliedIndex);
 });
 
-test('statistics say nothing of what virtual tables keep for themselves', (t) => {
+test('statistics exclude shadow tables', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, [
     'CREATE TABLE t(a)',
@@ -243,7 +243,7 @@ test('statistics say nothing of what virtual tables keep for themselves', (t) =>
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
     "INSERT INTO ft VALUES('x')",
   ]);
-  // How an index lies in its tables depends on more than its rows, and plans follow statistics.
+  // Shadow table contents depend on more than the indexed rows, and statistics affect plans.
   executed(writer, ['ANALYZE']);
   const tables = executed(writer, ['SELECT DISTINCT tbl FROM sqlite_stat1'], { render: 17 });
   assert.match(tables, /\["t"\]/);
@@ -260,7 +260,7 @@ test('maintenance of a kind that is not known stops the writer and changes nothi
   assert.deepEqual(writer.maintained().lastMs, {});
 });
 
-test('what comes behind a vacuum in the same batch is applied to the new file', (t) => {
+test('entries after a vacuum in the same batch are applied to the new file', (t) => {
   const { directory, writer } = withHoles(t);
   const vacuum = entryOf(writer, 'vacuum');
   const next = { ...entryOf(writer, 'optimize'), index: vacuum.index + 1 };
@@ -280,7 +280,7 @@ test('a vacuum keeps the counters when the last AUTOINCREMENT table is gone', (t
   assert.equal(hashOf(directory).digest, digest);
 });
 
-test('a vacuum takes a quarantine along', (t) => {
+test('a vacuum preserves the quarantine mark', (t) => {
   const { directory, writer } = withHoles(t);
   const mark = { reason: 'it differs', index: 3, sinceMs: 1 };
   writeQuarantine(directory, mark, effects);
@@ -288,7 +288,7 @@ test('a vacuum takes a quarantine along', (t) => {
   assert.deepEqual(readQuarantine(directory, effects.files), mark);
 });
 
-test('a writer that does not know whether its new file is in use writes to none', (t) => {
+test('a writer stops writing after a failed switch of generations', (t) => {
   const directory = temporaryDirectory(t);
   const [events, real] = [[] as string[], effects.files];
   let isFailing = false;
@@ -302,7 +302,7 @@ test('a writer that does not know whether its new file is in use writes to none'
       events.push(path);
       real.syncDirectory(path);
     },
-    // A second try would find no room for its copy, and go on in the old file.
+    // A retry would have no space for its copy, and would continue in the old file.
     space: (path) => ({ ...real.space(path), ...(isFailing ? {} : { freeBytes: 0 }) }),
   };
   const writer = writerIn(t, directory, { files });

@@ -1,7 +1,5 @@
-// Bulks on two writers; for one of them neighbours differ by a comment, so that it merges nothing.
-// Results, rows, the outcome chain and what lies on which page are the same.
-//
-//   STOCKADE_MERGE_SEEDS=1000    how many times each table is tried (1)
+// Runs bulk inserts on two writers, with comments that prevent merging on one. Results, rows,
+// outcome chain and page layout must match. STOCKADE_MERGE_SEEDS sets the runs per table (1).
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';

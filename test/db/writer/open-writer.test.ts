@@ -1,4 +1,4 @@
-// The writer on real SQLite: what commands become, index and outcome in one transaction.
+// The writer on real SQLite: opening, fencing, transactions and results.
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -36,7 +36,7 @@ test('a second writer on the same directory is refused until the first one close
   assert.equal(writerIn(t, directory).state.appliedIndex, 1);
 });
 
-test('directories and files are for their owner alone, also those that SQLite makes', (t) => {
+test('all directories and files are private, including those that SQLite creates', (t) => {
   const directory = join(temporaryDirectory(t), 'data');
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
@@ -66,7 +66,7 @@ test('a CURRENT that names no generation and a database of another format are re
   assert.throws(() => writerIn(t, directory), coded('data_directory_foreign'));
 });
 
-test('state says what was applied, and still does after a restart', (t) => {
+test('state reports the applied position, also after a restart', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   assert.deepEqual(writer.state.membership.voters, []);
@@ -201,7 +201,7 @@ test('without a transaction a failing statement leaves an error and the later on
   );
 });
 
-test('with a transaction a failing statement undoes the others, and those behind it do not run', (t) => {
+test('with a transaction a failing statement undoes earlier ones and skips later ones', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
@@ -254,7 +254,7 @@ test('a COMMIT that fails is the result of its command, which leaves nothing beh
   assert.equal(writer.state.appliedIndex, 3);
 });
 
-test('a statement that rolls its transaction back takes nothing else along', (t) => {
+test('a statement that rolls back its transaction does not affect other requests', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, [
     'CREATE TABLE t(a)',
@@ -328,7 +328,7 @@ test('rows beyond a bound are an error in the result; the write stands', (t) => 
   );
 });
 
-test('an outcome tells the time it took, and only those are made that somebody waits for', (t) => {
+test('outcomes include their duration and are rendered only on request', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   const outcome = execute(writer, ['CREATE TABLE t(a)'], {
     render: renderBits.wanted | renderBits.timings,
@@ -338,7 +338,7 @@ test('an outcome tells the time it took, and only those are made that somebody w
   assert.deepEqual(writer.apply([entry]).outcomes, []);
 });
 
-test('what durableIndex reports is in the files: a copy of them holds it', (t) => {
+test('a copy of the files contains everything up to durableIndex', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(1)']);
@@ -361,7 +361,7 @@ test('a batch that is rolled back leaves no trace, whatever it did', (t) => {
   const commands = [
     ['INSERT INTO t(a) VALUES(2)', 'UPDATE t SET a = a + 10'],
     ['INSERT INTO t(a) VALUES(3), (1)'],
-    // The second ends the transaction, the third must not stand for itself.
+    // The second statement ends the transaction, and the third must not autocommit.
     ['INSERT INTO t(a) VALUES(2)', 'INSERT INTO t(a) VALUES(1)', 'INSERT INTO t(a) VALUES(5)'],
     ['INSERT INTO t(a) VALUES(1); INSERT INTO t(a) VALUES(5)', 'DELETE FROM t', 'ANALYZE'],
     ['nonsense', 'DROP TABLE t', 'CREATE TABLE u(a)', 'INSERT INTO u VALUES(1)'],

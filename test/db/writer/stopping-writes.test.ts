@@ -1,12 +1,12 @@
-// Writes that any user may send and that once stopped every writer, for ever or for hours: what
-// SQLite says of them looks like an error of the machine, ends its process, or takes no loop.
+// Regression tests for writes that stopped every writer: by an error that looks like a local fault,
+// by a crash, or by running for hours.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
+  authorization,
   executed,
   readerIn,
   temporaryDirectory,
-  authorization,
   type Written,
   writerIn,
 } from '#test/db/support.ts';
@@ -64,7 +64,7 @@ test('no command makes a full-text index run out of segments', (t) => {
   }
 });
 
-test('a command with a number behind thousands of signs is an error, and ends no reader', (t) => {
+test('a number with thousands of signs is an error and does not crash a reader', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
   const text = `INSERT INTO ft(ft, rank) VALUES('merge', ${'- '.repeat(20_000)}1)`;
@@ -83,7 +83,7 @@ test('names beyond ASCII are told apart as SQLite does', (t) => {
   }
 });
 
-test('no foreign key refers to what SQLite or a virtual table keeps for itself', (t) => {
+test('a foreign key cannot reference an internal or shadow table', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), [
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
@@ -93,7 +93,7 @@ test('no foreign key refers to what SQLite or a virtual table keeps for itself',
   ]);
   const reader = readerIn(t, directory);
   for (const text of [
-    // With one of these the next write to the index ended the process.
+    // With one of these, the next write to the index crashed the process.
     'CREATE TABLE c(a REFERENCES ft_data(id))',
     'CREATE TABLE c(a, FOREIGN KEY (a) REFERENCES "RT_node")',
     'ALTER TABLE s ADD COLUMN a REFERENCES ft_docsize(id)',
@@ -107,7 +107,7 @@ test('no foreign key refers to what SQLite or a virtual table keeps for itself',
   assert.equal(authorization(reader, 'CREATE TABLE c(a REFERENCES s)').kind, 'allowed');
 });
 
-test('a long text that is nearly a number costs its length, not the square of it', (t) => {
+test('a long, almost numeric text is processed in linear time', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   const digits = '1'.repeat(1_000_000);
   const statements: readonly Written[] = [
@@ -116,10 +116,10 @@ test('a long text that is nearly a number costs its length, not the square of it
   assert.match(executed(writer, statements, { render: 17 }), /"values":\[\[null,null\]\]/);
 });
 
-test('an index whose deletes can pile up segments takes no more than a thousand, until optimized', (t) => {
+test('an index with tombstones is limited to a thousand segments until it is optimized', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   const insert = "INSERT INTO ft VALUES ('a')";
-  // The guard would refuse this short way there.
+  // The authorizer would refuse this shortcut.
   executed(writer, [
     "CREATE VIRTUAL TABLE ft USING fts5(a, content = '', contentless_delete = 1)",
     "INSERT INTO ft(ft, rank) VALUES ('automerge', 0), ('crisismerge', 1999)",

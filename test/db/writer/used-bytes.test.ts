@@ -1,4 +1,4 @@
-// What counts against `db.quotaBytes`: nothing that a user cannot get rid of by deleting rows.
+// Only data that users can delete counts against `db.quotaBytes`.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { applySteps, stepsOf } from '#test/db/load/support.ts';
@@ -29,7 +29,7 @@ test('rows count against the quota, and the pages that they leave free do not', 
   assert.equal(grownBytes(), 0);
 });
 
-test('the pieces of a load that is not over do not count against the quota', (t) => {
+test('the chunks of an unfinished load do not count against the quota', (t) => {
   const { writer, grownBytes } = opened(t);
   applySteps(writer, stepsOf(Buffer.alloc(200_000), 1, 100_000).slice(0, -1));
   assert.ok(Math.abs(grownBytes()) < slackBytes, `${grownBytes()}`);
@@ -49,7 +49,7 @@ for (const [what, optionsAt] of Object.entries(remembered)) {
     const indexes = Array.from({ length: 500 }, (_, at) => appliedIndex + 1 + at);
     const idle = ['DELETE FROM t WHERE 0'];
     writer.apply(indexes.map((at) => commandEntry(at, idle, { schemaIndex, ...optionsAt(at) })));
-    // What they take is estimated, on the high side.
+    // Their size is overestimated.
     const hiddenBytes = rowsBytes - grownBytes();
     assert.ok(hiddenBytes > 0 && hiddenBytes < 256 * indexes.length, `${hiddenBytes}`);
   });

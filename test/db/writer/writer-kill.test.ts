@@ -1,6 +1,5 @@
-// Writers as real processes that die at the worst moments: killed behind a COMMIT and before the
-// answer, left behind by a node that was killed, started twice on one directory. Every entry is in
-// the database exactly once all the same.
+// Real writer processes are killed between COMMIT and the response, orphaned, or started twice.
+// Every entry must still be applied exactly once.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -52,7 +51,7 @@ const untilStarted = async (
   }
 };
 
-/** The chain of a writer that nobody disturbed. */
+/** The outcome chain of an undisturbed writer. */
 const undisturbedChain = (t: TestContext, through: number): string => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
@@ -65,12 +64,12 @@ const undisturbedChain = (t: TestContext, through: number): string => {
   return chain;
 };
 
-/** `STOCKADE_WRITER_KILLS=1000` kills so often. */
+/** STOCKADE_WRITER_KILLS sets the number of kills. */
 const kills = Number(process.env['STOCKADE_WRITER_KILLS'] ?? '25');
 const framesPerRound = 6;
 const entriesPerFrame = 20;
 
-test('a writer killed behind a COMMIT and before its answer, again and again: each entry exactly once', async (t) => {
+test('repeated kills between COMMIT and the response apply each entry exactly once', async (t) => {
   const directory = temporaryDirectory(t);
   const first = await startWriter(t, directory);
   await first.stop(5000);
@@ -85,7 +84,7 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
       const from = appliedIndex + 1 + frame * entriesPerFrame;
       writer.apply(countedEntries(from, from + entriesPerFrame - 1), () => undefined);
     }
-    // The frames leave; from here to the kill this process hears no answer.
+    // Send the frames. This process reads no response until the kill.
     await new Promise(setImmediate);
     const target = appliedIndex + 1 + ((round * 37) % (framesPerRound * entriesPerFrame));
     while (appliedIn(database) < target) process.hrtime();
@@ -102,7 +101,7 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
   assert.equal(chainIn(database), undisturbedChain(t, through));
 });
 
-test('what came along with an entry that never ends is answered before that one begins', async (t) => {
+test('entries sent together with an endless one get their response before it starts', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = await startWriter(t, directory);
   const endless =
@@ -122,7 +121,7 @@ interface CountingNode {
 
 const nodeProgram = fileURLToPath(new URL('./counting-node-main.ts', import.meta.url));
 
-/** A node whose frames are all on their way to its writer; undefined when it could not start. */
+/** A node that has sent all frames to its writer; undefined if it could not start. */
 const startNode = async (
   t: TestContext,
   directory: string,
@@ -152,7 +151,7 @@ test('the writer of a killed node ends by itself and leaves every entry exactly 
     const node = await startNode(t, directory);
     assert.ok(node !== undefined);
     node.process.kill('SIGKILL');
-    // As a node that is started again would: the orphan may still be at work.
+    // Like a restarted node, whose orphan may still be running.
     const writer = await untilStarted(t, directory);
     await writer.stop(5000);
   }
@@ -165,7 +164,7 @@ test('the writer of a killed node ends by itself and leaves every entry exactly 
   assertEachOnce(database, appliedIndex);
 });
 
-test('while an orphan with entries in its pipe is only halted nobody else may write; once it goes on it ends, and what it applied is not applied again', async (t) => {
+test('a paused orphan blocks other writers, exits when resumed, and nothing is applied twice', async (t) => {
   const directory = temporaryDirectory(t);
   const node = await startNode(t, directory, 'stop-writer');
   assert.ok(node !== undefined);
@@ -191,7 +190,7 @@ test('while an orphan with entries in its pipe is only halted nobody else may wr
   assert.equal(chainIn(database), undisturbedChain(t, through));
 });
 
-test('a second server on one directory is refused and disturbs nothing; once the first is killed it starts', async (t) => {
+test('a second server on one directory is refused until the first is killed', async (t) => {
   const directory = temporaryDirectory(t);
   const first = await startWriter(t, directory);
   await assert.rejects(

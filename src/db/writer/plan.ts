@@ -10,7 +10,7 @@ export interface Unit {
   readonly cached: CachedText;
   /** Undefined for a text that has only comments, or that stands for an error. */
   readonly parsed: ParsedStatement | undefined;
-  /** The position of `piece` in its text. */
+  /** The position of `parsed` in its text. */
   readonly at: number;
   readonly statement: Statement;
   /** Parameters that earlier statements of the same text use up. */

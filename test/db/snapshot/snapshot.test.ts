@@ -257,11 +257,11 @@ const spoilt: Readonly<Record<string, Spoilt>> = {
   },
   'a trigger that writes to an own table': {
     sql: 'CREATE TRIGGER evil AFTER INSERT ON names BEGIN UPDATE _stockade_meta SET applied_index = 9; END',
-    reason: /holds evil, which the guard refuses/,
+    reason: /holds evil, which is not allowed/,
   },
   'a default that differs between nodes': {
     sql: 'CREATE TABLE evil (x DEFAULT (fts5_source_id()))',
-    reason: /holds evil, which the guard refuses/,
+    reason: /holds evil, which is not allowed/,
   },
 };
 

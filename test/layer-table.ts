@@ -189,11 +189,6 @@ export const exceptions: readonly Exception[] = [
     reason: 'declared in a higher layer',
   },
   {
-    file: 'src/db/changes/open-capture.ts',
-    module: '#db/writer/vacuum.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
     file: 'src/workers/writer/writer-process.ts',
     module: '#replication/apply-feed.ts',
     reason: 'declared in a higher layer',

@@ -37,10 +37,10 @@ const ask = (pool: ReaderPool): Promise<string> =>
     });
     const render = renderBits.wanted | renderBits.rows;
     const read = { render, rowsMax: 10, bytesMax: 10_000, command };
-    const answered = (reply: ReaderRows | { readonly code: string }): void => {
+    const responded = (reply: ReaderRows | { readonly code: string }): void => {
       resolve('json' in reply ? reply.json.toString() : reply.code);
     };
-    pool.read({ user: 'ada', requestId: 'r' }, read, 600_000, answered);
+    pool.read({ user: 'ada', requestId: 'r' }, read, 600_000, responded);
   });
 
 test('renewed readers use the installed snapshot, also for pending queries', async (t) => {

@@ -153,7 +153,7 @@ test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next
     for (;;) {
       const offered = offer();
       receiver.offered(leader, { ...announcement, ...changes }, offered.incoming);
-      await until('an answer', () => offered.taker !== undefined || offered.end !== undefined);
+      await until('a response', () => offered.taker !== undefined || offered.end !== undefined);
       // The previous intake process may still be cleaning up.
       if (offered.taker !== undefined) return offered;
       assert.match(offered.end ?? '', /being received/);

@@ -19,9 +19,9 @@ const setUp = (t: TestContext) => {
   const directory = temporaryDirectory(t);
   const writer = filledWriter(t, directory, ['CREATE TABLE x (y)']);
   const sent = new Map<NodeName, OutgoingSnapshot>();
-  const givenUp: NodeName[] = [];
+  const aborted: NodeName[] = [];
   const ends: string[] = [];
-  const said: string[] = [];
+  const reported: string[] = [];
   const node = { ledTerm: 5 as number | undefined, isQuarantined: false };
   const sender = new SnapshotSender({
     directory,
@@ -30,20 +30,20 @@ const setUp = (t: TestContext) => {
       sendSnapshot: (to, snapshot) => {
         sent.set(to, snapshot);
         return () => {
-          givenUp.push(to);
+          aborted.push(to);
           snapshot.onEnd({ kind: 'failed', reason: 'given up' });
         };
       },
     },
     ledTerm: () => node.ledTerm,
     isQuarantined: () => node.isQuarantined,
-    alarms: { raise: (name) => said.push(name), clear: () => said.push('over') },
-    onDamaged: (needy) => said.push(`damaged, for ${needy}`),
+    alarms: { raise: (name) => reported.push(name), clear: () => reported.push('over') },
+    onDamaged: (follower) => reported.push(`damaged, for ${follower}`),
     onEnd: (to, taken) => ends.push(`${to} ${taken ? 'taken' : 'failed'}`),
   });
   t.after(() => sender.stop());
   const isClean = (): boolean => leftIn(directory)['snapshots']?.length === 0;
-  return { node, directory, writer, sender, sent, givenUp, ends, said, isClean };
+  return { node, directory, writer, sender, sent, aborted, ends, reported, isClean };
 };
 
 test('two followers share one snapshot, the third waits for one of them to end', async (t) => {
@@ -85,7 +85,7 @@ test('a failed transfer is reported after a pause', async (t) => {
   sender.request(b, 2);
   await until('a snapshot is on its way', () => sent.size === 1);
   const since = performance.now();
-  sent.get(b)?.onEnd({ kind: 'failed', reason: 'no room' });
+  sent.get(b)?.onEnd({ kind: 'failed', reason: 'no space' });
   assert.deepEqual(ends, []);
   // A request during the pause is ignored.
   sender.request(b, 2);
@@ -101,20 +101,20 @@ test('a database that cannot be copied fails the transfer, with nothing left ove
   writer.close();
   rmSync(join(directory, 'db'), { recursive: true });
   sender.request(b, 2);
-  await until('it is told', () => ends.length > 0);
+  await until('the failure is reported', () => ends.length > 0);
   assert.deepEqual(ends, ['b failed']);
   assert.equal(sent.size, 0);
   await until('its files are gone', isClean);
 });
 
 test('a stopping node aborts its transfers and leaves no files', async (t) => {
-  const { sender, sent, givenUp, ends, isClean } = setUp(t);
+  const { sender, sent, aborted, ends, isClean } = setUp(t);
   sender.request(b, 2);
   await until('a snapshot is on its way', () => sent.size === 1);
   sender.request(c, 2);
   sender.stop();
   await until('its files are gone', isClean);
-  assert.ok(givenUp.includes(b));
+  assert.ok(aborted.includes(b));
   assert.deepEqual(ends, []);
   await assert.rejects(sent.get(b)?.read(0, 10) ?? Promise.resolve());
 });
@@ -141,7 +141,7 @@ test('a quarantine aborts a running transfer', async (t) => {
 });
 
 test('a retry checks the local pages, and the third failure raises an alarm', async (t) => {
-  const { directory, writer, sender, sent, ends, said } = setUp(t);
+  const { directory, writer, sender, sent, ends, reported } = setUp(t);
   execute(writer, ["INSERT INTO x VALUES ('the mark')"]);
   writer.close();
   const path = currentDatabaseFiles(directory, effects.files).database;
@@ -155,6 +155,6 @@ test('a retry checks the local pages, and the third failure raises an alarm', as
     await until('the pause is over', () => ends.length === failures);
     sender.request(b, 2);
   }
-  await until('the alarm', () => said.length === 3);
-  assert.deepEqual(said, ['damaged, for b', 'damaged, for b', 'snapshot_failed']);
+  await until('the alarm', () => reported.length === 3);
+  assert.deepEqual(reported, ['damaged, for b', 'damaged, for b', 'snapshot_failed']);
 });

@@ -168,7 +168,7 @@ test('each WITHOUT ROWID row is reported once, including interior and overflowin
 });
 
 test('a migration in one transaction reports every change under the right table', (t) => {
-  for (const [migration, told] of [
+  for (const [migration, reported] of [
     ['ALTER TABLE t ADD b; UPDATE t SET b = 42', /^UPDATE.*"b":42/],
     ['ALTER TABLE t RENAME a TO b; UPDATE t SET b = NULL', /^UPDATE.*"b":null/],
     ['DROP TABLE t; CREATE TABLE t(x); INSERT INTO t VALUES (7)', /"after":{"x":7}/],
@@ -183,7 +183,7 @@ test('a migration in one transaction reports every change under the right table'
     const writer = writerIn(t, directory, { changes: capturing });
     executed(writer, ["CREATE TABLE t(a); INSERT INTO t VALUES ('secret')"]);
     executed(writer, [migration], { transaction: true });
-    assert.match(eventsOf(directory, 2).join().replace('{"op":"', ''), told, migration);
+    assert.match(eventsOf(directory, 2).join().replace('{"op":"', ''), reported, migration);
   }
 });
 

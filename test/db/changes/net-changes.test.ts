@@ -63,7 +63,7 @@ const net = (texts: readonly string[]): readonly string[] => {
 
 /** Events per entry of a log, and how many entries differ from what they should be. */
 const compare = (parent: string, seed: number): number => {
-  const { foreignKeys, entries } = authorizeLog(`${parent}/judged${seed}`, drawLog(drawFrom(seed)));
+  const { foreignKeys, entries } = authorizeLog(`${parent}/authorized${seed}`, drawLog(drawFrom(seed)));
   const directory = `${parent}/${seed}`;
   const writer = openWriter({
     dataDirectory: directory,

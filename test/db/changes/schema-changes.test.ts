@@ -39,9 +39,9 @@ test('long rows are reported correctly in pages reused from dropped tables', (t)
       writer,
       names.map((name) => change(name, round)),
     );
-    const told = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
+    const reported = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
     assert.deepEqual(
-      told.map(({ text }) => text).toSorted(),
+      reported.map(({ text }) => text).toSorted(),
       eventsBetween(before, tablesIn(directory)),
     );
   }
@@ -78,8 +78,8 @@ test('a table rewrite gives no events, or a gap above the comparison limit', (t)
     executed(writer, [`CREATE TABLE ${name}(a, b, ${columns.join()})`]);
     executed(writer, [`${numbers(rows)} INSERT INTO ${name}(a) SELECT i FROM c`]);
     executed(writer, [`ALTER TABLE ${name} DROP COLUMN b`]);
-    const told = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
-    return told.map(({ text }) => text.replace(/\d+/, 'N'));
+    const reported = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
+    return reported.map(({ text }) => text.replace(/\d+/, 'N'));
   };
   assert.deepEqual(widened('t', 10), []);
   assert.deepEqual(widened('u', 2100), ['{"op":"GAP","from":N,"error":"too_large"}']);

@@ -62,7 +62,7 @@ for (let seed = from; seed < from + seeds && !ended; seed += 1) {
 victims?.close();
 const seconds = (performance.now() - startedMs) / 1000;
 print(
-  `${done} logs of ${(entries / done).toFixed(1)} entries (${refused} commands refused by the guard)`,
+  `${done} logs of ${(entries / done).toFixed(1)} entries (${refused} commands refused by the authorizer)`,
 );
 print(
   `${failed} differed between their three variants; ${victims?.kills ?? 0} SIGKILLs in the middle of a log`,

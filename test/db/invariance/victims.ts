@@ -35,7 +35,7 @@ const start = (): ChildProcess =>
   });
 
 /** The next message, or undefined if the process exits first. */
-const firstWordOf = (victim: ChildProcess): Promise<string | undefined> =>
+const nextMessage = (victim: ChildProcess): Promise<string | undefined> =>
   new Promise((resolve) => {
     const settle = (word: string | undefined): void => {
       victim.off('message', onMessage);
@@ -102,10 +102,10 @@ export class Victims {
       share === undefined
         ? undefined
         : setTimeout(() => victim.kill('SIGKILL'), share * this.#usualMs);
-    const said = await firstWordOf(victim);
+    const reported = await nextMessage(victim);
     clearTimeout(timer);
-    if (said !== undefined && said !== 'done') throw new Error(`a writer failed: ${said}`);
-    const done = said === 'done';
+    if (reported !== undefined && reported !== 'done') throw new Error(`a writer failed: ${reported}`);
+    const done = reported === 'done';
     if (done) this.#usualMs += (performance.now() - startedMs - this.#usualMs) / 8;
     else if (share === undefined) throw new Error('a writer ended by itself');
     if (!victim.killed) return true;

@@ -245,15 +245,15 @@ for (const [what, [make, reason]] of Object.entries(hostile)) {
     const states = [1, 2].map(() => {
       const writer = writerIn(t, temporaryDirectory(t));
       executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
-      const said = applySteps(writer, stepsOf(bytes));
+      const reported = applySteps(writer, stepsOf(bytes));
       const left = executed(writer, ['SELECT count(*) FROM old'], { render: 17 });
       const chain = Buffer.from(writer.state.outcomeChain).toString('hex');
-      return { said, left, chain };
+      return { reported, left, chain };
     });
     assert.deepEqual(states[1], states[0]);
     // An index is compared with its table only before a file is replicated.
     if (what === 'an index that lacks a row') return;
-    assert.match(states[0]?.said ?? '', /the database file is refused/);
+    assert.match(states[0]?.reported ?? '', /the database file is refused/);
     assert.match(states[0]?.left ?? '', /\[\[1\]\]/);
   });
 }
@@ -301,9 +301,9 @@ test('LOAD-05 a file with modified pages is refused unless it is still valid', (
     const copy = Buffer.from(bytes);
     copy[at] = 0xff ^ (copy[at] ?? 0);
     const path = fileWith(t, copy);
-    const said = refusalOf(t, path);
-    if (said === 'taken') continue;
-    assert.match(said, /refused/);
+    const reported = refusalOf(t, path);
+    if (reported === 'taken') continue;
+    assert.match(reported, /refused/);
     refused += 1;
   }
   assert.ok(refused > 3);

@@ -204,7 +204,7 @@ const spoilt: Readonly<Record<string, Spoilt>> = {
     offer: (offer) => ({ ...offer, rawBytes: offer.rawBytes + 1 }),
     reason: /unpacks to less/,
   },
-  'more than the disk has room for': {
+  'more than the disk has space for': {
     offer: (offer) => ({ ...offer, rawBytes: 2 ** 50 }),
     reason: /disk_full/,
   },

@@ -118,8 +118,8 @@ test('large results are not stored, but a failure is still reported', (context) 
     ['INSERT INTO t(v) VALUES(?) RETURNING v', 'y'.repeat(300)],
     ['INSERT INTO t(v) VALUES(?)', long],
   ];
-  const told = twice(writer, failing, { key: 'failing', transaction: true });
-  assert.equal(told, 'entry 4: the request failed when it was sent first; nothing was applied');
+  const reported = twice(writer, failing, { key: 'failing', transaction: true });
+  assert.equal(reported, 'entry 4: the request failed when it was sent first; nothing was applied');
 });
 
 test('a command authorized for another schema is not recorded', (context) => {

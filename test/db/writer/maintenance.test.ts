@@ -114,7 +114,7 @@ const schemaIn = (directory: string): unknown => {
   }
 };
 
-const outOfRoom = (): never => {
+const outOfSpace = (): never => {
   throw Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' });
 };
 
@@ -127,7 +127,7 @@ const disks: readonly (readonly [when: string, files: FileSystem])[] = [
     'in the midst of',
     {
       ...effects.files,
-      rename: (from, to) => (/v\d+t1$/.test(to) ? outOfRoom() : effects.files.rename(from, to)),
+      rename: (from, to) => (/v\d+t1$/.test(to) ? outOfSpace() : effects.files.rename(from, to)),
     },
   ],
 ];

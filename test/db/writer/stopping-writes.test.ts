@@ -71,7 +71,7 @@ test('a number with thousands of signs is an error and does not crash a reader',
   assert.equal(authorization(readerIn(t, directory), text).kind, 'error');
 });
 
-test('names beyond ASCII are told apart as SQLite does', (t) => {
+test('names beyond ASCII are distinguished as SQLite does', (t) => {
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), ['CREATE VIRTUAL TABLE "É" USING fts5(a)', 'CREATE TABLE t(a)']);
   const reader = readerIn(t, directory);

@@ -108,9 +108,9 @@ test('entries sent together with an endless one get their response before it sta
     'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
   const poison = commandEntry(2, [`INSERT INTO counted(entry) ${endless}`], { schemaIndex: 1 });
   // Both leave in one write, as from a node that sends what is committed in one turn.
-  const answered = new Promise((resolve) => writer.apply(countedEntries(1, 1), resolve));
+  const responded = new Promise((resolve) => writer.apply(countedEntries(1, 1), resolve));
   writer.apply([poison], () => undefined);
-  assert.ok((await answered) !== undefined);
+  assert.ok((await responded) !== undefined);
 });
 
 interface CountingNode {

@@ -8,7 +8,7 @@ export const common: readonly string[] = [
   'errors',
   'limits',
   'version',
-  'places',
+  'slab',
   'duration',
   'table',
 ];

@@ -101,7 +101,7 @@ test('an import across layers, past a door or by ../ is a fault', () => {
     ['src/raft/x.ts', "import { decodeCommand } from '#protocol/command-codec.ts';"],
     ['src/raft/x.ts', "import { join } from 'node:path';"],
     ['src/raft/x.ts', "import { join } from 'path';"],
-    ['src/io/x.ts', "import type { Entry } from '#raft/entry.ts';"],
+    ['src/io/x.ts', "import type { Entry } from '#raft/types.ts';"],
     ['src/db/sqlite/x.ts', "import type { Role } from '../raft/role.ts';"],
     ['src/db/sqlite/x.ts', "import { engine } from '#db/sqlite/connection.ts';"],
     ['src/db/sqlite/x.ts', "import { readFileSync } from 'node:fs';"],

@@ -13,7 +13,7 @@ import { isSealedKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
 import { type Machine, type NewFile, publicMode, secretMode } from '#certs-tool/system.ts';
 import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
+import { type ClusterId, clusterIdFrom } from '#identity/names.ts';
 
 export interface AuthorityState {
   /** The generation that signs new certificates. */

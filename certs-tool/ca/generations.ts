@@ -10,7 +10,7 @@ import {
 import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
 import { parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFromBytes } from '#identity/cluster-id.ts';
+import { type ClusterId, clusterIdFromBytes } from '#identity/names.ts';
 import {
   type AuthorityDirectory,
   certificatePath,

@@ -5,7 +5,7 @@ import { type AuthorityDirectory, openAuthorityDirectory } from '#certs-tool/ca/
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
 import type { Machine } from '#certs-tool/system.ts';
 import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
+import { type ClusterId, clusterIdFrom } from '#identity/names.ts';
 
 export interface Option {
   readonly multiple?: boolean;

@@ -16,8 +16,7 @@ import { authorityKindOf, formatHolder, type Holder, parseHolder } from '#certs-
 import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
 import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { userNameFrom } from '#identity/user-name.ts';
+import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
 import {
   authorityDirectoryFrom,
   authorityOption,

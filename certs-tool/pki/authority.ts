@@ -37,9 +37,7 @@ import {
 } from '#certs-tool/x509/profile.ts';
 import { CodedError } from '#errors.ts';
 import { certificateUriOf } from '#identity/certificate-uri.ts';
-import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
-import type { UserName } from '#identity/user-name.ts';
+import { type ClusterId, clusterIdFrom, type NodeName, type UserName } from '#identity/names.ts';
 import { isSealedKey, sealKey } from './sealed-key.ts';
 
 export type AuthorityKind = 'peer' | 'client';

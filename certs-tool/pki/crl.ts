@@ -37,7 +37,7 @@ import {
 import { oidCrlNumber } from '#certs-tool/x509/oid.ts';
 import { backdateMs, type Lifetime, lifetimeMs } from '#certs-tool/x509/profile.ts';
 import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
+import type { ClusterId } from '#identity/names.ts';
 import { type Authority, type AuthorityKind, openAuthority } from './authority.ts';
 
 /** The supported reason codes (RFC 5280 5.3.1). */

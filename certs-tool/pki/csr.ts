@@ -38,7 +38,7 @@ import {
 } from '#certs-tool/x509/key-pair.ts';
 import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
+import type { ClusterId } from '#identity/names.ts';
 import { type Holder, holderUri } from './holder.ts';
 
 /** Checked before parsing. A typical CSR is under 1 KiB. */

@@ -5,9 +5,13 @@ import { hostsFrom } from '#certs-tool/x509/host.ts';
 import { oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
 import { certificateUriOf, identityFromUri } from '#identity/certificate-uri.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
-import { type UserName, userNameFrom } from '#identity/user-name.ts';
+import {
+  type ClusterId,
+  type NodeName,
+  nodeNameFrom,
+  type UserName,
+  userNameFrom,
+} from '#identity/names.ts';
 import type { AuthorityKind } from './authority.ts';
 
 /** An HTTPS server is named after its first host. */

@@ -4,7 +4,7 @@
 // unknown permissions and missing fields are reported with their line.
 import { hash } from 'node:crypto';
 import { CodedError } from '#errors.ts';
-import { isUserName } from '#identity/user-name.ts';
+import { isUserName } from '#identity/names.ts';
 import { type AddressRange, addressRangeFrom } from './addresses.ts';
 import {
   bcryptCostMax,

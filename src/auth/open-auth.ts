@@ -5,7 +5,7 @@
 // has itself presented the right password bypasses the limiter.
 import { hash, timingSafeEqual } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
-import { isUserName } from '#identity/user-name.ts';
+import { isUserName } from '#identity/names.ts';
 import { sourceOf } from './addresses.ts';
 import {
   type AuthFileRules,

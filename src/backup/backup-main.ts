@@ -5,7 +5,7 @@ import { gzipChunks } from '#db/backup/compression.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
 import { makeDump } from '#db/backup/make-dump.ts';
 import { systemEffects } from '#io/effects.ts';
-import { standBack } from '#io/stand-back.ts';
+import { lowerPriority } from '#io/proc.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
 import { type BackupOrder, beginBackup, nextChunk } from './backup-rpc.ts';
 
@@ -34,7 +34,7 @@ const channel = serveJob(async () => {
   chunks?.close();
 });
 
-standBack();
+lowerPriority();
 
 const sourceOf = ({ directory, prefix }: BackupOrder) => ({
   dataDirectory: directory,

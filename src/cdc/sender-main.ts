@@ -5,7 +5,7 @@ import { ChangeReader } from '#db/changes/read-changes.ts';
 import { systemEffects } from '#io/effects.ts';
 import { Channel } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
-import { exitNow } from '#ipc/exit.ts';
+import { exitNow } from '#ipc/lifecycle.ts';
 import { frameBytesMax } from '#limits.ts';
 import { Sender } from './sender.ts';
 import { senderState, startSender } from './sender-rpc.ts';

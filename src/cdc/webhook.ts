@@ -5,10 +5,10 @@
 import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
-import { letGo } from '#ipc/let-go.ts';
+import { createChildCloser } from '#ipc/job.ts';
 import { frameBytesMax } from '#limits.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -169,7 +169,7 @@ export class Webhook {
         this.#forget();
       },
     });
-    const sender = { release: letGo(child, channel, senderGraceMs) };
+    const sender = { release: createChildCloser(child, channel, senderGraceMs) };
     this.#sender = sender;
     channel.hear(senderState, (state) => {
       if (this.#sender === sender) this.#onState(state);

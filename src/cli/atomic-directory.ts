@@ -10,11 +10,11 @@ import {
   type FileSystem,
   meansNoRoom,
   privateDirectoryMode,
+  removeAll,
   systemErrorCode,
 } from '#io/file-system.ts';
-import { procText, statFieldsOf } from '#io/proc-text.ts';
+import { procText, statFieldsOf } from '#io/proc.ts';
 import type { Random } from '#io/random.ts';
-import { removeAll } from '#io/remove-all.ts';
 import { writeNewFile } from '#io/write-file-atomically.ts';
 import { report } from './process-io.ts';
 

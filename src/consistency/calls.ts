@@ -3,7 +3,7 @@
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { TableHash } from '#db/reader/content-hash.ts';
 import type { ContentHash } from '#db/reader/reader.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import type { CallResponse, Transport } from '#transport/transport.ts';
 import { digestEntriesMax } from './limits.ts';
 

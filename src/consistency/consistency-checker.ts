@@ -6,14 +6,12 @@
 import { Buffer } from 'node:buffer';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { BackendRefusal, ReportReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { type Entry, type LogIndex, nodeId } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { Consensus } from '#replication/consensus.ts';
 import { Alarms } from '#telemetry/alarms.ts';

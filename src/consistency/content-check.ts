@@ -2,7 +2,7 @@
 // marked by a barrier entry with the check's id. Members that are down or too far behind are
 // reported as unknown.
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
-import { isNodeName } from '#identity/node-name.ts';
+import { isNodeName } from '#identity/names.ts';
 import type { Random } from '#io/random.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Transport } from '#transport/transport.ts';

@@ -2,8 +2,8 @@
 // Raft detects this; here it raises an alarm and stops the affected node from serving. Repair is
 // manual, because only an operator knows which history clients rely on.
 
-import type { Alarm as CoreAlarm } from '#raft/alarm.ts';
 import type { Raft } from '#raft/raft.ts';
+import type { Alarm as CoreAlarm } from '#raft/ready.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 
 export interface LostHistoryOptions {

@@ -2,7 +2,7 @@
 // transfers leadership first. Without a majority, only an alarm is raised.
 
 import { transferTarget } from '#cluster/membership/step-down.ts';
-import { isNodeName } from '#identity/node-name.ts';
+import { isNodeName } from '#identity/names.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';

@@ -4,10 +4,10 @@
 // the leader has applied the entry long ago, or has a different one (`stockade recover
 // --neutralize`).
 import { damageAdvice, indicatesCorruption } from '#db/sqlite/damage.ts';
-import { isNodeName } from '#identity/node-name.ts';
+import { isNodeName } from '#identity/names.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { entryDigest } from '#log/entry-digest.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
+import { type LogIndex, logIndex } from '#raft/types.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';

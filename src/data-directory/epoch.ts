@@ -6,7 +6,7 @@
 // log as it always does, and two of them are the same entry only when the logs before are the same.
 // Elections of the epoch have the second half.
 import { invariant } from '#invariant.ts';
-import { type Term, term } from '#raft/term.ts';
+import { type Term, term } from '#raft/types.ts';
 
 const epochTerms = 2 ** 32;
 const electedFrom = 2 ** 31;

@@ -3,9 +3,14 @@
 // creator only.
 
 import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
-import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
-import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
+import {
+  type ClusterId,
+  clusterIdFrom,
+  type NodeName,
+  nodeNameFrom,
+  type StoreId,
+  storeIdFrom,
+} from '#identity/names.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 
 /**

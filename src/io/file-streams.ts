@@ -1,7 +1,17 @@
 // Whole files as streams, for commands: what a person saves and sends. And a sync beside the loop.
 import { randomBytes } from 'node:crypto';
 import { createReadStream, createWriteStream, rmdir } from 'node:fs';
-import { open, realpath, rename, rm, stat } from 'node:fs/promises';
+import {
+  appendFile,
+  chmod,
+  open,
+  readFile,
+  realpath,
+  rename,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
@@ -71,3 +81,24 @@ export const firstByteBeside = async (path: string, suffix: string): Promise<num
     await file?.close();
   }
 };
+
+// Small texts of a person's own: a history, a script, a file that output is appended to.
+
+
+/** The whole text. Errors are the operating system's; RangeError beyond `bytesMax`. */
+export const readTextFile = async (path: string, bytesMax: number): Promise<string> => {
+  const { size } = await stat(path);
+  if (size > bytesMax) throw new RangeError(`${path} is larger than ${bytesMax} bytes`);
+  return readFile(path, 'utf8');
+};
+
+/** Replaces a text that only its owner may read (0600). */
+export const writePrivateText = async (path: string, text: string): Promise<void> => {
+  await writeFile(path, text, { mode: privateMode });
+  // The mode above counts for new files only.
+  await chmod(path, privateMode);
+};
+
+/** Appends to a file, which is made (0600) if it is not there. */
+export const appendText = (path: string, text: string): Promise<void> =>
+  appendFile(path, text, { mode: privateMode });

@@ -26,6 +26,7 @@ import {
   writevSync,
 } from 'node:fs';
 import { constants as systemConstants } from 'node:os';
+import { join } from 'node:path';
 
 /** Mode of files that nobody else may read; the default everywhere. */
 export const privateFileMode = 0o600;
@@ -113,7 +114,7 @@ export const systemErrorCode = (error: unknown): string | undefined => {
 };
 
 /** Whether an error means that the disk, or the user's share of it, has no room. */
-export const meansNoRoom = (error: unknown): boolean =>
+export const isDiskFull = (error: unknown): boolean =>
   ['ENOSPC', 'EDQUOT'].includes(systemErrorCode(error) ?? '');
 
 /** What an error says, with its name where Node had none for it. */
@@ -229,4 +230,54 @@ export const systemFiles: FileSystem = {
     const { bavail, blocks, bsize } = statfsSync(path);
     return { freeBytes: bavail * bsize, totalBytes: blocks * bsize };
   },
+};
+
+// A file that grows at its end, as a bare descriptor: the standard output of a child process.
+
+/** An open descriptor; whoever opened it closes it. */
+export interface AppendFile {
+  readonly descriptor: number;
+  close(): void;
+}
+
+const mode = 0o600;
+
+/** Opens (or makes, mode 0600) a file for appending; a symbolic link is refused (ELOOP). */
+export const openAppend = (path: string): AppendFile => {
+  const flags =
+    constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | (constants.O_NOFOLLOW ?? 0);
+  const descriptor = openSync(path, flags, mode);
+  fchmodSync(descriptor, mode);
+  return { descriptor, close: () => closeSync(descriptor) };
+};
+
+// Removes directories with what is in them. No symbolic link is followed below `path`; whether
+// `path` itself may be removed is the caller's to know.
+
+/** Removes a file, or a directory with all there is in it; nothing there is fine. */
+export const removeAll = (path: string, files: FileSystem): void => {
+  const status = files.status(path);
+  if (status === undefined) return;
+  if (status.kind !== 'directory') {
+    files.remove(path);
+    return;
+  }
+  for (const name of files.list(path)) removeAll(join(path, name), files);
+  files.removeDirectory(path);
+};
+
+// What was opened before something else could not be is closed again: a start that fails must let
+// the process end, and others have the directory.
+
+/** Runs `work`; when it fails, `close` runs before the error goes on. */
+export const closingOnFailure = async <Result>(
+  close: () => Promise<unknown>,
+  work: () => Promise<Result>,
+): Promise<Result> => {
+  try {
+    return await work();
+  } catch (error) {
+    await close();
+    throw error;
+  }
 };

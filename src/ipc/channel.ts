@@ -2,7 +2,7 @@
 // derive their types, over one Link. A method is answered once; an event is not answered.
 import { deserialize, serialize } from 'node:v8';
 import { unreachable } from '#invariant.ts';
-import { Places } from '#places.ts';
+import { Slab } from '#slab.ts';
 import { type ByteStream, type Frame, Link, type LinkOptions } from './link.ts';
 
 /**
@@ -74,7 +74,7 @@ type Handler = (payload: Buffer, request: number) => void;
 export class Channel {
   readonly #link: Link;
   readonly #handlers = new Map<number, Handler>();
-  readonly #pending = new Places<(payload: Buffer | undefined) => void>();
+  readonly #pending = new Slab<(payload: Buffer | undefined) => void>();
   /** The number of the call that has a place, or had it last. */
   readonly #numbers: number[] = [];
   #calls = 0;

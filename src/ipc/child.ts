@@ -6,7 +6,7 @@ import { type Server, Socket } from 'node:net';
 import { inspect } from 'node:util';
 import { invariant } from '#invariant.ts';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
-import { exitNow } from './exit.ts';
+import { exitNow } from './lifecycle.ts';
 import type { ByteStream } from './link.ts';
 
 /**

@@ -1,13 +1,13 @@
 // Jobs are child processes that work on one backup, snapshot or load. They keep slow work and
 // untrusted files out of the server's own processes. A job ends when its IPC channel closes.
+
 import { fileURLToPath } from 'node:url';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import { meansNoRoom, systemErrorCode } from '#io/file-system.ts';
+import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Channel, type Method } from './channel.ts';
-import { pipeToParent, spawnChild } from './child.ts';
-import { exitNow } from './exit.ts';
-import { letGo } from './let-go.ts';
+import { type Child, pipeToParent, spawnChild } from './child.ts';
+import { exitNow } from './lifecycle.ts';
 
 /** A released job has this long to remove its files before it is killed. */
 const cleanUpMs = 60_000;
@@ -27,7 +27,7 @@ export interface JobFailure {
 
 export const failureOf = (error: unknown): JobFailure => {
   const coded = error instanceof CodedError ? error : undefined;
-  const isFull = meansNoRoom(error) || systemErrorCode(error) === 'SQLITE_FULL';
+  const isFull = isDiskFull(error) || systemErrorCode(error) === 'SQLITE_FULL';
   return {
     kind: 'failed',
     code: coded?.code ?? (isFull ? 'disk_full' : 'storage_failed'),
@@ -92,7 +92,7 @@ export const startJob = (
       onLost?.();
     },
   });
-  const close = letGo(child, channel, cleanUpMs);
+  const close = createChildCloser(child, channel, cleanUpMs);
   const release = (): void => {
     isReleased = true;
     close();
@@ -120,3 +120,22 @@ export const serveJob = (cleanUp: () => void | Promise<void>): Channel =>
     frameBytesMax: resultFrameBytesMax,
     onClose: () => void Promise.resolve(cleanUp()).then(() => exitNow(0)),
   });
+
+// How a node parts with a child that works on files of its own: the pipe is closed, the child
+// tidies up and ends, and one that does not is killed.
+
+/** Lets the child go, once however often it is called; it is killed after `killAfterMs`. */
+export const createChildCloser = (
+  child: Pick<Child, 'kill' | 'ended'>,
+  channel: Pick<Channel, 'close'>,
+  killAfterMs: number,
+): (() => void) => {
+  let released = false;
+  return () => {
+    if (released) return;
+    released = true;
+    const timer = setTimeout(() => child.kill(), killAfterMs);
+    void child.ended.then(() => clearTimeout(timer));
+    channel.close();
+  };
+};

@@ -9,7 +9,7 @@ const lookEveryMs = 1000;
  * had no answer for `looksMax` looks. Looks count, not time: when the machine stands still, both
  * do.
  */
-export const watchAnswers = (
+export const watchResponses = (
   channel: Channel,
   question: Method<undefined, undefined>,
   looksMax: number,

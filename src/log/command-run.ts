@@ -2,8 +2,7 @@
 // to know that they are there and follow each other, not what they say: so they are counted along
 // their bytes, without an object for each of some hundred thousand. Whatever does not look exactly
 // so is left to `decodeBatch`.
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
-import { type Term, term } from '#raft/term.ts';
+import { type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
 
 /** Commands that follow each other without a gap, in one term. */

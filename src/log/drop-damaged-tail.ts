@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import type { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { zeroSliceBytes } from './limits.ts';
-import { forgetNewest } from './newest-mark.ts';
 import { readablePartOf, segmentNumbersIn } from './recover-log.ts';
 import { segmentNameOf } from './segment-file.ts';
 import type { Segment } from './segment-list.ts';
+import { forgetNewest } from './segment-marker.ts';
 
 /**
  * Makes a damaged log readable; gives the damage, or undefined when there was none and nothing was

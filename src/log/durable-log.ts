@@ -1,9 +1,6 @@
 // The durable log: entries and hard state in one stream of segments, one fdatasync a batch, in a
 // thread of its own. This file is the interface; the main thread never touches the files.
-import type { Entry } from '#raft/entry.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import type { LogIndex } from '#raft/log-index.ts';
-import type { Term } from '#raft/term.ts';
+import type { Entry, HardState, LogIndex, Term } from '#raft/types.ts';
 
 /** What a log held when it was opened. */
 export interface RecoveredLog {
@@ -80,7 +77,7 @@ export interface DurableLog {
    * Forgets entries up to and including `index`, whole segments only: some of them may stay, none
    * behind it goes. The caller knows them to be applied and durable elsewhere.
    */
-  trim(index: LogIndex): void;
+  compact(index: LogIndex): void;
   /**
    * Held: what is appended waits in memory, as on a full disk, until it is let go. For a disk that
    * others fill up: the log must not take what the database needs to go on.

@@ -1,6 +1,6 @@
 // The digest by which two logs tell whether they hold the same entry.
 import { createHash } from 'node:crypto';
-import type { Entry, EntryKind } from '#raft/entry.ts';
+import type { Entry, EntryKind } from '#raft/types.ts';
 
 const kinds: Readonly<Record<EntryKind, number>> = { command: 0, configuration: 1, barrier: 2 };
 

@@ -1,4 +1,5 @@
 // The log's own bounds, each with its unit in the name and its reason beside it.
+import type { Entry } from '#raft/types.ts';
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -20,7 +21,7 @@ export const windowBytes = 1 * mib;
 /** Zeros are written in slices of this size, so that an append waits for one slice at most. */
 export const zeroSliceBytes = 1 * mib;
 
-/** Segments kept for reuse: one for the next turn, one more when a trim frees several at once. */
+/** Segments kept for reuse: one for the next turn, one more when a compact frees several at once. */
 export const sparesMax = 2;
 
 /** The spare segment is prepared when the active one is filled to this share. */
@@ -28,3 +29,9 @@ export const spareWantedAtShare = 0.5;
 
 /** How long the log waits on a full disk before it tries the same batch again, milliseconds. */
 export const fullDiskRetryMs = 1000;
+
+// How entries count against the log's bounds of bytes.
+
+/** Their data and something for each, so that empty entries are bounded too. */
+export const entryBytesOf = (entries: readonly Entry[]): number =>
+  entries.reduce((sum, entry) => sum + entry.data.length + entryOverheadBytes, 0);

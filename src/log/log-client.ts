@@ -1,19 +1,13 @@
 // The log's main side: collects appends while the disk works, hands batches to the thread and tells
 // the owner what became durable. It never touches a file.
-
 import { invariant, unreachable } from '#invariant.ts';
 import { WireWriter } from '#protocol/wire.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
-import { appendRecords } from './append-records.ts';
-import { errorFrom } from './carried-error.ts';
+import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
 import type { DurableLog, DurableLogEvents, LogAppend, RecoveredLog } from './durable-log.ts';
-import { entryBytesOf } from './entry-bytes.ts';
-import { batchBytesMax } from './limits.ts';
+import { batchBytesMax, entryBytesOf } from './limits.ts';
 import { decodeBatch, encodeBatch, type LogRecord } from './log-record.ts';
 import { LogState } from './log-state.ts';
-import { pendingEntries } from './pending-entries.ts';
-import { type FromLogThread, type ToLogThread, transferable } from './thread-message.ts';
+import { errorFrom, type FromLogThread, type ToLogThread, transferable } from './thread-message.ts';
 
 /** An append that is not durable yet. */
 interface Pending {
@@ -98,9 +92,9 @@ export class LogClient implements DurableLog {
     });
   }
 
-  trim(index: LogIndex): void {
-    invariant(index <= this.#state.terms.lastIndex, 'a log is trimmed within what it holds');
-    if (this.#failure === undefined) this.#post({ kind: 'trim', index });
+  compact(index: LogIndex): void {
+    invariant(index <= this.#state.terms.lastIndex, 'a log is compacted within what it holds');
+    if (this.#failure === undefined) this.#post({ kind: 'compact', index });
   }
 
   hold(held: boolean): void {
@@ -223,3 +217,78 @@ export class LogClient implements DurableLog {
 
 const entriesFrom = (bytes: Uint8Array): Entry[] =>
   decodeBatch(bytes).flatMap((record) => (record.kind === 'entry' ? [record.entry] : []));
+
+// What one append means as records, checked against the log's state: the one place that knows the
+// order. Whoever hands appends to a SegmentedLog (the log's main side, the simulator) goes through
+// it.
+
+/**
+ * The records of an append, and the state moved on by them. An append that does not follow the
+ * state is a fault of the caller: broken invariant, before anything reaches the disk.
+ */
+export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] => {
+  const records: LogRecord[] = [];
+  const { snapshot, truncateFrom, entries, hardState } = append;
+  if (snapshot !== undefined) records.push({ kind: 'snapshot', ...snapshot });
+  // The core may remove entries that it had not handed over yet: nothing to do for the log.
+  if (truncateFrom !== undefined && truncateFrom <= state.terms.lastIndex) {
+    const previousTerm = state.terms.termOf(indexAfter(truncateFrom, -1));
+    invariant(previousTerm !== undefined, 'what is truncated lies in the log');
+    records.push({ kind: 'truncate', from: truncateFrom, previousTerm });
+  }
+  for (const entry of entries) records.push({ kind: 'entry', entry });
+  if (hardState !== undefined) records.push({ kind: 'hard-state', hardState });
+  const reason = state.apply(records);
+  invariant(reason === undefined, `an append follows what is in the log: ${reason}`);
+  return records;
+};
+
+// Answers reads for entries that were handed to the log and are not durable yet.
+
+/** Either the entries, or what the pending appends leave of the log below them. */
+export type PendingEntries =
+  | { readonly kind: 'entries'; readonly entries: readonly Entry[] }
+  /** The entry is on disk, if anywhere; of what is there only entries below `below` count. */
+  | { readonly kind: 'on-disk'; readonly below: number };
+
+/** Looks for `from` in appends that are not durable, the oldest first. */
+export const pendingEntries = (
+  appends: readonly LogAppend[],
+  from: LogIndex,
+  bytesMax: number,
+): PendingEntries => {
+  let below = Number.POSITIVE_INFINITY;
+  // The newest word on an index counts, so from the back.
+  for (const append of appends.toReversed()) {
+    const first = append.entries[0]?.index;
+    if (first !== undefined && from >= first && from < below) {
+      const entries = within(append.entries, from, below, bytesMax);
+      if (entries.length > 0) return { kind: 'entries', entries };
+    }
+    if (append.truncateFrom !== undefined) below = Math.min(below, append.truncateFrom);
+    if (append.snapshot !== undefined) {
+      // Behind the snapshot there is what was found above; before it nothing.
+      below = Math.min(below, 0);
+    }
+    if (first !== undefined) below = Math.min(below, first);
+    if (from >= below) return { kind: 'entries', entries: [] };
+  }
+  return { kind: 'on-disk', below };
+};
+
+const within = (
+  entries: readonly Entry[],
+  from: LogIndex,
+  below: number,
+  bytesMax: number,
+): Entry[] => {
+  const taken: Entry[] = [];
+  let bytes = 0;
+  for (const entry of entries) {
+    if (entry.index < from) continue;
+    bytes += entryBytesOf([entry]);
+    if (entry.index >= below || (taken.length > 0 && bytes > bytesMax)) break;
+    taken.push(entry);
+  }
+  return taken;
+};

@@ -4,11 +4,16 @@
 import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
-import type { Entry, EntryKind } from '#raft/entry.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { type Term, term } from '#raft/term.ts';
+import {
+  type Entry,
+  type EntryKind,
+  type HardState,
+  type LogIndex,
+  logIndex,
+  nodeId,
+  type Term,
+  term,
+} from '#raft/types.ts';
 
 /** One step of the log's history; a batch is several of them, durable together or not at all. */
 export type LogRecord =

@@ -3,13 +3,17 @@
 import { CodedError } from '#errors.ts';
 import { InvariantError, unreachable } from '#invariant.ts';
 import type { Timers } from '#io/timers.ts';
-import type { Entry } from '#raft/entry.ts';
-import { carriedFrom } from './carried-error.ts';
+import type { Entry } from '#raft/types.ts';
 import type { DurableLogOptions } from './durable-log.ts';
 import { fullDiskRetryMs } from './limits.ts';
 import { encodeBatch } from './log-record.ts';
 import { SegmentedLog, type SegmentedLogEffects } from './segmented-log.ts';
-import { type FromLogThread, type ToLogThread, transferable } from './thread-message.ts';
+import {
+  type FromLogThread,
+  serializeError,
+  type ToLogThread,
+  transferable,
+} from './thread-message.ts';
 
 /** What the service needs from outside. */
 export interface LogServiceEffects extends SegmentedLogEffects {
@@ -55,8 +59,8 @@ export class LogService {
         case 'read':
           this.#read(log, message);
           break;
-        case 'trim':
-          log.trim(message.index);
+        case 'compact':
+          log.compact(message.index);
           break;
         case 'close':
           this.#end();
@@ -91,7 +95,7 @@ export class LogService {
       const entries = bytesOf(log.read(from, bytesMax));
       this.#send({ kind: 'entries', request, entries }, [entries.buffer]);
     } catch (error) {
-      this.#send({ kind: 'unreadable', request, error: carriedFrom(error) }, []);
+      this.#send({ kind: 'unreadable', request, error: serializeError(error) }, []);
     }
   }
 
@@ -117,7 +121,7 @@ export class LogService {
     } catch (error) {
       if (error instanceof InvariantError) throw error;
       this.#end();
-      this.#send({ kind: 'failed', error: carriedFrom(error) }, []);
+      this.#send({ kind: 'failed', error: serializeError(error) }, []);
     }
   }
 

@@ -2,9 +2,14 @@
 // log is written (a record that does not follow is a fault of this program) and when it is
 // recovered (it is damage), so both come to the same.
 import { unreachable } from '#invariant.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { indexAfter, indexZero, type LogIndex } from '#raft/log-index.ts';
-import { type Term, termZero } from '#raft/term.ts';
+import {
+  type HardState,
+  indexAfter,
+  indexZero,
+  type LogIndex,
+  type Term,
+  termZero,
+} from '#raft/types.ts';
 import type { ReadRecord } from './command-run.ts';
 import type { RecoveredLog } from './durable-log.ts';
 import { TermRanges } from './term-ranges.ts';
@@ -106,7 +111,7 @@ export class LogState {
       this.terms.truncate(from);
       return undefined;
     }
-    // The segments with the entries before were trimmed away, and the one that is read first began
+    // The segments with the entries before were compacted away, and the one that is read first began
     // with entries that were truncated later: the log begins lower than its first segment says.
     this.terms.reset(indexAfter(from, -1), previousTerm);
     return undefined;

@@ -1,10 +1,9 @@
 // Opens a log in its thread and joins the two sides.
 import { CodedError } from '#errors.ts';
 import { startThread } from '#io/start-thread.ts';
-import { errorFrom } from './carried-error.ts';
 import type { DurableLog, DurableLogEvents, DurableLogOptions } from './durable-log.ts';
 import { LogClient } from './log-client.ts';
-import type { FromLogThread } from './thread-message.ts';
+import { errorFrom, type FromLogThread } from './thread-message.ts';
 
 /**
  * Opens or creates the log of a directory, in a dedicated thread.

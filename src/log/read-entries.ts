@@ -1,17 +1,15 @@
 // Reads entries back from the segments: for followers that are far behind, and for what is kept in
 // memory after a start. Frames are checked again, so bit rot is found here and never handed on.
+
 import { join } from 'node:path';
 import type { FileSystem } from '#io/file-system.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexAfter, type LogIndex } from '#raft/log-index.ts';
-import { entryBytesOf } from './entry-bytes.ts';
-import { positionSpacingBytes, windowBytes } from './limits.ts';
+import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
+import { entryBytesOf, positionSpacingBytes, windowBytes } from './limits.ts';
 import type { LogState } from './log-state.ts';
-import type { LogPosition, PositionIndex } from './position-index.ts';
 import { damaged, recordsOf } from './recover-log.ts';
 import { SegmentReader, segmentNameOf, withOpenFile } from './segment-file.ts';
 import { segmentHeaderBytes } from './segment-header.ts';
-import type { Segment, SegmentList } from './segment-list.ts';
+import type { LogPosition, PositionIndex, Segment, SegmentList } from './segment-list.ts';
 
 /**
  * How far `newest` goes back at once: what is read then is no more than one window, because the

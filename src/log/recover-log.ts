@@ -1,16 +1,15 @@
 // Reads what a crash left. Everything is read, every frame and every join between two segments is
 // checked, and the rule for the end is strict: a torn last frame is dropped, because it was never
 // acknowledged; anything else that cannot be read refuses to start, because it was.
+
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import type { Entry } from '#raft/entry.ts';
+import type { Entry } from '#raft/types.ts';
 import { type ReadRecord, readBatch } from './command-run.ts';
 import { windowBytes } from './limits.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
 import { LogState } from './log-state.ts';
-import { markedNumber } from './newest-mark.ts';
-import { PositionIndex } from './position-index.ts';
 import {
   type Frame,
   firstPageOf,
@@ -20,7 +19,8 @@ import {
   withOpenFile,
 } from './segment-file.ts';
 import { type SegmentHeader, segmentHeaderBytes, segmentHeaderFrom } from './segment-header.ts';
-import { type Segment, SegmentList } from './segment-list.ts';
+import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
+import { markedNumber } from './segment-marker.ts';
 
 /** What the segments of a directory hold. */
 export interface RecoveredSegments {

@@ -1,12 +1,11 @@
 // The first page of a segment: which file it is, which version wrote it, and what the log held when
 // the segment began. It has a page of its own, so that no later write touches its sectors.
+
 import { crc32 } from 'node:zlib';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
-import { type Term, term } from '#raft/term.ts';
+import { type HardState, type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
 import { hardStateFrom, writeHardState } from './log-record.ts';
 
 /** Bytes of the first page; frames begin behind it. */

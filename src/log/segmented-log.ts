@@ -4,29 +4,27 @@
 // An error of the disk leaves the log failed: nothing more is written, because after a failed sync
 // nobody knows what is on the disk and a second sync would say "fine" without it being so. Only a
 // full disk is different: the batch was not written, the caller may try it again.
+
 import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
-import { type FileSystem, meansNoRoom, type OpenFile } from '#io/file-system.ts';
+import { type FileSystem, isDiskFull, type OpenFile } from '#io/file-system.ts';
 import { DroppedFiles } from '#io/large-file.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import type { Random } from '#io/random.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
+import type { Entry, LogIndex } from '#raft/types.ts';
 import { readBatch } from './command-run.ts';
 import type { DurableLogOptions, RecoveredLog } from './durable-log.ts';
 import { crcSeedOf, encodeFrameHeader, frameBytesOf } from './frame.ts';
 import { spareWantedAtShare } from './limits.ts';
 import { emptyBeginning, LogState } from './log-state.ts';
-import { markNewest } from './newest-mark.ts';
-import { PositionIndex } from './position-index.ts';
 import { EntryReader } from './read-entries.ts';
 import { type RecoveredSegments, recoverSegments } from './recover-log.ts';
-import { refuseWhenFull } from './refuse-when-full.ts';
 import { SegmentReader, segmentNameOf } from './segment-file.ts';
 import { encodeSegmentHeader, saltBytes, segmentHeaderBytes } from './segment-header.ts';
-import { type Segment, SegmentList } from './segment-list.ts';
+import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
+import { markNewest } from './segment-marker.ts';
 import { SpareSegments } from './spare-segments.ts';
 
 /** What the log needs from outside. */
@@ -55,8 +53,8 @@ export class SegmentedLog {
   readonly #positions: PositionIndex;
   readonly #reader: EntryReader;
   readonly #spares: SpareSegments;
-  /** Segments that were trimmed and whose room is not given back yet. */
-  readonly #trimmed = new DroppedFiles();
+  /** Segments that were compacted and whose room is not given back yet. */
+  readonly #compacted = new DroppedFiles();
   #active: Active;
   #nextFrame: number;
   #failed = false;
@@ -118,10 +116,10 @@ export class SegmentedLog {
   }
 
   /** Forgets the oldest segments, as far as they hold nothing behind `index`. */
-  trim(index: LogIndex): void {
-    invariant(!this.#failed, 'nothing is trimmed from a log that has failed');
+  compact(index: LogIndex): void {
+    invariant(!this.#failed, 'nothing is compacted from a log that has failed');
     try {
-      this.#trim(index);
+      this.#compact(index);
     } catch (error) {
       this.#failed = true;
       throw error;
@@ -140,20 +138,20 @@ export class SegmentedLog {
     } catch (error) {
       // An append will need the room, and will say so.
       this.#spares.abandon();
-      if (!meansNoRoom(error)) throw error;
+      if (!isDiskFull(error)) throw error;
       return false;
     }
   }
 
-  /** Gives back a little of the room of trimmed segments; true when there is more. */
+  /** Gives back a little of the room of compacted segments; true when there is more. */
   giveBack(): boolean {
-    return !this.#failed && this.#trimmed.step();
+    return !this.#failed && this.#compacted.step();
   }
 
   /** Closes the files. */
   close(): void {
     this.#failed = true;
-    this.#trimmed.close();
+    this.#compacted.close();
     this.#spares.close();
     this.#active.file.close();
   }
@@ -180,7 +178,7 @@ export class SegmentedLog {
     active.position += bytes;
     this.#nextFrame += 1;
     if (records.some((record) => record.kind === 'snapshot')) {
-      this.#trim(this.#state.terms.compactedIndex);
+      this.#compact(this.#state.terms.compactedIndex);
     }
     return micros;
   }
@@ -250,7 +248,7 @@ export class SegmentedLog {
     return { segment, crcSeed: crcSeedOf(segment.salt), file, position: found.end };
   }
 
-  #trim(index: LogIndex): void {
+  #compact(index: LogIndex): void {
     const { files } = this.#effects;
     const { directory, segmentBytes } = this.#options;
     const { terms } = this.#state;
@@ -261,14 +259,14 @@ export class SegmentedLog {
       if (oldest.segment.bytes === segmentBytes && this.#spares.wanted) this.#spares.reuse(path);
       else {
         // An append would wait for all of them: 0.4 ms a MB.
-        this.#trimmed.add(files.open(path, 'write'));
+        this.#compacted.add(files.open(path, 'write'));
         files.remove(path);
       }
       // One by one: after a crash no segment may be missing between two that are there.
       files.syncDirectory(directory);
       this.#segments.removeOldest();
       this.#positions.removeSegments(oldest.segment.number);
-      if (oldest.endIndex > terms.compactedIndex) terms.trim(oldest.endIndex);
+      if (oldest.endIndex > terms.compactedIndex) terms.compact(oldest.endIndex);
     }
   }
 }
@@ -284,4 +282,23 @@ const ensureDirectory = (files: FileSystem, directory: string): void => {
     throw new CodedError('data_directory_foreign', `${directory} is not a directory.`);
   }
   requirePrivate(directory, status);
+};
+
+// A full disk is the one error of the disk that passes: it is told apart here from all others.
+
+/**
+ * Runs a step; an error that means "no room" becomes CodedError `disk_full`, after `undo` has
+ * removed what the step left behind.
+ */
+export const refuseWhenFull = <T>(step: () => T, undo: () => void = () => undefined): T => {
+  try {
+    return step();
+  } catch (error) {
+    if (!isDiskFull(error)) throw error;
+    undo();
+    throw new CodedError('disk_full', 'The disk has no room left for the Raft log.', {
+      hint: 'Free some room. A server that runs goes on by itself.',
+      cause: error,
+    });
+  }
 };

@@ -1,7 +1,6 @@
 // Which term the entries of the log have: terms only grow along the log, so a list of where each
 // begins says it for every entry.
-import { indexAfter, indexZero, type LogIndex } from '#raft/log-index.ts';
-import { type Term, termZero } from '#raft/term.ts';
+import { indexAfter, indexZero, type LogIndex, type Term, termZero } from '#raft/types.ts';
 
 /** A term and the first index of it. */
 export interface TermRange {
@@ -9,7 +8,7 @@ export interface TermRange {
   readonly term: Term;
 }
 
-/** The terms of a log that begins behind a trimmed entry. */
+/** The terms of a log that begins behind a compacted entry. */
 export class TermRanges {
   #compactedIndex = indexZero;
   #compactedTerm = termZero;
@@ -37,7 +36,7 @@ export class TermRanges {
     return this.#ranges;
   }
 
-  /** The term of an entry in the log or of the trimmed one; undefined outside. */
+  /** The term of an entry in the log or of the compacted one; undefined outside. */
   termOf(index: LogIndex): Term | undefined {
     if (index > this.#lastIndex || index < this.#compactedIndex) return undefined;
     if (index === this.#compactedIndex) return this.#compactedTerm;
@@ -58,7 +57,7 @@ export class TermRanges {
   }
 
   /** Entries up to and including `index` are gone; `index` is in the log. */
-  trim(index: LogIndex): void {
+  compact(index: LogIndex): void {
     const term = this.termOf(index) ?? termZero;
     const first = indexAfter(index);
     const kept = this.#ranges.filter((range) => range.from > first);

@@ -1,6 +1,7 @@
 // What the log's main side and its thread say to each other. Bytes travel as transferred buffers.
-import type { ErrorCode } from '#errors.ts';
-import type { LogIndex } from '#raft/log-index.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { systemErrorText } from '#io/file-system.ts';
+import type { LogIndex } from '#raft/types.ts';
 import type { RecoveredLog } from './durable-log.ts';
 
 /** To the thread; answered in this order, one `durable` a batch. */
@@ -12,11 +13,11 @@ export type ToLogThread =
       readonly from: LogIndex;
       readonly bytesMax: number;
     }
-  | { readonly kind: 'trim'; readonly index: LogIndex }
+  | { readonly kind: 'compact'; readonly index: LogIndex }
   | { readonly kind: 'close' };
 
 /** An error on its way between threads, which keeps neither class nor cause. */
-export interface CarriedError {
+export interface SerializedError {
   readonly code: ErrorCode;
   readonly message: string;
   readonly hint: string | undefined;
@@ -34,8 +35,8 @@ export type FromLogThread =
   /** The next batch waits for room on the disk. */
   | { readonly kind: 'full' }
   | { readonly kind: 'entries'; readonly request: number; readonly entries: Uint8Array }
-  | { readonly kind: 'unreadable'; readonly request: number; readonly error: CarriedError }
-  | { readonly kind: 'failed'; readonly error: CarriedError }
+  | { readonly kind: 'unreadable'; readonly request: number; readonly error: SerializedError }
+  | { readonly kind: 'failed'; readonly error: SerializedError }
   | { readonly kind: 'closed' };
 
 /** Bytes that may be transferred: in a buffer of their own, not in a piece of a shared pool. */
@@ -45,3 +46,22 @@ export const transferable = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => {
     ? new Uint8Array(buffer)
     : new Uint8Array(bytes);
 };
+
+// Errors across the thread's IPC channel: every error leaves the thread as a coded one.
+
+/** An error as something that can be posted; what is not coded is the disk's. */
+export const serializeError = (error: unknown): SerializedError => {
+  if (error instanceof CodedError) {
+    return { code: error.code, message: error.message, hint: error.details.hint };
+  }
+  const message = error instanceof Error ? systemErrorText(error) : String(error);
+  return {
+    code: 'storage_failed',
+    message: `The disk of the Raft log reported an error: ${message}.`,
+    hint: 'Look into the kernel log and the health of the disk before starting again.',
+  };
+};
+
+/** The error at the other side. */
+export const errorFrom = ({ code, message, hint }: SerializedError): CodedError =>
+  new CodedError(code, message, hint === undefined ? {} : { hint });

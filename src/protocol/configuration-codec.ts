@@ -1,7 +1,7 @@
 // Encodes and decodes Raft configuration entries (configuration.proto). Their `context` is opaque
 // here; see cluster-record-codec.ts.
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
+import { type NodeId, nodeId } from '#raft/types.ts';
 import { ConfigurationSchema } from './generated/configuration_pb.js';
 import { bufferOf, decodeProto, encodeProto } from './protobuf.ts';
 import { checkFormat, formatVersion, malformedMessage, tooMany } from './wire.ts';

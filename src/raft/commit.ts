@@ -1,15 +1,15 @@
 // When entries are committed (dissertation 3.5, 3.6.2), and what follows for the configuration:
 // a joint one is left (4.3), a leader that is a voter no more steps down (4.2.2).
 import { invariant } from '#invariant.ts';
-import { appendOwn } from './append-own.ts';
+import { appendOwn } from './append.ts';
 import { isJoint, isVoter, leaveJoint } from './configuration.ts';
-import { indexAfter, type LogIndex, laterOf, logIndex } from './log-index.ts';
 import { entryBytes } from './log-view.ts';
 import { quorumReached } from './quorum.ts';
 import { type Leading, membershipOf, type RaftState } from './raft-state.ts';
 import { replicate } from './replication.ts';
 import { becomeFollower } from './role.ts';
 import { handOver } from './transfer.ts';
+import { indexAfter, type LogIndex, laterOf, logIndex } from './types.ts';
 
 /** Entries up to `index` are committed. */
 export const advanceCommit = (state: RaftState, index: LogIndex): void => {

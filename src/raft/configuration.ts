@@ -3,7 +3,7 @@
 // in force is decided elsewhere (propose-configuration.ts, membership-history.ts).
 import { invariant, unreachable } from '#invariant.ts';
 import type { Membership, MembershipChange } from './membership.ts';
-import type { NodeId } from './node-id.ts';
+import type { NodeId } from './types.ts';
 
 /** Why a change is refused. */
 export type ConfigurationFault =

@@ -1,14 +1,12 @@
 // One text form for messages, Readys and states: for logs, for golden transcripts, for the
 // simulator's timeline. Nothing here is parsed by anybody.
 import { unreachable } from '#invariant.ts';
-import type { Entry } from './entry.ts';
-import type { HardState } from './hard-state.ts';
 import type { Membership } from './membership.ts';
 import type { Message } from './message.ts';
 import type { Progress } from './progress.ts';
-import type { RaftState } from './raft-state.ts';
-import { leaderOf, membershipOf } from './raft-state.ts';
+import { leaderOf, membershipOf, type RaftState } from './raft-state.ts';
 import type { Ready } from './ready.ts';
+import type { Entry, HardState } from './types.ts';
 
 /** `voters=(a b)&&(a) learners=(c) learners-next=(d) auto-leave`; empty lists are left out. */
 export const describeMembership = (membership: Membership): string => {

@@ -1,11 +1,10 @@
 // Campaigns (dissertation 3.4), asked for first (pre-vote, 9.6), and the leader's check that a
 // quorum still hears it (6.2).
 import { invariant } from '#invariant.ts';
-import { followMembers } from './adopt-configuration.ts';
-import { appendOwn } from './append-own.ts';
-import { messageNumberMax } from './bounds.ts';
+import { appendOwn, followMembers } from './append.ts';
 import { isVoter } from './configuration.ts';
 import { forgetLoadRequests } from './entry-loads.ts';
+import { messageNumberMax } from './limits.ts';
 import { quorumVote } from './quorum.ts';
 import {
   type Campaigning,
@@ -16,8 +15,8 @@ import {
 } from './raft-state.ts';
 import { sendHeartbeats } from './replication.ts';
 import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } from './role.ts';
-import { term as termOf } from './term.ts';
 import { tickTransfer } from './transfer.ts';
+import { term as termOf } from './types.ts';
 
 /**
  * Whether this node may campaign: it is a voter of the configuration in force, or of one that may

@@ -1,11 +1,10 @@
 // Entries that a slow follower needs and that are no longer in memory: asked for with Ready.loads,
 // held here for the moment between loaded() and the append that carries them.
 import { invariant } from '#invariant.ts';
-import { loadedRunsMax } from './bounds.ts';
-import type { Entry } from './entry.ts';
-import type { LogIndex } from './log-index.ts';
+import { loadedRunsMax } from './limits.ts';
 import { entryBytes, type LogView } from './log-view.ts';
 import type { LoadRequest } from './ready.ts';
+import type { Entry, LogIndex } from './types.ts';
 
 /** Loads of one leadership; a new leader starts with none. */
 export interface EntryLoads {

@@ -2,11 +2,9 @@
 // that the log holds. The log itself is on disk and belongs to the driver; older entries are asked
 // for with Ready.loads. This file knows nothing of what is durable (persistence.ts does).
 import { invariant } from '#invariant.ts';
-import { cachedEntriesMax, entryOverheadBytes } from './bounds.ts';
-import type { Entry } from './entry.ts';
-import { earlierOf, indexAfter, type LogIndex } from './log-index.ts';
-import type { Term } from './term.ts';
+import { cachedEntriesMax, entryOverheadBytes } from './limits.ts';
 import { createTermRanges, type TermRange } from './term-ranges.ts';
+import { type Entry, earlierOf, indexAfter, type LogIndex, type Term } from './types.ts';
 
 /** What a log view starts with. */
 export interface LogViewStart {
@@ -34,7 +32,7 @@ export interface LogView {
   truncateFrom(index: LogIndex): void;
   /** The log starts again, empty, behind an adopted snapshot. */
   restartBehind(index: LogIndex, term: Term): void;
-  trimThrough(index: LogIndex): void;
+  compactThrough(index: LogIndex): void;
   /** Drops the oldest entries from memory, none behind `through`, until the bounds are kept. */
   evict(through: LogIndex): void;
   /** At least one entry from `from`, in memory, up to `through` and about `bytesMax`. */
@@ -102,7 +100,7 @@ export const createLogView = (start: LogViewStart): LogView => {
   );
   invariant(
     compactedIndex !== lastIndex || start.terms.length === 0,
-    'an empty log has no terms beside the trimmed one',
+    'an empty log has no terms beside the compacted one',
   );
   for (const [position, entry] of start.recentEntries.entries()) {
     const expected = lastIndex - start.recentEntries.length + 1 + position;
@@ -173,10 +171,10 @@ export const createLogView = (start: LogViewStart): LogView => {
       lastIndex = index;
     },
 
-    trimThrough(index) {
+    compactThrough(index) {
       if (index <= compactedIndex) return;
       const term = termAt(index);
-      invariant(term !== undefined, 'a log is trimmed within its bounds');
+      invariant(term !== undefined, 'a log is compacted within its bounds');
       while (window.length > 0 && firstInMemory() <= index) window.shift();
       terms.dropThrough(index, lastIndex);
       compactedIndex = index;

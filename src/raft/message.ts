@@ -1,9 +1,9 @@
 // What nodes say to each other. One variant a kind, one file `receive-<kind>.ts` for each.
-import type { Entry } from './entry.ts';
-import type { LogIndex } from './log-index.ts';
-import type { Membership } from './membership.ts';
-import type { NodeId } from './node-id.ts';
-import type { Term } from './term.ts';
+import { unreachable } from '#invariant.ts';
+import { membershipProblem } from './configuration.ts';
+import { messageNumberMax } from './limits.ts';
+import type { ConfigurationCodec, Membership } from './membership.ts';
+import type { Entry, LogIndex, NodeId, Term } from './types.ts';
 
 interface Envelope {
   readonly from: NodeId;
@@ -25,7 +25,7 @@ export interface Append extends Envelope {
  * Accepted: the log matches the leader's through `matchIndex`, durably. Rejected: the log does not
  * hold the entry at `rejectedIndex` that the leader named; `hintIndex` and `hintTerm` say where the
  * logs may meet (conflict back-off by term). A hint behind `lastIndex` has a meaning of its own:
- * the sender lost entries that it had acknowledged (see receive-heartbeat.ts).
+ * the sender lost entries that it had acknowledged (see handlers/heartbeat.ts).
  */
 export type AppendReply = Envelope & { readonly kind: 'append-reply' } & (
     | { readonly accepted: true; readonly matchIndex: LogIndex }
@@ -100,3 +100,90 @@ export type Message =
   | HeartbeatReply
   | Snapshot
   | TimeoutNow;
+
+// Whether a message may come from a correct node at all. Peers are authenticated, not infallible:
+// what fails here is dropped with an alarm, so that nothing from the network can break an
+// invariant.
+
+/** The reason why the message is malformed, or undefined. */
+export const messageProblem = (
+  message: Message,
+  self: NodeId,
+  codec: ConfigurationCodec,
+): string | undefined => {
+  if (message.to !== self) return 'it is for another node';
+  if (message.from === self) return 'it is from this node';
+  if (numbersOf(message).some((value) => value > messageNumberMax)) return 'a number is too great';
+  switch (message.kind) {
+    case 'append':
+      return appendProblem(message, codec);
+    case 'vote-request':
+      return message.lastTerm >= message.term
+        ? 'the log is of the term that is asked for'
+        : undefined;
+    case 'snapshot':
+      if (message.indexTerm > message.term)
+        return 'the snapshot is of a later term than its sender';
+      return membershipProblem(message.membership);
+    case 'append-reply':
+    case 'vote-reply':
+    case 'heartbeat':
+    case 'heartbeat-reply':
+    case 'timeout-now':
+      return undefined;
+    default:
+      return unreachable(message);
+  }
+};
+
+const numbersOf = (message: Message): readonly number[] => {
+  switch (message.kind) {
+    case 'append':
+      return [message.term, message.prevIndex + message.entries.length, message.commitIndex];
+    case 'append-reply':
+      return message.accepted
+        ? [message.term, message.matchIndex]
+        : [message.term, message.rejectedIndex, message.hintIndex, message.hintTerm];
+    case 'vote-request':
+      return [message.term, message.lastIndex];
+    case 'heartbeat':
+      return [message.term, message.commitIndex];
+    case 'snapshot':
+      return [message.term, message.index];
+    case 'vote-reply':
+    case 'heartbeat-reply':
+    case 'timeout-now':
+      return [message.term];
+    default:
+      return unreachable(message);
+  }
+};
+
+const appendProblem = (message: Append, codec: ConfigurationCodec): string | undefined => {
+  if (message.prevTerm > message.term) return 'the entry before is of a later term than its sender';
+  if ((message.prevIndex === 0) !== (message.prevTerm === 0)) {
+    return 'the entry before the first has term 0, and no other has';
+  }
+  let index: number = message.prevIndex;
+  let term: number = message.prevTerm;
+  for (const entry of message.entries) {
+    index += 1;
+    if (entry.index !== index) return 'the entries have a gap';
+    if (entry.term < term || entry.term === 0) return 'the terms of the entries go back';
+    if (entry.kind === 'configuration') {
+      const problem = configurationProblem(entry, codec);
+      if (problem !== undefined) return problem;
+    }
+    term = entry.term;
+  }
+  return term > message.term ? 'an entry is of a later term than its sender' : undefined;
+};
+
+/** A configuration that this node could not read would stop it later, when it is in the log. */
+const configurationProblem = (entry: Entry, codec: ConfigurationCodec): string | undefined => {
+  try {
+    return membershipProblem(codec.decode(entry.data).membership);
+  } catch {
+    return 'a configuration entry cannot be read';
+  }
+};

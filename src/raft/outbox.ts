@@ -1,11 +1,10 @@
 // What waits for the next Ready. The one decision taken here is which messages must wait for the
 // disk: everything that rests on a term, a vote or entries which the sender could still forget.
 import { unreachable } from '#invariant.ts';
-import type { Alarm } from './alarm.ts';
-import { alarmsMax } from './bounds.ts';
-import type { LogIndex } from './log-index.ts';
+import { alarmsMax } from './limits.ts';
 import type { Message } from './message.ts';
-import type { ReadState, SnapshotRequest } from './ready.ts';
+import type { Alarm, ReadState, SnapshotRequest } from './ready.ts';
+import type { LogIndex } from './types.ts';
 
 /** The parts of a Ready that are collected as they arise. */
 export interface Outbox {

@@ -3,11 +3,15 @@
 // nothing about the entry 5 that replaced it, even when an equal one is appended a third time. So a
 // truncation takes the entries away from every batch under way; numbers alone are never compared.
 import { invariant } from '#invariant.ts';
-import type { Entry } from './entry.ts';
-import type { HardState } from './hard-state.ts';
-import { indexAfter, indexZero, type LogIndex } from './log-index.ts';
 import type { LogView } from './log-view.ts';
-import type { Term } from './term.ts';
+import {
+  type Entry,
+  type HardState,
+  indexAfter,
+  indexZero,
+  type LogIndex,
+  type Term,
+} from './types.ts';
 
 /** What the driver is to write, in this order, with one sync. */
 export interface Batch {

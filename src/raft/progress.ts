@@ -5,8 +5,7 @@
 //  replicate  it is known: entries are sent ahead of the answers, within the in-flight window
 //  snapshot   the next entry is no longer in the log: nothing is sent until the snapshot is over
 import { invariant } from '#invariant.ts';
-import { earlierOf, indexAfter, indexZero, type LogIndex, laterOf } from './log-index.ts';
-import type { NodeId } from './node-id.ts';
+import { earlierOf, indexAfter, indexZero, type LogIndex, laterOf, type NodeId } from './types.ts';
 
 /** What the in-flight window may hold. */
 export interface WindowBounds {

@@ -1,12 +1,12 @@
 // What a leader is asked to append: commands, barriers, changes of configuration. Everything that
 // cannot be appended now is refused at once; nothing waits for better times.
-import { appendOwn } from './append-own.ts';
-import { entryOverheadBytes } from './bounds.ts';
+import { appendOwn } from './append.ts';
 import { type Changed, changeSimply, enterJoint, isJoint, leaveJoint } from './configuration.ts';
-import type { EntryKind } from './entry.ts';
+import { entryOverheadBytes } from './limits.ts';
 import type { Membership, MembershipChange } from './membership.ts';
 import { type Leading, leaderOf, type RaftState } from './raft-state.ts';
 import type { Proposed, Refusal } from './ready.ts';
+import type { EntryKind } from './types.ts';
 
 const refuse = (refusal: Refusal): Proposed => ({ kind: 'refused', refusal });
 

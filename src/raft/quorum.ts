@@ -1,7 +1,7 @@
 // The arithmetic of majorities (dissertation 3.4, 3.5) and of joint majorities (4.3). Nothing here
 // knows roles, logs or messages: only who counts and what is known of each.
 import type { Membership } from './membership.ts';
-import type { NodeId } from './node-id.ts';
+import type { NodeId } from './types.ts';
 
 /** How a vote stands. */
 export type VoteResult = 'won' | 'lost' | 'pending';

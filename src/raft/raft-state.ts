@@ -4,21 +4,16 @@
 import { invariant, unreachable } from '#invariant.ts';
 import { membershipProblem } from './configuration.ts';
 import type { EntryLoads } from './entry-loads.ts';
-import type { HardState } from './hard-state.ts';
-import type { LogIndex } from './log-index.ts';
-import { laterOf } from './log-index.ts';
 import { createLogView, type LogView } from './log-view.ts';
-import type { Membership } from './membership.ts';
-import { createMembershipHistory, type MembershipHistory } from './membership-history.ts';
+import { createMembershipHistory, type Membership, type MembershipHistory } from './membership.ts';
 import type { Message } from './message.ts';
-import type { NodeId } from './node-id.ts';
 import { createOutbox, enqueue, type Outbox } from './outbox.ts';
 import { createPersistence, type Persistence } from './persistence.ts';
 import type { Progress } from './progress.ts';
 import type { RaftOptions, RaftStart } from './raft.ts';
 import type { Reads } from './read-index.ts';
 import type { SoftState } from './ready.ts';
-import type { Term } from './term.ts';
+import { type HardState, type LogIndex, laterOf, type NodeId, type Term } from './types.ts';
 
 /** Follows, or waits for somebody to follow. */
 export interface Following {
@@ -105,7 +100,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
   checkOptions(options);
   const { hardState } = start;
   const log = createLogView({ ...start, cachedBytesMax: options.cachedBytesMax });
-  invariant(start.compactedIndex <= start.appliedIndex, 'only applied entries are trimmed');
+  invariant(start.compactedIndex <= start.appliedIndex, 'only applied entries are compacted');
   invariant(
     start.appliedIndex <= start.lastIndex,
     'the log holds what is applied, or begins there',
@@ -155,7 +150,7 @@ export const checkState = (state: RaftState): void => {
   const { log, persistence, role } = state;
   invariant(state.appliedIndex <= state.commitIndex, 'only committed entries are applied');
   invariant(state.commitIndex <= log.lastIndex, 'the log holds what is committed');
-  invariant(log.compactedIndex <= state.appliedIndex, 'only applied entries are trimmed');
+  invariant(log.compactedIndex <= state.appliedIndex, 'only applied entries are compacted');
   invariant(log.lastTerm <= state.term, 'no entry is from a later term than the present one');
   invariant(persistence.handedIndex <= log.lastIndex, 'the disk is handed entries of the log only');
   invariant(persistence.durable.term <= state.term, 'the disk knows no later term');
@@ -165,7 +160,7 @@ export const checkState = (state: RaftState): void => {
   );
   if (role.kind === 'follower') return;
   if (role.kind !== 'leader') {
-    invariant(role.votes.size > 0 || role.kind === 'candidate', 'a rehearsal has the own consent');
+    invariant(role.votes.size > 0 || role.kind === 'candidate', 'a PreVote has the own consent');
     return;
   }
   invariant(role.barrierIndex <= log.lastIndex, 'a leadership begins with its barrier');

@@ -2,29 +2,25 @@
 // own. Same inputs, same outputs, byte for byte. This file only dispatches.
 import { describeState } from './describe.ts';
 import { campaign, tickElection, tickLeader } from './election.ts';
-import type { Entry } from './entry.ts';
-import type { HardState } from './hard-state.ts';
-import type { LogIndex } from './log-index.ts';
 import type { ConfigurationCodec, Membership, MembershipChange } from './membership.ts';
 import type { Message } from './message.ts';
-import type { NodeId } from './node-id.ts';
 import { propose, proposeAll, proposeConfiguration } from './propose.ts';
 import { createRaftState, currentSoftState, membershipOf, type RaftState } from './raft-state.ts';
 import { readIndex } from './read-index.ts';
 import type { Proposed, Ready, Refusal, SoftState } from './ready.ts';
 import {
   reportApplied,
+  reportCompacted,
   reportDurable,
   reportLoaded,
   reportSnapshot,
   reportStalled,
-  reportTrimmed,
   reportUnreachable,
 } from './reports.ts';
 import { step } from './step.ts';
 import { hasReady, takeReady } from './take-ready.ts';
-import type { Term } from './term.ts';
 import { transferLeadership } from './transfer.ts';
+import type { Entry, HardState, LogIndex, NodeId, Term } from './types.ts';
 
 /** Settings and effects that are handed in. */
 export interface RaftOptions {
@@ -118,7 +114,7 @@ export interface Raft {
    * lead or does not send it the log.
    */
   matchOf(node: NodeId): LogIndex | undefined;
-  /** Campaigns (with a rehearsal) without waiting for the time-out, where this node may at all. */
+  /** Campaigns (with a PreVote) without waiting for the time-out, where this node may at all. */
   campaign(): void;
   /** A message to the node could not be delivered. */
   reportUnreachable(node: NodeId): void;
@@ -141,7 +137,7 @@ export interface Raft {
   /** Entries from `from`, in memory; undefined when the first of them is not (ask the log). */
   cachedEntries(from: LogIndex, through: LogIndex, bytesMax: number): readonly Entry[] | undefined;
   /** The log on disk no longer holds entries up to `index`, which are applied. */
-  trimmed(index: LogIndex): void;
+  compacted(index: LogIndex): void;
   /** One line for logs. */
   describe(): string;
 }
@@ -204,7 +200,7 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     applied: (index) => reportApplied(state, index),
     loaded: (entries) => reportLoaded(state, entries),
     cachedEntries: (from, through, bytesMax) => state.log.slice(from, through, bytesMax),
-    trimmed: (index) => reportTrimmed(state, index),
+    compacted: (index) => reportCompacted(state, index),
     describe: () => describeState(state),
   };
 };

@@ -3,11 +3,11 @@
 // Reads that arrive in one turn share a round; a round's number travels in heartbeats, and an
 // answer to a later round confirms the earlier ones too.
 import { invariant } from '#invariant.ts';
-import { readRoundsInFlightMax, readsWaitingMax } from './bounds.ts';
-import { indexZero, type LogIndex } from './log-index.ts';
+import { readRoundsInFlightMax, readsWaitingMax } from './limits.ts';
 import { quorumReached } from './quorum.ts';
 import { type Leading, leaderOf, membershipOf, type RaftState } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
+import { indexZero, type LogIndex } from './types.ts';
 
 interface ReadRound {
   readonly number: number;

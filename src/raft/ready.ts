@@ -1,3 +1,28 @@
+// What the core saw that no correct cluster does. An alarm stops nothing here: the core has already
+// refused what it describes. The driver logs it, counts it and tells the operator.
+import type { Message, Snapshot } from './message.ts';
+import type { Entry, HardState, LogIndex, NodeId, Term } from './types.ts';
+
+/** Something for the operator; `node` is the one whose disk or messages are in question. */
+export type Alarm =
+  /** The node acknowledged entries up to `acknowledged` and has them no more (disk replaced?). */
+  | {
+      readonly kind: 'acknowledged-entries-lost';
+      readonly node: NodeId;
+      readonly acknowledged: LogIndex;
+      readonly lastIndex: LogIndex;
+    }
+  /** The node sent entries that contradict what is committed here. */
+  | {
+      readonly kind: 'committed-entry-contradicted';
+      readonly node: NodeId;
+      readonly index: LogIndex;
+    }
+  /** The node acts as leader in a term whose leader is another. */
+  | { readonly kind: 'second-leader'; readonly node: NodeId; readonly term: Term }
+  /** The node sent what no node may send; it was dropped. */
+  | { readonly kind: 'malformed-message'; readonly node: NodeId; readonly reason: string };
+
 // What the core hands to its driver, and what the driver owes for it. The contract:
 //
 //  1. Persist `truncateFrom`, `entries` and `hardState` in one append, in this order, with one
@@ -10,13 +35,6 @@
 //  4. `commitIndex` says what may be applied: committed, and durable here. The driver applies in
 //     order, at its own pace, and reports with `applied(index)`.
 //  5. `loads` asks for entries that are on disk but not in memory; answer with `loaded(...)`.
-import type { Alarm } from './alarm.ts';
-import type { Entry } from './entry.ts';
-import type { HardState } from './hard-state.ts';
-import type { LogIndex } from './log-index.ts';
-import type { Message, Snapshot } from './message.ts';
-import type { NodeId } from './node-id.ts';
-import type { Term } from './term.ts';
 
 /** What a node is at the moment. */
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';

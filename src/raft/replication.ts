@@ -1,12 +1,9 @@
 // A leader's appends and heartbeats (dissertation 3.5, 10.2.1). Appends are made once a turn, when
 // the driver takes a Ready: all proposals of the turn share one message per follower.
 import { invariant } from '#invariant.ts';
-import { followMembers } from './adopt-configuration.ts';
-import type { Entry } from './entry.ts';
+import { followMembers } from './append.ts';
 import { loadedFrom } from './entry-loads.ts';
-import { earlierOf, indexAfter, type LogIndex } from './log-index.ts';
 import { entryBytes } from './log-view.ts';
-import type { NodeId } from './node-id.ts';
 import {
   becomeProbe,
   becomeSnapshot,
@@ -17,6 +14,7 @@ import {
 } from './progress.ts';
 import { type Leading, membershipOf, type RaftState, send } from './raft-state.ts';
 import { readContextNow } from './read-index.ts';
+import { type Entry, earlierOf, indexAfter, type LogIndex, type NodeId } from './types.ts';
 
 /** Sends every follower what it may be sent now. Does nothing when all are up to date. */
 export const replicate = (state: RaftState, role: Leading): void => {
@@ -28,10 +26,10 @@ export const replicate = (state: RaftState, role: Leading): void => {
 };
 
 const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
-  // What is in flight may be lost, and what is behind it trimmed: begin again at what is known.
-  if (progress.askAgain && isTrimmed(state, progress)) becomeProbe(progress);
+  // What is in flight may be lost, and what is behind it compacted: begin again at what is known.
+  if (progress.askAgain && isCompacted(state, progress)) becomeProbe(progress);
   while (!isPaused(progress, state.options)) {
-    if (isTrimmed(state, progress)) {
+    if (isCompacted(state, progress)) {
       requestSnapshot(state, node, progress);
       return;
     }
@@ -50,7 +48,7 @@ const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: 
 };
 
 /** Whether the entry before the follower's next is not known any more. */
-const isTrimmed = (state: RaftState, progress: Progress): boolean =>
+const isCompacted = (state: RaftState, progress: Progress): boolean =>
   indexAfter(progress.next, -1) < state.log.compactedIndex;
 
 /** Entries from `next`, as many as one append holds; none when there are none or none in memory. */
@@ -95,7 +93,7 @@ const sendAppend = (
 };
 
 /**
- * The follower's next entry is trimmed: it needs a snapshot (5). One that was not heard lately
+ * The follower's next entry is compacted: it needs a snapshot (5). One that was not heard lately
  * would not take it, so it is asked for when there is a sign of life.
  */
 const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): void => {
@@ -103,7 +101,7 @@ const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): vo
   const index = state.appliedIndex;
   const indexTerm = state.log.termAt(index);
   invariant(indexTerm !== undefined, 'the term of the applied entry is known');
-  invariant(index >= progress.next - 1, 'a snapshot holds what is trimmed');
+  invariant(index >= progress.next - 1, 'a snapshot holds what is compacted');
   becomeSnapshot(progress, index);
   state.outbox.snapshotRequests.push({
     to: node,

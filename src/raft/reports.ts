@@ -3,13 +3,11 @@
 import { invariant } from '#invariant.ts';
 import { maybeCommit } from './commit.ts';
 import { countOwnVote } from './election.ts';
-import type { Entry } from './entry.ts';
 import { takeLoaded } from './entry-loads.ts';
-import { indexAfter, type LogIndex } from './log-index.ts';
-import type { NodeId } from './node-id.ts';
 import { becomeProbe, probeSent } from './progress.ts';
 import type { RaftState } from './raft-state.ts';
-import { maybeAskToCampaign } from './transfer.ts';
+import { maybeSendTimeoutNow } from './transfer.ts';
+import { type Entry, indexAfter, type LogIndex, type NodeId } from './types.ts';
 
 /**
  * The batches up to `sequence` are on disk: the own vote and the own entries count (3.8, 10.2.1).
@@ -35,12 +33,12 @@ export const reportLoaded = (state: RaftState, entries: readonly Entry[]): void 
 };
 
 /** The log on disk begins behind `index`. */
-export const reportTrimmed = (state: RaftState, index: LogIndex): void => {
+export const reportCompacted = (state: RaftState, index: LogIndex): void => {
   // A snapshot that was just adopted starts the log behind it, whatever the old one still holds.
   if (index <= state.log.compactedIndex) return;
-  invariant(index <= state.appliedIndex, 'only applied entries are trimmed');
-  invariant(index <= state.persistence.durableIndex, 'only durable entries are trimmed');
-  state.log.trimThrough(index);
+  invariant(index <= state.appliedIndex, 'only applied entries are compacted');
+  invariant(index <= state.persistence.durableIndex, 'only durable entries are compacted');
+  state.log.compactThrough(index);
 };
 
 /** Messages to the node are being lost: nothing is sent ahead until it answers again. */
@@ -56,7 +54,7 @@ export const reportStalled = (state: RaftState, node: NodeId, isStalled: boolean
   const progress = state.role.progress.get(node);
   if (progress === undefined) return;
   progress.isStalled = isStalled;
-  maybeAskToCampaign(state, state.role);
+  maybeSendTimeoutNow(state, state.role);
 };
 
 /**

@@ -2,12 +2,9 @@
 // changes is decided by the callers.
 import { invariant } from '#invariant.ts';
 import { createEntryLoads } from './entry-loads.ts';
-import type { LogIndex } from './log-index.ts';
-import { indexAfter } from './log-index.ts';
-import type { NodeId } from './node-id.ts';
 import { drawElectionTimeout, type Leading, type RaftState } from './raft-state.ts';
 import { createReads, refuseReads } from './read-index.ts';
-import { type Term, term as termOf } from './term.ts';
+import { indexAfter, type LogIndex, type NodeId, type Term, term as termOf } from './types.ts';
 
 /** Ends what the present role began and starts the clock of the next again. */
 const leaveRole = (state: RaftState): void => {

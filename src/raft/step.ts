@@ -1,17 +1,16 @@
 // One message: is it well formed, what does its term mean (dissertation 3.3), and whose is it.
 import { unreachable } from '#invariant.ts';
-import { messageProblem } from './check-message.ts';
-import type { Message } from './message.ts';
+import { receiveAppend, rejectAppend } from '#raft/handlers/append.ts';
+import { receiveAppendReply } from '#raft/handlers/append-reply.ts';
+import { receiveHeartbeat } from '#raft/handlers/heartbeat.ts';
+import { receiveHeartbeatReply } from '#raft/handlers/heartbeat-reply.ts';
+import { receiveSnapshot } from '#raft/handlers/snapshot.ts';
+import { receiveTimeoutNow } from '#raft/handlers/timeout-now.ts';
+import { receiveVoteReply } from '#raft/handlers/vote-reply.ts';
+import { receiveVoteRequest } from '#raft/handlers/vote-request.ts';
+import { type Message, messageProblem } from './message.ts';
 import { raise } from './outbox.ts';
 import { leaderOf, type RaftState, send } from './raft-state.ts';
-import { receiveAppend, rejectAppend } from './receive-append.ts';
-import { receiveAppendReply } from './receive-append-reply.ts';
-import { receiveHeartbeat } from './receive-heartbeat.ts';
-import { receiveHeartbeatReply } from './receive-heartbeat-reply.ts';
-import { receiveSnapshot } from './receive-snapshot.ts';
-import { receiveTimeoutNow } from './receive-timeout-now.ts';
-import { receiveVoteReply } from './receive-vote-reply.ts';
-import { receiveVoteRequest } from './receive-vote-request.ts';
 import { becomeFollower } from './role.ts';
 
 /** Takes one message from the network, whoever sent it. */
@@ -36,7 +35,7 @@ export const step = (state: RaftState, message: Message): void => {
 const hearsLeader = (state: RaftState): boolean =>
   leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;
 
-/** A rehearsal names a term that nobody is in yet, so it and its consent bring none (9.6). */
+/** A PreVote names a term that nobody is in yet, so it and its consent bring none (9.6). */
 const bringsTerm = (message: Message): boolean => {
   if (message.kind === 'vote-request') return !message.preVote;
   if (message.kind === 'vote-reply') return !(message.preVote && message.granted);

@@ -2,13 +2,12 @@
 
 import { invariant } from '#invariant.ts';
 import { hasLoadRequests, takeLoadRequests } from './entry-loads.ts';
-import type { LogIndex } from './log-index.ts';
-import { earlierOf, laterOf } from './log-index.ts';
 import type { Message } from './message.ts';
 import { checkState, currentSoftState, hardStateOf, type RaftState } from './raft-state.ts';
 import { finishReadRounds, startReadRound } from './read-index.ts';
 import type { Ready } from './ready.ts';
 import { replicate, sendReadHeartbeats } from './replication.ts';
+import { earlierOf, type LogIndex, laterOf } from './types.ts';
 
 /** Ends the turn of a leader: its reads begin a round, its followers are sent what is due. */
 const endTurn = (state: RaftState): void => {

@@ -1,8 +1,7 @@
 // The terms of the whole log, held as ranges: a handful of numbers, whatever the log's length. The
 // table knows nothing of entries; log-view.ts keeps it in step with them.
 import { invariant } from '#invariant.ts';
-import { indexAfter, type LogIndex } from './log-index.ts';
-import type { Term } from './term.ts';
+import { indexAfter, type LogIndex, type Term } from './types.ts';
 
 /** Entries from `from` up to the next range's `from` (exclusive) have `term`. */
 export interface TermRange {
@@ -64,7 +63,7 @@ export const createTermRanges = (initial: readonly TermRange[]): TermRanges => {
     },
 
     dropThrough(index, lastIndex) {
-      invariant(index <= lastIndex, 'a log is trimmed within its bounds');
+      invariant(index <= lastIndex, 'a log is compacted within its bounds');
       const first = index === lastIndex ? undefined : ranges[positionOf(indexAfter(index))];
       while ((ranges[0]?.from ?? Number.POSITIVE_INFINITY) <= index) ranges.shift();
       const kept = ranges[0];

@@ -2,9 +2,9 @@
 // to date and tells it to campaign at once. After an election time-out it leads on as before. A
 // follower whose database stands still would lead without serving anybody: it is passed over.
 import { invariant } from '#invariant.ts';
-import type { NodeId } from './node-id.ts';
 import { type Leading, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
+import type { NodeId } from './types.ts';
 
 /**
  * Begins a transfer to a voter; its end shows in the soft state, or not at all after a time-out.
@@ -19,7 +19,7 @@ export const transferLeadership = (state: RaftState, to: NodeId): Refusal | unde
   }
   if (role.progress.get(to)?.isStalled === true) return { kind: 'target-stalled' };
   role.transfer = { to, elapsedTicks: 0, asked: false };
-  maybeAskToCampaign(state, role);
+  maybeSendTimeoutNow(state, role);
   return undefined;
 };
 
@@ -34,7 +34,7 @@ const isFit = (state: RaftState, role: Leading, node: NodeId): boolean => {
 };
 
 /** Asks the target as soon as it is fit, once. */
-export const maybeAskToCampaign = (state: RaftState, role: Leading): void => {
+export const maybeSendTimeoutNow = (state: RaftState, role: Leading): void => {
   const { transfer } = role;
   if (transfer === undefined || transfer.asked) return;
   if (!isFit(state, role, transfer.to)) return;

@@ -7,9 +7,8 @@ import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexAfter, type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Raft } from '#raft/raft.ts';
+import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
 
 /** A busy machine hashes, writes and checks a loaded file at about 10 MB/s. */
 const installBytesPerMs = 10_000;

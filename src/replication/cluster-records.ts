@@ -7,9 +7,7 @@ import { invariant } from '#invariant.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeConfiguration } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
-import type { Term } from '#raft/term.ts';
+import type { Entry, LogIndex, Term } from '#raft/types.ts';
 
 /** A record and the entry that brought it. */
 export interface PlacedRecord {

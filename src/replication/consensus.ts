@@ -1,5 +1,6 @@
 // Consensus as the node runs it: log, core, transport, driver and the way to the writer, opened in
 // the order in which they depend on each other and closed in reverse.
+
 import { join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
 import { termFloorAt } from '#data-directory/epoch.ts';
@@ -7,8 +8,7 @@ import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { rememberLog, requireLog } from '#data-directory/store-memory.ts';
 import { withSettings } from '#db/storage/cluster-settings.ts';
 import type { Clock } from '#io/clock.ts';
-import { closingOnFailure } from '#io/closing-on-failure.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { closingOnFailure, type FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { uncommittedBytesMax } from '#limits.ts';
 import type { DurableLog, RecoveredLog } from '#log/durable-log.ts';
@@ -17,11 +17,8 @@ import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
 import { membersOf } from '#raft/configuration.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexZero, logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
 import { createRaft, type Raft, type RaftStart } from '#raft/raft.ts';
-import { term, termZero } from '#raft/term.ts';
+import { type Entry, indexZero, logIndex, nodeId, term, termZero } from '#raft/types.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { ClusterRecords } from './cluster-records.ts';
 import { requireLogOfDatabase, startPlanOf } from './raft-start.ts';

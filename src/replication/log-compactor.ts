@@ -3,9 +3,8 @@
 // power cut, and what a live follower or a running snapshot still needs stays, within a bound of
 // its own.
 import type { DurableLog } from '#log/durable-log.ts';
-import type { Entry } from '#raft/entry.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Raft } from '#raft/raft.ts';
+import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 
 /** What an entry takes on disk besides its data, about: the frame, the record, the padding. */
 const entryOverheadBytes = 64;
@@ -32,8 +31,8 @@ const stepEntriesMin = 1000;
 
 /** What the compactor works with. */
 export interface LogCompactorOptions {
-  readonly raft: Pick<Raft, 'applied' | 'trimmed' | 'followers'>;
-  readonly log: Pick<DurableLog, 'trim'>;
+  readonly raft: Pick<Raft, 'applied' | 'compacted' | 'followers'>;
+  readonly log: Pick<DurableLog, 'compact'>;
   /** Entries that stay although they are applied and durable. */
   readonly trailingEntries: number;
   /** Most bytes of them. */
@@ -115,7 +114,7 @@ export class LogCompactor {
     if (index <= this.#compactedIndex || index > appliedIndex) return;
     this.#compactedIndex = index;
     this.#options.raft.applied(index);
-    this.#options.raft.trimmed(index);
+    this.#options.raft.compacted(index);
   }
 
   /** The log begins again behind `index`: a snapshot was adopted. */
@@ -153,8 +152,8 @@ export class LogCompactor {
     this.#compactedIndex = index;
     this.#notes = this.#notes.filter((note) => note.index >= index);
     // The core first: it must not ask for what is about to go.
-    this.#options.raft.trimmed(logIndex(index));
-    this.#options.log.trim(logIndex(index));
+    this.#options.raft.compacted(logIndex(index));
+    this.#options.log.compact(logIndex(index));
   }
 
   /** The last entry that nobody needs any more, or that must go all the same. */

@@ -1,13 +1,10 @@
 // Joins the consensus core to disk and network: takes each Ready, persists, sends and reports back,
 // as ready.ts demands. It decides nothing; what it must never do is send what waits for the disk.
 import type { DurableLog } from '#log/durable-log.ts';
-import type { Alarm } from '#raft/alarm.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { ReadState, Ready, SnapshotRequest, SoftState } from '#raft/ready.ts';
-import type { Term } from '#raft/term.ts';
+import type { Alarm, ReadState, Ready, SnapshotRequest, SoftState } from '#raft/ready.ts';
+import type { Entry, LogIndex, Term } from '#raft/types.ts';
 import type { Transport } from '#transport/transport.ts';
 
 /** What the driver tells the rest of the node. */

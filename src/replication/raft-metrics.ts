@@ -1,9 +1,8 @@
 // What a node counts of consensus: elections, syncs of the log, and how long a write waits for a
 // majority. Told of what happens anyway; it keeps one number for each batch that is under way.
 
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
+import type { Entry, LogIndex } from '#raft/types.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 

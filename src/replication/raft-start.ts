@@ -7,9 +7,8 @@ import { CodedError } from '#errors.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { RaftStart } from '#raft/raft.ts';
-import { type Term, term } from '#raft/term.ts';
+import { logIndex, type Term, term } from '#raft/types.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 
 /** How a node starts: the core's state, and an append that must be durable before. */

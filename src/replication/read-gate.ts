@@ -1,6 +1,6 @@
 // Holds an API server's reads back while the database is catching up after a start (catch-up.ts).
 
-import { awakeTimeout } from '#io/awake-timeout.ts';
+import { awakeTimeout } from '#io/timers.ts';
 import { visibleWaitMs } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';

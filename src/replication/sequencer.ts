@@ -20,9 +20,8 @@ import {
   type WriteReply,
   type WriteRequest,
 } from '#protocol/write-request.ts';
-import type { Entry } from '#raft/entry.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Raft } from '#raft/raft.ts';
+import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 import { checkWallTime, Watchdog, type WriterUsage } from '#workers/writer/watchdog.ts';
 import { FairQueue, type QueuedWrite } from './fair-queue.ts';
 import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';

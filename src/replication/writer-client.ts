@@ -22,8 +22,7 @@ import {
   type WriteReply,
   type WriteRequest,
 } from '#protocol/write-request.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
+import type { Entry, LogIndex } from '#raft/types.ts';
 import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import type { Batch, Execution, SequencedWriter, StepDone } from './sequencer.ts';
 

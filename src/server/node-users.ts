@@ -19,7 +19,7 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Channel } from '#ipc/channel.ts';

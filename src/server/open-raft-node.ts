@@ -9,7 +9,7 @@ import { Introductions } from '#cluster/peers/introductions.ts';
 import { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { Engines } from '#cluster/peers/sqlite-versions.ts';
 import { addressText } from '#config/config.ts';
-import { closingOnFailure } from '#io/closing-on-failure.ts';
+import { closingOnFailure } from '#io/file-system.ts';
 import { refused } from '#protocol/write-request.ts';
 import { openConsensus } from '#replication/consensus.ts';
 import { recoverAdoption } from '#snapshot/snapshots.ts';

@@ -6,16 +6,22 @@ import { AuditLog } from '#audit/audit-log.ts';
 import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
-import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
+import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { peersFilePath, readBootstrap, readIdentity, readPrivateText, removeBootstrap } from '#data-directory/node-files.ts';
+import {
+  peersFilePath,
+  readBootstrap,
+  readIdentity,
+  readPrivateText,
+  removeBootstrap,
+} from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { takeNodeLock } from '#db/storage/node-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { openAdmin, type OpenAdmin } from '#server/admin/open-admin.ts';
+import { type OpenAdmin, openAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
 import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
 import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';

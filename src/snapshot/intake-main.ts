@@ -3,7 +3,7 @@
 
 import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
 import { systemEffects } from '#io/effects.ts';
-import { standBack } from '#io/stand-back.ts';
+import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
 import { discardIntake, finishIntake, reasonOf, startIntake, takeBytes } from './snapshot-rpc.ts';
 
@@ -11,7 +11,7 @@ let intake: SnapshotIntake | undefined;
 
 const channel = serveJob(() => intake?.clear());
 
-standBack();
+lowerPriority();
 
 /** Runs a step. `reason` is empty on success. */
 const tried = (step: () => void): { readonly reason: string } => {

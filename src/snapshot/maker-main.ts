@@ -4,7 +4,7 @@
 import { type MadeSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
 import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
-import { standBack } from '#io/stand-back.ts';
+import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
 import { makeSnapshotOf, readSnapshot, reasonOf } from './snapshot-rpc.ts';
 
@@ -16,7 +16,7 @@ const channel = serveJob(() => {
   if (directory !== undefined) clearDirectory(snapshotsDirectory(directory), systemEffects.files);
 });
 
-standBack();
+lowerPriority();
 
 channel.serve(makeSnapshotOf, (request, reply) => {
   directory = request.directory;

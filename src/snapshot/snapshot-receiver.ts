@@ -3,16 +3,14 @@
 // Meanwhile the node keeps voting and appending.
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { type SnapshotOffer, snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';

@@ -2,7 +2,7 @@
 // one snapshot. A failure is reported to Raft after a pause, because Raft retries at once.
 import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';

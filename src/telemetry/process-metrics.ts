@@ -2,7 +2,7 @@
 // come. It asks for nothing while nobody asks for it, but for one timer.
 
 import type { FileSystem } from '#io/file-system.ts';
-import { procText } from '#io/proc-text.ts';
+import { procText } from '#io/proc.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 

@@ -3,8 +3,7 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { ClusterId, NodeName } from '#identity/names.ts';
 import { certificateBlocksIn, certificateIdentityOf, isIssuedBy, purpose } from './certificate.ts';
 import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
 

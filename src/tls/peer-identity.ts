@@ -4,9 +4,7 @@
 
 import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
-import type { UserName } from '#identity/user-name.ts';
+import type { ClusterId, NodeName, UserName } from '#identity/names.ts';
 import {
   certificateIdentityOf,
   keyPinOf,

@@ -1,7 +1,7 @@
 // Maintains one outgoing connection to a peer, reconnecting with exponential backoff and jitter.
 
 import { connect, type TLSSocket } from 'node:tls';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import { handshakeGraceMs } from '#limits.ts';
 import { identifyPeer } from '#tls/peer-identity.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';

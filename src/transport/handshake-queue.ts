@@ -7,7 +7,7 @@
 // an eavesdropper who copies it only competes in that lane.
 import { hash } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { awakeTimeout } from '#io/awake-timeout.ts';
+import { awakeTimeout } from '#io/timers.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
 
 /** With Node's default of 511, the kernel would drop expected clients during a flood. */

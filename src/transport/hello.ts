@@ -1,8 +1,12 @@
 // The hello that each side sends first, its validation, and the refusal frame. A hello does not
 // authenticate: its name must match the certificate.
-import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
-import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
+import {
+  type ClusterId,
+  clusterIdFrom,
+  type NodeName,
+  type StoreId,
+  storeIdFrom,
+} from '#identity/names.ts';
 import { HelloSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';

@@ -4,12 +4,18 @@
 
 import { unreachable } from '#invariant.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
-import type { Entry, EntryKind } from '#raft/entry.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Append, AppendReply, Message, Snapshot } from '#raft/message.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
-import { type Term, term } from '#raft/term.ts';
+import {
+  type Entry,
+  type EntryKind,
+  type LogIndex,
+  logIndex,
+  type NodeId,
+  nodeId,
+  type Term,
+  term,
+} from '#raft/types.ts';
 import { messageFrameKind } from './frame-kind.ts';
 import { appendEntriesMax, membersMax } from './limits.ts';
 import {

@@ -3,7 +3,7 @@
 import { type AddressInfo, createServer, type Server, Socket } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
 import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
+import type { ClusterId } from '#identity/names.ts';
 import { handshakeGraceMs } from '#limits.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
 import {

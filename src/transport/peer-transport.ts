@@ -3,7 +3,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';

@@ -4,9 +4,7 @@
 
 import { connect as connectPlain, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
+import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { foreignCertificate } from '#tls/self-signed-certificate.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
 import { frameKind } from './frame-kind.ts';

@@ -1,9 +1,8 @@
 // The interface of the transport: Raft messages and calls between nodes, over mutual TLS 1.3 only.
 // Heartbeats travel on a connection of their own per peer, apart from entries and calls.
+
 import type { TLSSocket } from 'node:tls';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
-import type { StoreId } from '#identity/store-id.ts';
+import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';

@@ -2,7 +2,7 @@
 // repeat only if declared so. Unknown fields are skipped, to allow rolling upgrades.
 
 import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import { WireReader, wireType } from '#protocol/wire.ts';
 
 export type FieldType = 'varint' | 'bytes' | 'repeated';

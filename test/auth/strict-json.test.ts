@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
-import { fc } from '../steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const depthMax = 100;
 

@@ -6,9 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { createAuthority } from '#certs-tool/pki/authority.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { userNameFrom } from '#identity/user-name.ts';
+import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const otherCluster = clusterIdFrom('fedcba9876543210fedcba9876543210');

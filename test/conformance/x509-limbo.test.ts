@@ -14,7 +14,7 @@ import {
   type TLSSocket,
 } from 'node:tls';
 import { gunzipSync } from 'node:zlib';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { openPeerListener } from '#transport/peer-listener.ts';

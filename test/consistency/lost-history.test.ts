@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { LostHistory, type LostHistoryOptions } from '#consistency/lost-history.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { logIndex, nodeId } from '#raft/types.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ticksUntilLeaderStops } from '#consistency/limits.ts';
 import { Policy, type PolicyOptions } from '#consistency/policy.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { logIndex, nodeId } from '#raft/types.ts';
 
 /** The policy of leader n1, of voters n2 to n4 with logs that grow by name, and what it does. */
 const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {}) => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { stallMs, tickMs } from '#consistency/limits.ts';
 import { Stall, type StallOptions } from '#consistency/stall.ts';
-import { logIndex } from '#raft/log-index.ts';
+import { logIndex } from '#raft/types.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 

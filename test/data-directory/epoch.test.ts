@@ -9,7 +9,7 @@ import {
   recoveryTermAfter,
   termFloorAt,
 } from '#data-directory/epoch.ts';
-import { type Term, term } from '#raft/term.ts';
+import { type Term, term } from '#raft/types.ts';
 
 const after = (last: number): Term => {
   const found = recoveryTermAfter(term(last));

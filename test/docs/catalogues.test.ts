@@ -47,7 +47,8 @@ test('docs/LIMITS.md lists every constant of src/limits.ts once, with its value'
 
 test('docs/LIMITS.md gives the unit that the name of the constant has', () => {
   for (const [name = '', , unit = ''] of rowsOf(page('LIMITS.md'))) {
-    if (/Bytes/.test(name)) assert.equal(unit, 'bytes', name);
+    if (/BytesPerMs/.test(name)) assert.equal(unit, 'bytes per ms', name);
+    else if (/Bytes/.test(name)) assert.equal(unit, 'bytes', name);
     if (/Ms$/.test(name)) assert.equal(unit, 'ms', name);
   }
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Agent, get } from 'node:https';
 import { type TestContext, test } from 'node:test';
 import { createAuthority, issueUser } from '#certs-tool/pki/authority.ts';
-import { userNameFrom } from '#identity/user-name.ts';
+import { userNameFrom } from '#identity/names.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import {
   openTestApiServer,

@@ -3,8 +3,7 @@
 import assert from 'node:assert/strict';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { WritePath } from '#replication/write-path.ts';
 import type { ExecutingWriter } from '#replication/writer-client.ts';
 

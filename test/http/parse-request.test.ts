@@ -7,7 +7,7 @@ import {
   statementsFromTextBody,
 } from '#http/parse-request.ts';
 import type { Statement, Value } from '#protocol/command.ts';
-import { fc } from '#test/steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const read = (body: string | Buffer): Statements => {
   const result = statementsFromJson(Buffer.from(body));

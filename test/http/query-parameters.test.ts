@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { goDurationMsFrom, goDurationText } from '#duration.ts';
 import { goJsonString, prettyJson } from '#http/go-json.ts';
 import { type Parameters, parametersFrom } from '#http/query-parameters.ts';
-import { fc } from '../steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const read = (query: string): Parameters => {
   const parameters = parametersFrom(query);

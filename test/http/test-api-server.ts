@@ -16,7 +16,7 @@ import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
 import { type ApiServer, type ApiServerOptions, createApiServer } from '#http/api-server.ts';
 import type { Denial } from '#http/plugins/auth.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
+import { clusterIdFrom } from '#identity/names.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';

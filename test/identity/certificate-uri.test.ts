@@ -2,9 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { certificateUriOf, identityFromUri } from '#identity/certificate-uri.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { userNameFrom } from '#identity/user-name.ts';
+import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
 
 const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 

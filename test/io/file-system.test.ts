@@ -4,7 +4,7 @@ import { chmodSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { meansNoRoom, systemErrorCode, systemErrorText, systemFiles } from '#io/file-system.ts';
+import { isDiskFull, systemErrorCode, systemErrorText, systemFiles } from '#io/file-system.ts';
 
 const temporaryDirectory = (context: TestContext): string => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
@@ -90,8 +90,8 @@ test('errors of a disk that Node has no name for have one here: a quota is a lac
   const quota = Object.assign(new Error(`${code}: ${code}, write`), { errno: -number, code });
   assert.equal(systemErrorCode(quota), 'EDQUOT');
   assert.equal(systemErrorText(quota), 'EDQUOT, write');
-  assert.equal(meansNoRoom(quota), true);
+  assert.equal(isDiskFull(quota), true);
   const broken = Object.assign(new Error('EIO: i/o error, write'), { code: 'EIO' });
   assert.equal(systemErrorText(broken), 'EIO: i/o error, write');
-  assert.equal(meansNoRoom(broken), false);
+  assert.equal(isDiskFull(broken), false);
 });

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 
 const ending = (how: string) => {
-  const program = `import { exitNow } from '${import.meta.resolve('#ipc/exit.ts')}';
+  const program = `import { exitNow } from '${import.meta.resolve('#ipc/lifecycle.ts')}';
     import { pipeToParent } from '${import.meta.resolve('#ipc/child.ts')}';
     pipeToParent();
     process.on('exit', () => {

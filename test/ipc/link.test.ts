@@ -12,7 +12,7 @@ import {
   type Method,
 } from '#ipc/channel.ts';
 import { Link } from '#ipc/link.ts';
-import { watchAnswers } from '#ipc/watch-responses.ts';
+import { watchResponses } from '#ipc/watch-responses.ts';
 
 /** A connected pair of real sockets, destroyed after the test. */
 const socketPair = async (t: TestContext): Promise<[Socket, Socket]> => {
@@ -248,7 +248,7 @@ test('who answers is left alone; who does not is told of, once', async (t) => {
   child.serve(ping, (_request, reply) => reply(undefined));
   t.mock.timers.enable({ apis: ['setInterval'] });
   const onSilent = t.mock.fn();
-  watchAnswers(node, ping, 3, onSilent);
+  watchResponses(node, ping, 3, onSilent);
   for (let look = 0; look < 10; look += 1) {
     t.mock.timers.tick(1000);
     await node.ask(ping, undefined);

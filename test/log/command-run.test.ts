@@ -4,9 +4,8 @@ import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
 import { type ReadRecord, readBatch } from '#log/command-run.ts';
 import { decodeBatch, encodeBatch, type LogRecord } from '#log/log-record.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
-import { fc } from '../steady-draws.ts';
+import { logIndex, term } from '#raft/types.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 import { entryAt, hardStateOf } from './log-fixtures.ts';
 
 /** What a start needs of the records: not what commands say. */

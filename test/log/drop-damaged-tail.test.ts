@@ -103,7 +103,7 @@ test('a cut of power while a tail is dropped leaves a log that can be dropped ag
   });
 });
 
-test('a cut of power while a whole log is dropped never leaves a log that looks trimmed', () => {
+test('a cut of power while a whole log is dropped never leaves a log that looks compacted', () => {
   cutAtEachStep(
     (disk) => flip(disk, 1, 30),
     (disk) => {

@@ -5,15 +5,18 @@ import { CodedError } from '#errors.ts';
 import { InvariantError } from '#invariant.ts';
 import { systemClock } from '#io/clock.ts';
 import { seededRandom } from '#io/random.ts';
-import { carriedFrom, errorFrom } from '#log/carried-error.ts';
 import type { DurableLogOptions } from '#log/durable-log.ts';
 import { LogClient } from '#log/log-client.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { LogService } from '#log/log-service.ts';
 import { spareNameOf } from '#log/segment-file.ts';
-import type { FromLogThread, ToLogThread } from '#log/thread-message.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import {
+  errorFrom,
+  type FromLogThread,
+  serializeError,
+  type ToLogThread,
+} from '#log/thread-message.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { appendOf, entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import { directory } from './simulated-log.ts';
@@ -355,7 +358,7 @@ test('the next segment is prepared while nothing else is to do, and the turn to 
   assert.equal(disk.writes - writes, 2, 'the first page and the frame');
 });
 
-test('a trim reaches the disk, in order with what was handed over before', () => {
+test('a compact reaches the disk, in order with what was handed over before', () => {
   const disk = new SimulatedDisk();
   const { client, durable, settle } = connect(disk);
   const half = Buffer.alloc(33 * 1024);
@@ -365,7 +368,7 @@ test('a trim reaches the disk, in order with what was handed over before', () =>
   }
   const segments = () => disk.list(directory).filter((name) => name.endsWith('.log')).length;
   assert.equal(segments(), 4);
-  client.trim(logIndex(2));
+  client.compact(logIndex(2));
   settle();
   assert.equal(segments(), 2);
   assert.deepEqual(durable, [1, 2, 3, 4]);
@@ -425,10 +428,10 @@ test('a thread that says twice that it opened is not heard the second time', () 
 });
 
 test('what is thrown and is no error, and an error without a hint, cross the thread all the same', () => {
-  const thrown = carriedFrom('the cable fell out');
+  const thrown = serializeError('the cable fell out');
   assert.equal(thrown.code, 'storage_failed');
   assert.match(thrown.message, /the cable fell out/);
-  const back = errorFrom(carriedFrom(new CodedError('disk_full', 'No room.')));
+  const back = errorFrom(serializeError(new CodedError('disk_full', 'No room.')));
   assert.equal(back.code, 'disk_full');
   assert.ok(!('hint' in back.details), 'no hint is not a hint of nothing');
 });

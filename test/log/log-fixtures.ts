@@ -1,14 +1,11 @@
 // Entries, appends and directories that the log's tests share.
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { LogAppend } from '#log/durable-log.ts';
-import type { Entry, EntryKind } from '#raft/entry.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, type EntryKind, type HardState, logIndex, nodeId, term } from '#raft/types.ts';
 
 /** An entry whose data says what it is. */
 export const entryAt = (

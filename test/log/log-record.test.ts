@@ -3,10 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
 import { decodeBatch, encodeBatch, type LogRecord } from '#log/log-record.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
-import { fc } from '../steady-draws.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 import { entryAt, hardStateOf } from './log-fixtures.ts';
 
 const number = fc.oneof(fc.nat(300), fc.maxSafeNat());

@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import type { DurableLog, DurableLogOptions } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
-import { logIndex } from '#raft/log-index.ts';
+import { logIndex } from '#raft/types.ts';
 import {
   appendOf,
   entriesAt,
@@ -103,7 +103,7 @@ test('a burst of appends shares syncs, and all of it is there after a reopen', a
     Array.from({ length: 2000 }, (_, at) => at + 1),
   );
   assert.ok(syncs.size <= 2, 'one sync for the first, one for all that came while it ran');
-  log.trim(logIndex(1000));
+  log.compact(logIndex(1000));
   await close();
   const again = await openAt(context, { directory, ...settings });
   assert.equal(again.log.recovered.lastIndex, 2000);
@@ -113,7 +113,7 @@ test('a burst of appends shares syncs, and all of it is there after a reopen', a
   await again.close();
 });
 
-test('segments are turned, trimmed and reused on a real disk, and stay whole', async (context) => {
+test('segments are turned, compacted and reused on a real disk, and stay whole', async (context) => {
   const directory = temporaryDirectory(context);
   const { log, until, close } = await openAt(context, { directory, ...settings });
   const data = Buffer.alloc(4000, 'x');
@@ -123,7 +123,7 @@ test('segments are turned, trimmed and reused on a real disk, and stay whole', a
       appendOf({ entries: [entryAt(index, 1, data)], hardState: hardStateOf(1, index) }),
     );
     await until(index);
-    if (index % 20 === 0) log.trim(logIndex(index - 10));
+    if (index % 20 === 0) log.compact(logIndex(index - 10));
   }
   await close();
   const names = systemFiles.list(directory);

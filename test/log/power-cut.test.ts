@@ -4,11 +4,8 @@ import { test } from 'node:test';
 import { unreachable } from '#invariant.ts';
 import { seededRandom } from '#io/random.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
-import { fc } from '../steady-draws.ts';
+import { type Entry, type HardState, logIndex, term } from '#raft/types.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 import { appendOf, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { PowerCut, SimulatedDisk } from './simulated-disk.ts';
 import { contentOf, openOn, type SimulatedLog } from './simulated-log.ts';
@@ -100,7 +97,7 @@ type Step =
   | { readonly kind: 'commit'; readonly back: number }
   | { readonly kind: 'vote'; readonly name: string }
   | { readonly kind: 'snapshot'; readonly ahead: number }
-  | { readonly kind: 'trim'; readonly back: number }
+  | { readonly kind: 'compact'; readonly back: number }
   | { readonly kind: 'prepare' }
   | { readonly kind: 'reopen' }
   | { readonly kind: 'crash' }
@@ -139,7 +136,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     weight: 1,
     arbitrary: fc.record({ kind: fc.constant('snapshot' as const), ahead: fc.nat(20) }),
   },
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant('trim' as const), back: fc.nat(6) }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('compact' as const), back: fc.nat(6) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('prepare' as const) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('reopen' as const) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('crash' as const) }) },
@@ -201,7 +198,7 @@ const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
         hardState: hardStateOf(snapshotTerm, index),
       });
     }
-    case 'trim':
+    case 'compact':
     case 'prepare':
     case 'reopen':
     case 'crash':
@@ -234,10 +231,10 @@ const run = (steps: readonly Step[]): number => {
   };
 
   const perform = (item: Step): void => {
-    if (item.kind === 'trim') {
+    if (item.kind === 'compact') {
       const asked = Math.max(model.hardState.commitIndex - item.back, 0);
       model = { ...model, trimmable: Math.max(model.trimmable, asked) };
-      opened.log.trim(logIndex(asked));
+      opened.log.compact(logIndex(asked));
       return;
     }
     if (item.kind === 'prepare') {
@@ -296,7 +293,7 @@ test('after any cut of power all that was acknowledged is there and nothing that
   );
 });
 
-test('a cut of power at each operation of rotating, trimming, reusing and snapshots loses nothing', () => {
+test('a cut of power at each operation of rotating, compacting, reusing and snapshots loses nothing', () => {
   const fill: Step[] = Array.from({ length: 9 }, () => ({
     kind: 'append',
     count: 2,
@@ -306,7 +303,7 @@ test('a cut of power at each operation of rotating, trimming, reusing and snapsh
   const script: Step[] = [
     ...fill,
     { kind: 'commit', back: 0 },
-    { kind: 'trim', back: 0 },
+    { kind: 'compact', back: 0 },
     ...fill,
     { kind: 'prepare' },
     { kind: 'truncate', back: 3, count: 2 },

@@ -6,8 +6,7 @@ import { seededRandom } from '#io/random.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
 import { encodeSegmentHeader, type SegmentHeader, segmentHeaderFrom } from '#log/segment-header.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import { contentOf, directory, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
@@ -211,7 +210,7 @@ test('frames of an earlier life of the file are never taken for frames of this o
   const disk = new SimulatedDisk();
   const { opened, lastIndex } = fill(disk, 3);
   opened.append({ hardState: hardStateOf(1, lastIndex) });
-  opened.log.trim(logIndex(lastIndex));
+  opened.log.compact(logIndex(lastIndex));
   const reused = disk.list(directory).filter((name) => name.endsWith('.spare'));
   assert.equal(reused.length, 2);
   // The next segments lie in old files, full of frames that were valid, at the same places.
@@ -326,21 +325,21 @@ test('behind a snapshot the log is empty, the hard state is kept and old segment
   assert.deepEqual(plain(contentOf(openOn(disk))), plain([entryAt(lastIndex + 101, 5)]));
 });
 
-test('a trim removes whole segments only, never an entry behind the index, and the beginning is known', () => {
+test('a compact removes whole segments only, never an entry behind the index, and the beginning is known', () => {
   const disk = new SimulatedDisk();
   const { opened, lastIndex } = fill(disk, 4);
   const before = contentOf(opened);
   const asked = lastIndex - 3;
-  opened.log.trim(logIndex(asked));
+  opened.log.compact(logIndex(asked));
   const again = openOn(disk);
   const { compactedIndex, compactedTerm } = again.log.recovered;
-  assert.ok(compactedIndex > 0 && compactedIndex <= asked, `trimmed to ${compactedIndex}`);
+  assert.ok(compactedIndex > 0 && compactedIndex <= asked, `compacted to ${compactedIndex}`);
   assert.equal(compactedTerm, 1);
   assert.deepEqual(plain(contentOf(again)), plain(before.slice(compactedIndex)));
   assert.deepEqual(opened.log.read(logIndex(compactedIndex), 100), []);
 });
 
-test('a trim up to entries that were truncated later leaves the right beginning and term', () => {
+test('a compact up to entries that were truncated later leaves the right beginning and term', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   let index = 1;
@@ -350,9 +349,9 @@ test('a trim up to entries that were truncated later leaves the right beginning 
   const from = index - 5;
   opened.append({ truncateFrom: logIndex(from), entries: [entryAt(from, 2)] });
   opened.append({ hardState: hardStateOf(2, from) });
-  opened.log.trim(logIndex(from - 2));
+  opened.log.compact(logIndex(from - 2));
   assert.equal(openOn(disk).log.recovered.compactedIndex, 0, 'entry from - 1 is in the segment');
-  opened.log.trim(logIndex(from - 1));
+  opened.log.compact(logIndex(from - 1));
   assert.deepEqual(
     disk.list(directory).filter((name) => name.endsWith('.log')),
     [segmentNameOf(2)],

@@ -8,8 +8,7 @@ import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { segmentNameOf, spareNameOf } from '#log/segment-file.ts';
 import { encodeSegmentHeader, segmentHeaderFrom } from '#log/segment-header.ts';
 import { WireWriter } from '#protocol/wire.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import { contentOf, directory, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
@@ -177,7 +176,7 @@ test('a segment is reused while another spare is half made', () => {
   opened.append({ entries: [entryAt(1, 1, data)] });
   opened.append({ entries: [entryAt(2, 1, data)] });
   assert.equal(opened.log.prepare(), true, 'half made');
-  opened.log.trim(logIndex(1));
+  opened.log.compact(logIndex(1));
   assert.deepEqual(logFilesOn(disk), [spareNameOf(1), segmentNameOf(2), spareNameOf(2)].sort());
   opened.append({ entries: [entryAt(3, 1, data)] });
   assert.deepEqual(plain(contentOf(openOn(disk, sizes))).length, 2);

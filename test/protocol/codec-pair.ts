@@ -17,7 +17,7 @@ import {
   StatementSchema,
   ValueSchema,
 } from '#protocol/generated/command_pb.js';
-import { fc } from '#test/steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 /** One value with its bytes from both sides. */
 export interface Sample {

@@ -37,7 +37,7 @@ import { ProposalSchema } from '#protocol/generated/proposal_pb.js';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
 import { decodeOutcome, encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, encodeProposal, type Proposal } from '#protocol/proposal.ts';
-import { fc } from '#test/steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 import {
   blob,
   type CodecPair,

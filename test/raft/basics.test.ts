@@ -48,7 +48,7 @@ test('followers elect another leader when theirs is cut off, and it steps down',
   }
   const roles = cluster.members.map((member) => member.node.raft.softState.role);
   assert.notEqual(cluster.member('a').node.raft.softState.role, 'leader');
-  assert.equal(cluster.member('a').node.raft.softState.term, 2, 'a rehearsal raises no term');
+  assert.equal(cluster.member('a').node.raft.softState.term, 2, 'a PreVote raises no term');
   assert.equal(roles.filter((role) => role === 'leader').length, 1);
 });
 

@@ -1,14 +1,10 @@
 // Some nodes in memory and the network between them, one message at a time. Nothing happens by
 // itself: tests tick, deliver, cut links and crash nodes; the same calls give the same run.
 import { invariant } from '#invariant.ts';
-import type { Alarm } from '#raft/alarm.ts';
-import type { Entry } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { RaftOptions } from '#raft/raft.ts';
-import type { ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
-import { term } from '#raft/term.ts';
+import type { Alarm, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
+import { type Entry, logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
 import { jsonCodec, membershipOf } from './membership-codec.ts';
 import {
   createMemoryDisk,

@@ -2,9 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { command, createLedCluster } from './cluster.ts';
 import { a, b, contentsWith, createLoneNode, voteRequestTo } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
@@ -22,7 +20,7 @@ test('a joint configuration is told with both halves and who becomes a learner',
   );
 });
 
-test('a refused vote, and a refused rehearsal, are told as such', () => {
+test('a refused vote, and a refused PreVote, are told as such', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
   const [refused] = node.hear(voteRequestTo({ term: 3, last: [1, 1] }));
   assert.ok(refused !== undefined);
@@ -47,7 +45,7 @@ test('a leader tells of followers that wait, for an answer or for a snapshot', (
     cluster.tick('a', 2);
     cluster.deliverAll();
   }
-  node.trim(logIndex(node.raft.commitIndex));
+  node.compact(logIndex(node.raft.commitIndex));
   cluster.mend();
   for (let count = 0; count < 3; count += 1) {
     cluster.tick('a', 2);

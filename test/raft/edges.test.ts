@@ -1,12 +1,10 @@
 // Where two rules meet, and where numbers end.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { messageNumberMax } from '#raft/bounds.ts';
-import { logIndex } from '#raft/log-index.ts';
+import { messageNumberMax } from '#raft/limits.ts';
 import type { MembershipChange } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { command } from './cluster.ts';
 import {
   a,
@@ -82,7 +80,7 @@ test('4.2.1, 5 a learner that is promoted while its snapshot is on its way count
   node.raft.propose(command('x'));
   node.cluster.settle('a');
   node.hear(acceptedBy(b, 2, 3));
-  node.member.node.trim(logIndex(3));
+  node.member.node.compact(logIndex(3));
   node.hear({
     kind: 'append-reply',
     from: d,

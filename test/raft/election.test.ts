@@ -1,7 +1,7 @@
 // Elections, claim by claim (dissertation 3.4, 4.2, 9.6).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { term } from '#raft/term.ts';
+import { term } from '#raft/types.ts';
 import { createLedCluster } from './cluster.ts';
 import {
   a,
@@ -112,7 +112,7 @@ test('4.1 votes of nodes that are no voters do not count', () => {
   assert.equal(node.raft.softState.role, 'candidate');
 });
 
-test('9.6 a rehearsal changes neither term nor vote, on either side', () => {
+test('9.6 a PreVote changes neither term nor vote, on either side', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   assert.equal(isGranted(node.hear(voteRequestTo({ term: 2, last: [1, 1], preVote: true }))), true);
   assert.equal(node.raft.softState.term, 1);
@@ -122,7 +122,7 @@ test('9.6 a rehearsal changes neither term nor vote, on either side', () => {
   assert.equal(node.member.node.disk.written.hardState.votedFor, undefined);
 });
 
-test('9.6 consent to an earlier rehearsal does not count in a later one', () => {
+test('9.6 consent to an earlier PreVote does not count in a later one', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.campaign();
   node.cluster.settle('a');

@@ -1,9 +1,8 @@
 // How much is sent, kept and taken: windows, probes, loads, back-pressure.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { logIndex } from '#raft/log-index.ts';
 import type { Append, Message } from '#raft/message.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { appliedBy, command, createLedCluster } from './cluster.ts';
 import {
   a,

@@ -3,11 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
-import type { Entry } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
 import { a, b, contentsWith, createLoneNode, entriesOf, type LoneNode } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 import { createRandom, type Random } from './random.ts';
@@ -164,7 +161,7 @@ test('a driver that breaks its contract stops the node', () => {
   };
   stops(({ raft }) => raft.durable(99));
   stops(({ raft }) => raft.applied(logIndex(99)));
-  stops(({ raft }) => raft.trimmed(logIndex(1)));
+  stops(({ raft }) => raft.compacted(logIndex(1)));
   stops(() => createLoneNode(contentsWith(['a']), { electionTicks: 1 }));
   stops(() => {
     const contents = contentsWith(['a']);

@@ -2,11 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
-import { cachedEntriesMax } from '#raft/bounds.ts';
-import type { Entry } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
+import { cachedEntriesMax } from '#raft/limits.ts';
 import { createLogView, entryBytes, type LogView } from '#raft/log-view.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, logIndex, term } from '#raft/types.ts';
 import { entriesOf } from './lone-node.ts';
 import { createRandom } from './random.ts';
 
@@ -76,7 +74,7 @@ test('after any history the view has the terms and, in memory, the entries of a 
       } else if (action === 7) {
         const index = model.compactedIndex + random.below(model.entries.length + 1);
         const compactedTerm = termIn(model, index) ?? 0;
-        view.trimThrough(logIndex(index));
+        view.compactThrough(logIndex(index));
         model.entries.splice(0, index - model.compactedIndex);
         Object.assign(model, { compactedIndex: index, compactedTerm });
       } else if (action === 8) {
@@ -130,7 +128,7 @@ test('gaps, terms that go back and truncations outside the log stop the node', (
     (view: LogView) => view.append(entriesOf(2, 1)),
     (view: LogView) => view.truncateFrom(logIndex(2)),
     (view: LogView) => view.truncateFrom(logIndex(0)),
-    (view: LogView) => view.trimThrough(logIndex(2)),
+    (view: LogView) => view.compactThrough(logIndex(2)),
   ]) {
     const view = empty(1000);
     view.append(entriesOf(1, 2));

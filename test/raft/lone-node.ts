@@ -1,12 +1,9 @@
 // One node and nobody else: tests play the others by hand, message by message, and look at what the
 // node would send. For claims about a single rule.
-import type { Entry, EntryKind } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
 import type { Raft, RaftOptions } from '#raft/raft.ts';
-import { type Term, term } from '#raft/term.ts';
+import { type Entry, type EntryKind, logIndex, nodeId, type Term, term } from '#raft/types.ts';
 import { type Cluster, createCluster, createdContents, type Member } from './cluster.ts';
 import { jsonCodec, membershipOf } from './membership-codec.ts';
 import { type DiskContents, emptyContents } from './memory-disk.ts';
@@ -86,7 +83,7 @@ export const createLoneNode = (
     lead() {
       member.node.raft.campaign();
       cluster.settle('a');
-      // First the rehearsal, then the election.
+      // First the PreVote, then the election.
       for (const phase of ['pre-candidate', 'candidate']) {
         if (member.node.raft.softState.role !== phase) break;
         for (const message of sent()) {

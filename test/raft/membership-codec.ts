@@ -1,7 +1,7 @@
 // The bytes of configuration entries in tests: JSON. The core never looks into them.
 import { invariant } from '#invariant.ts';
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
+import { type NodeId, nodeId } from '#raft/types.ts';
 
 interface Wire {
   readonly membership: Membership;

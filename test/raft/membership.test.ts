@@ -4,9 +4,8 @@ import { test } from 'node:test';
 import { enterJoint, membershipProblem } from '#raft/configuration.ts';
 import { describeMembership } from '#raft/describe.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
-import { nodeId } from '#raft/node-id.ts';
 import type { Proposed } from '#raft/ready.ts';
-import { term } from '#raft/term.ts';
+import { nodeId, term } from '#raft/types.ts';
 import { type Cluster, command, createLedCluster } from './cluster.ts';
 import {
   a,

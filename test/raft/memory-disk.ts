@@ -2,11 +2,16 @@
 // durable with its own sync, and a crash drops the rest. What the log's driver does with real
 // files.
 import { invariant } from '#invariant.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { indexAfter, type LogIndex, logIndex } from '#raft/log-index.ts';
-import { type Term, term } from '#raft/term.ts';
 import type { TermRange } from '#raft/term-ranges.ts';
+import {
+  type Entry,
+  type HardState,
+  indexAfter,
+  type LogIndex,
+  logIndex,
+  type Term,
+  term,
+} from '#raft/types.ts';
 
 /** What one write holds, in the order in which it takes effect. */
 export interface DiskBatch {
@@ -17,7 +22,7 @@ export interface DiskBatch {
   readonly hardState: HardState | undefined;
 }
 
-/** A log on a disk: entries behind the trimmed one, and the hard state. */
+/** A log on a disk: entries behind the compacted one, and the hard state. */
 export interface DiskContents {
   hardState: HardState;
   compactedIndex: LogIndex;
@@ -63,7 +68,7 @@ const applyTo = (contents: DiskContents, batch: DiskBatch): void => {
     contents.compactedTerm = batch.snapshot.term;
   }
   if (batch.truncateFrom !== undefined) {
-    invariant(batch.truncateFrom > contents.compactedIndex, 'trimmed entries are not truncated');
+    invariant(batch.truncateFrom > contents.compactedIndex, 'compacted entries are not truncated');
     invariant(batch.truncateFrom <= lastIndexOf(contents), 'only entries on disk are truncated');
     contents.entries.length = batch.truncateFrom - contents.compactedIndex - 1;
   }
@@ -87,7 +92,7 @@ export interface NodeDisk {
   write(batch: DiskBatch): void;
   /** Syncs the oldest `count` batches (one) that are not durable; tells the last's number. */
   syncNext(count?: number): number | undefined;
-  trim(index: LogIndex): void;
+  compact(index: LogIndex): void;
   read(from: LogIndex, bytesMax: number): readonly Entry[];
 }
 
@@ -130,7 +135,7 @@ export const createMemoryDisk = (contents: DiskContents): MemoryDisk => {
       unsynced.push(batch);
     },
     syncNext,
-    trim(index) {
+    compact(index) {
       trimContents(durable, index);
       trimContents(written, index);
     },

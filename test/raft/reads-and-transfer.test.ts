@@ -1,10 +1,9 @@
 // Linearizable reads and leadership transfer (dissertation 6.4, 3.10).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readsWaitingMax } from '#raft/bounds.ts';
+import { readsWaitingMax } from '#raft/limits.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { nodeId, term } from '#raft/types.ts';
 import { command, createLedCluster } from './cluster.ts';
 import {
   a,

@@ -1,10 +1,8 @@
 // Replication and commit, claim by claim (dissertation 3.5, 3.6, 10.2.1).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { logIndex } from '#raft/log-index.ts';
 import type { Append, Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { appliedBy, command, createLedCluster } from './cluster.ts';
 import {
   a,

@@ -1,15 +1,14 @@
-// Snapshots and the trimmed log (dissertation 5).
+// Snapshots and the compacted log (dissertation 5).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { describeMembership } from '#raft/describe.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { logIndex, nodeId } from '#raft/types.ts';
 import { type Cluster, command, createLedCluster } from './cluster.ts';
 import { appendTo, c, contentsWith, createLoneNode, entriesOf, snapshotTo } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 
-/** A leader `a` that has trimmed what `c`, which was cut off, lacks; c is back. */
+/** A leader `a` that has compacted what `c`, which was cut off, lacks; c is back. */
 const trimmedCluster = (): Cluster => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.isolate('c');
@@ -18,7 +17,7 @@ const trimmedCluster = (): Cluster => {
     cluster.settle('a');
     cluster.deliverAll();
   }
-  cluster.member('a').node.trim(logIndex(5));
+  cluster.member('a').node.compact(logIndex(5));
   cluster.mend();
   for (let count = 0; count < 4; count += 1) cluster.tick('a');
   cluster.deliverAll();
@@ -27,7 +26,7 @@ const trimmedCluster = (): Cluster => {
   return cluster;
 };
 
-test('5 a follower behind the trimmed log is given a snapshot, and the log goes on behind it', () => {
+test('5 a follower behind the compacted log is given a snapshot, and the log goes on behind it', () => {
   const cluster = trimmedCluster();
   const [request] = cluster.member('a').snapshotRequests;
   assert.ok(request);
@@ -67,7 +66,7 @@ test('5 a snapshot is asked for only when the follower gives a sign of life', ()
   cluster.member('a').node.raft.propose(command('x'));
   cluster.settle('a');
   cluster.deliverAll();
-  cluster.member('a').node.trim(logIndex(3));
+  cluster.member('a').node.compact(logIndex(3));
   for (let count = 0; count < 9; count += 1) {
     cluster.tick('a');
     cluster.deliverAll();
@@ -146,7 +145,7 @@ test('5 a snapshot whose transfer outlived its leader is adopted, and its sender
   assert.equal(node.raft.softState.leader, c, 'it follows whom it followed');
 });
 
-test('5 entries in flight when the log is trimmed past them do not hold up the snapshot', () => {
+test('5 entries in flight when the log is compacted past them do not hold up the snapshot', () => {
   const cluster = createLedCluster(['a', 'b', 'c'], { inFlightMessagesMax: 1, appendBytesMax: 1 });
   cluster.cut('a', 'c');
   for (const text of ['x', 'y', 'z']) {
@@ -154,7 +153,7 @@ test('5 entries in flight when the log is trimmed past them do not hold up the s
     cluster.settle('a');
     cluster.deliverAll();
   }
-  cluster.member('a').node.trim(logIndex(5));
+  cluster.member('a').node.compact(logIndex(5));
   cluster.mend();
   for (let count = 0; count < 8; count += 1) {
     cluster.tick('a');
@@ -163,12 +162,12 @@ test('5 entries in flight when the log is trimmed past them do not hold up the s
   assert.equal(cluster.member('a').snapshotRequests.length, 1);
 });
 
-test('a trim that comes after a snapshot was adopted is ignored', () => {
+test('a compact that comes after a snapshot was adopted is ignored', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   node.member.node.receiveSnapshot(snapshot(9));
   node.hear(snapshotTo(3, 9, 3));
-  node.raft.trimmed(logIndex(1));
+  node.raft.compacted(logIndex(1));
   assert.equal(node.raft.lastIndex, 9);
 });
 
@@ -199,11 +198,11 @@ test('a database that is being replaced may report what it applied before', () =
   assert.match(node.raft.describe(), / applied=9 /);
 });
 
-test('a leader of another history is found out also where the log is trimmed', () => {
+test('a leader of another history is found out also where the log is compacted', () => {
   const heard = (message: Message) => {
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 3, 3, 3]));
     node.hear(appendTo({ term: 3, prev: [6, 3], commit: 6 }));
-    node.member.node.trim(logIndex(5));
+    node.member.node.compact(logIndex(5));
     const answers = node.hear(message).length;
     return [answers, ...node.member.alarms.map(({ kind }) => kind)];
   };

@@ -2,15 +2,12 @@
 // applied, and a driver that fulfils the contract of ready.ts to the letter. Tests, transcripts and
 // the simulator differ only in when they call it.
 import { invariant } from '#invariant.ts';
-import type { Alarm } from '#raft/alarm.ts';
 import { noMembership } from '#raft/configuration.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexAfter, type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
-import type { NodeId } from '#raft/node-id.ts';
 import { createRaft, type Raft, type RaftOptions, type RaftStart } from '#raft/raft.ts';
-import type { LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
+import type { Alarm, LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
+import { type Entry, indexAfter, type LogIndex, logIndex, type NodeId } from '#raft/types.ts';
 import { jsonCodec } from './membership-codec.ts';
 import { type DiskContents, lastIndexOf, type NodeDisk, termsOf } from './memory-disk.ts';
 
@@ -72,7 +69,7 @@ export interface TestNode {
   /** The snapshot that belongs to a snapshot message is on this node's disk. */
   receiveSnapshot(snapshot: Database): void;
   /** Entries the log need not hold any more, all applied, are dropped from it. */
-  trim(index: LogIndex): void;
+  compact(index: LogIndex): void;
 }
 
 const defaults = {
@@ -229,10 +226,10 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     receiveSnapshot(snapshot) {
       snapshots.set(snapshot.appliedIndex, snapshot);
     },
-    trim(index) {
-      invariant(index <= database.appliedIndex, 'only applied entries are trimmed');
-      disk.trim(index);
-      raft.trimmed(index);
+    compact(index) {
+      invariant(index <= database.appliedIndex, 'only applied entries are compacted');
+      disk.compact(index);
+      raft.compacted(index);
     },
   };
 };

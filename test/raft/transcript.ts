@@ -15,15 +15,14 @@
 //   disk A slow|fast                 slow: writes wait for `sync A`
 //   sync A                           the oldest write reaches the disk
 //   restart A [N]                    crash; of the unsynced writes the N oldest are kept
-//   trim A INDEX | snapshot A           A's log; A sends the snapshot that was asked of it last
+//   compact A INDEX | snapshot A           A's log; A sends the snapshot that was asked of it last
 //   status                           one line a node
 import { invariant } from '#invariant.ts';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { MembershipChange } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
 import type { Proposed, Ready, Refusal } from '#raft/ready.ts';
+import { logIndex, nodeId } from '#raft/types.ts';
 import { type Cluster, command, createCluster, createdContents } from './cluster.ts';
 
 /** Runs a scenario; each call takes one command line and answers with what happened. */
@@ -151,10 +150,10 @@ export const createTranscript = (): Transcript => {
     },
     sync: ([name = '']) => nodes().sync(name),
     restart: ([name = '', kept = '0']) => nodes().restart(name, Number(kept)),
-    trim: ([name = '', index]) =>
+    compact: ([name = '', index]) =>
       nodes()
         .member(name)
-        .node.trim(logIndex(Number(index))),
+        .node.compact(logIndex(Number(index))),
     snapshot: ([name = '']) => snapshot(name),
     options: (words) => {
       options = Object.fromEntries(

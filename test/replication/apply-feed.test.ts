@@ -3,10 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
-import type { Entry } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Raft } from '#raft/raft.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, logIndex, term } from '#raft/types.ts';
 import { ApplyFeed, type ApplyingWriter } from '#replication/apply-feed.ts';
 
 const mib = 1024 * 1024;

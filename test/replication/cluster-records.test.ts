@@ -3,14 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Members } from '#cluster/membership/members.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
+import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
-import type { Entry } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, logIndex, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
 
 const storeId = storeIdFrom('1'.repeat(32));

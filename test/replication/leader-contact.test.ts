@@ -1,12 +1,10 @@
 // How old a node's data may be, by what it has heard of leaders.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { logIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Heartbeat } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];

@@ -2,7 +2,7 @@
 // with, so each trim is also one of its log.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { logIndex } from '#raft/log-index.ts';
+import { logIndex } from '#raft/types.ts';
 import { LogCompactor, type LogCompactorOptions } from '#replication/log-compactor.ts';
 import { type Cluster, command, createLedCluster } from '#test/raft/cluster.ts';
 
@@ -187,7 +187,7 @@ test('an adopted snapshot takes the place of what was counted before it', async 
   const compactor = new LogCompactor(
     {
       raft,
-      log: { trim: (index) => trims.push(index) },
+      log: { compact: (index) => trims.push(index) },
       trailingEntries: 0,
       trailingBytes: 1e9,
       segmentBytes: 1,

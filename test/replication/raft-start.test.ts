@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RecoveredLog } from '#log/durable-log.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { nodeId } from '#raft/types.ts';
 import { requireLogOfDatabase } from '#replication/raft-start.ts';
 
 const start = (lastIndex: number, generation: string, voters = ['n1', 'n2', 'n3']): void => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { visibleWaitMs } from '#limits.ts';
-import { logIndex } from '#raft/log-index.ts';
+import { logIndex } from '#raft/types.ts';
 import { CatchUp } from '#replication/catch-up.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 

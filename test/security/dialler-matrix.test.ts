@@ -9,7 +9,7 @@ import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { joinCluster } from '#cluster/join/join-client.ts';
 import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { claimOf } from '#test/e2e/support/hostile-joining-node.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';

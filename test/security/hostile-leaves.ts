@@ -11,7 +11,7 @@ import {
 } from '#certs-tool/x509/der.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import {
   type Changes,

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { connect, createServer } from 'node:tls';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';

@@ -2,14 +2,19 @@
 // it is right, only what it has on disk, what it sent, what it committed and what it applied.
 import { membersOf } from '#raft/configuration.ts';
 import { describeMessage } from '#raft/describe.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { indexAfter, type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import type { NodeId } from '#raft/node-id.ts';
 import { quorumVote } from '#raft/quorum.ts';
 import type { Ready } from '#raft/ready.ts';
-import { type Term, termZero } from '#raft/term.ts';
+import {
+  type Entry,
+  type HardState,
+  indexAfter,
+  type LogIndex,
+  logIndex,
+  type NodeId,
+  type Term,
+  termZero,
+} from '#raft/types.ts';
 import { type DiskContents, lastIndexOf, termOn } from '../raft/memory-disk.ts';
 import type { TestNode } from '../raft/test-node.ts';
 import { commandOf } from './workload.ts';

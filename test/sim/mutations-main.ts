@@ -8,7 +8,7 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import type { Mutation } from './mutation.ts';
+import type { Mutation } from '#test/sim/mutations/mutation.ts';
 import { mutations } from './mutations.ts';
 
 const { values } = parseArgs({
@@ -21,7 +21,7 @@ const copied = [
   'package.json',
   'src',
   'certs-tool',
-  ...['raft', 'log', 'transport', 'conformance/raft', 'sim', 'steady-draws.ts'].map(testDirectory),
+  ...['raft', 'log', 'transport', 'conformance/raft', 'sim', 'seeded-fast-check.ts'].map(testDirectory),
 ];
 
 /** A run that takes longer than this is a run that never ends, which is a catch too. */

@@ -2,11 +2,12 @@
 // change of one file. Every one must be caught by a test of its directory, by the golden data or by
 // the simulator; mutations-main.ts tries them and keeps the table in MUTATIONS.md. `find` must
 // occur exactly once in its file, so the list cannot go stale.
-import type { Mutation } from './mutation.ts';
-import { mutationsOfElections } from './mutations-of-elections.ts';
-import { mutationsOfReplication } from './mutations-of-replication.ts';
-import { mutationsOfTheLog } from './mutations-of-the-log.ts';
-import { mutationsOfTheTransport } from './mutations-of-the-transport.ts';
+
+import { mutationsOfElections } from '#test/sim/mutations/elections.ts';
+import { mutationsOfTheLog } from '#test/sim/mutations/log.ts';
+import type { Mutation } from '#test/sim/mutations/mutation.ts';
+import { mutationsOfReplication } from '#test/sim/mutations/replication.ts';
+import { mutationsOfTheTransport } from '#test/sim/mutations/transport.ts';
 
 /** All of them. */
 export const mutations: readonly Mutation[] = [

@@ -1,9 +1,8 @@
 // Clients of a simulation: each does one operation after the other on registers and lists, through
 // whichever node it believes to lead, and writes down what it saw. Everything that is not known to
 // have failed stays in the history.
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
 import type { Proposed } from '#raft/ready.ts';
+import type { Entry, LogIndex } from '#raft/types.ts';
 import { SimulationFailure } from './checks.ts';
 import { isLinearizable, type Operation } from './linearizability.ts';
 import { type Life, type NodeListener, runIn, type SimNode } from './sim-node.ts';

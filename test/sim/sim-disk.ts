@@ -3,14 +3,12 @@
 // whatever a recovery comes to is compared with it, to the byte.
 import { InvariantError } from '#invariant.ts';
 import type { Random as Bytes } from '#io/random.ts';
-import { appendRecords } from '#log/append-records.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
+import { appendRecords, pendingEntries } from '#log/log-client.ts';
 import { encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { LogState } from '#log/log-state.ts';
-import { pendingEntries } from '#log/pending-entries.ts';
 import { SegmentedLog } from '#log/segmented-log.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexAfter, type LogIndex } from '#raft/log-index.ts';
+import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
 import { PowerCut, type SimulatedDisk } from '../log/simulated-disk.ts';
 import {
   copyOf,
@@ -137,9 +135,9 @@ export class SimDisk implements NodeDisk {
     this.#doubtful = 0;
   }
 
-  trim(index: LogIndex): void {
-    this.#log.trim(index);
-    this.#model.trim(index);
+  compact(index: LogIndex): void {
+    this.#log.compact(index);
+    this.#model.compact(index);
   }
 
   /** What the log does when it has nothing else to do. */
@@ -245,7 +243,7 @@ const failureOf = (error: unknown): unknown =>
     ? error
     : new SimulationFailure(`the log does not open: ${String(error)}`);
 
-/** Trims remove whole segments only, so more may be there in front. */
+/** Compacts remove whole segments only, so more may be there in front. */
 const isSame = (found: DiskContents, expected: DiskContents): boolean => {
   const { hardState } = found;
   return (

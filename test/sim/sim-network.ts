@@ -1,7 +1,7 @@
 // The network of a simulation: delays that reorder, losses, duplicates, links cut one way or both.
 import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
-import type { NodeId } from '#raft/node-id.ts';
+import type { NodeId } from '#raft/types.ts';
 import { isHeard, runIn, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
@@ -62,18 +62,18 @@ export const createSimNetwork = (): SimNetwork => {
   return {
     isConnected,
     send(world, message) {
-      const { random, weather, queue, counts } = world;
+      const { random, profile, queue, counts } = world;
       counts.messages += 1;
-      if (!isConnected(message.from, message.to) || random.chance(weather.lossChance)) {
+      if (!isConnected(message.from, message.to) || random.chance(profile.lossChance)) {
         lose(world, message);
         return;
       }
       const link = linkBetween(world, message);
-      const copies = random.chance(weather.duplicateChance) ? 2 : 1;
+      const copies = random.chance(profile.duplicateChance) ? 2 : 1;
       if (copies > 1) counts.messagesDuplicated += 1;
       for (let copy = 0; copy < copies; copy += 1) {
-        const isLong = random.chance(weather.longDelayChance);
-        const delayMs = isLong ? random.below(500) : random.below(weather.delayMsMax * 10) / 10;
+        const isLong = random.chance(profile.longDelayChance);
+        const delayMs = isLong ? random.below(500) : random.below(profile.delayMsMax * 10) / 10;
         queue.schedule(0.2 + delayMs, () => deliver(world, message, link));
       }
     },

@@ -4,15 +4,18 @@
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
-import type { Alarm } from '#raft/alarm.ts';
 import { describeMessage } from '#raft/describe.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { HardState } from '#raft/hard-state.ts';
-import { earlierOf } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
-import type { LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
-import { term, termZero } from '#raft/term.ts';
+import type { Alarm, LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
+import {
+  type Entry,
+  earlierOf,
+  type HardState,
+  type NodeId,
+  nodeId,
+  term,
+  termZero,
+} from '#raft/types.ts';
 import { startPlanOf } from '#replication/raft-start.ts';
 import { SimulatedDisk } from '../log/simulated-disk.ts';
 import type { DiskContents } from '../raft/memory-disk.ts';
@@ -138,7 +141,7 @@ export const runIn = (
   }
   try {
     action(life);
-    if (world.random.chance(world.weather.batchChance)) {
+    if (world.random.chance(world.profile.batchChance)) {
       // A busy program takes several messages before it does what it owes for them.
       if (!life.turnScheduled)
         world.queue.schedule(world.random.below(3), () => takeTurn(world, sim, life));
@@ -164,22 +167,22 @@ const takeTurn = (world: World, sim: SimNode, life: Life): void => {
 };
 
 const maybeCrash = (world: World, sim: SimNode, where: string): void => {
-  if (!world.random.chance(world.weather.crashPerEffectChance)) return;
+  if (!world.random.chance(world.profile.crashPerEffectChance)) return;
   world.counts.crashesAtEffects += 1;
   throw new Crash(`${sim.id} ${where}`);
 };
 
 const scheduleSync = (world: World, sim: SimNode, life: Life): void => {
-  const { random, weather } = world;
+  const { random, profile } = world;
   if (life.syncScheduled) return;
   if (life.node.disk.unsynced.length === 0) {
     if (random.chance(0.05)) sim.disk.idle();
     return;
   }
   life.syncScheduled = true;
-  const isSlow = random.chance(weather.slowSyncChance);
+  const isSlow = random.chance(profile.slowSyncChance);
   if (isSlow) world.counts.slowSyncs += 1;
-  const delayMs = isSlow ? random.below(300) : random.below(weather.syncMsMax * 10) / 10;
+  const delayMs = isSlow ? random.below(300) : random.below(profile.syncMsMax * 10) / 10;
   const sync = (): void => {
     life.syncScheduled = false;
     // What came while the disk worked goes to it together; or a part of it, as its size demands.
@@ -189,11 +192,11 @@ const scheduleSync = (world: World, sim: SimNode, life: Life): void => {
 };
 
 const syncSome = (world: World, sim: SimNode, { node }: Life, count: number): void => {
-  const { random, weather, counts } = world;
+  const { random, profile, counts } = world;
   const { files, durable } = sim.disk;
   const before = durable.hardState;
-  if (random.chance(weather.diskFullChance)) files.roomBytes = random.below(1000);
-  files.failNextSync = random.chance(weather.syncFailsChance);
+  if (random.chance(profile.diskFullChance)) files.roomBytes = random.below(1000);
+  files.failNextSync = random.chance(profile.syncFailsChance);
   try {
     node.syncNext(count);
   } catch (error) {
@@ -342,7 +345,7 @@ export const start = (world: World, sim: SimNode): void => {
 };
 
 const scheduleTick = (world: World, sim: SimNode, life: Life): void => {
-  const spread = 1 + (world.random.below(200) / 100 - 1) * world.weather.tickSpread;
+  const spread = 1 + (world.random.below(200) / 100 - 1) * world.profile.tickSpread;
   world.queue.schedule(10 * spread, () => {
     if (sim.life !== life) return;
     scheduleTick(world, sim, life);
@@ -377,11 +380,11 @@ export const crash = (world: World, sim: SimNode, why: string): void => {
 };
 
 /** Drops entries from a node's log that its database holds durably. */
-export const trim = (world: World, sim: SimNode): void => {
+export const compact = (world: World, sim: SimNode): void => {
   const { life } = sim;
   if (life === undefined) return;
   const index = earlierOf(sim.checkpoint.appliedIndex, life.node.database.appliedIndex);
   if (index <= life.node.disk.durable.compactedIndex) return;
-  world.counts.trims += 1;
-  runIn(world, sim, ({ node }) => node.trim(index), life);
+  world.counts.compacts += 1;
+  runIn(world, sim, ({ node }) => node.compact(index), life);
 };

@@ -2,6 +2,7 @@
 // crashes, pauses, partitions, clock jumps, lost disks. Each comes at random times of its own.
 import { membersOf } from '#raft/configuration.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
+import type { FaultProfile } from './fault-profile.ts';
 import {
   backUp,
   hasSoundQuorum,
@@ -12,8 +13,7 @@ import {
   tendDisks,
 } from './sim-disks.ts';
 import type { SimNetwork } from './sim-network.ts';
-import { crash, runIn, type SimNode, start, trim } from './sim-node.ts';
-import type { Weather } from './weather.ts';
+import { crash, runIn, type SimNode, start, compact } from './sim-node.ts';
 import type { World } from './world.ts';
 
 const drawChanges = (world: World): MembershipChange[] => {
@@ -86,13 +86,13 @@ const leaderSleeps = (world: World, network: SimNetwork): void => {
   world.queue.schedule(sleepMs + 10 + world.random.below(100), () => network.mend());
 };
 
-/** Starts everything that may befall the cluster; each goes on as long as the weather has it. */
+/** Starts everything that may befall the cluster; each goes on as long as the profile has it. */
 export const startTroubles = (world: World, network: SimNetwork): void => {
-  const repeat = (meanMs: (weather: Weather) => number, action: () => void): void => {
-    const mean = meanMs(world.weather);
+  const repeat = (meanMs: (profile: FaultProfile) => number, action: () => void): void => {
+    const mean = meanMs(world.profile);
     if (!Number.isFinite(mean)) return;
     world.queue.schedule(world.random.below(mean * 2), () => {
-      if (!Number.isFinite(meanMs(world.weather))) return;
+      if (!Number.isFinite(meanMs(world.profile))) return;
       action();
       repeat(meanMs, action);
     });
@@ -100,61 +100,61 @@ export const startTroubles = (world: World, network: SimNetwork): void => {
   const anyNode = (): SimNode => world.random.pick(world.nodes);
 
   repeat(
-    (weather) => weather.crashEveryMs,
+    (profile) => profile.crashEveryMs,
     () => crash(world, anyNode(), 'killed'),
   );
   repeat(
-    (weather) => weather.configurationEveryMs,
+    (profile) => profile.configurationEveryMs,
     () => changeConfiguration(world),
   );
   repeat(
-    (weather) => weather.transferEveryMs,
+    (profile) => profile.transferEveryMs,
     () => transfer(world),
   );
   repeat(
-    (weather) => weather.trimEveryMs,
-    () => trim(world, anyNode()),
+    (profile) => profile.compactEveryMs,
+    () => compact(world, anyNode()),
   );
   repeat(
-    (weather) => weather.diskLossEveryMs,
+    (profile) => profile.diskLossEveryMs,
     () => loseDisk(world),
   );
   repeat(
-    (weather) => weather.diskReplacementEveryMs,
+    (profile) => profile.diskReplacementEveryMs,
     () => replaceDisk(world),
   );
   repeat(
-    (weather) => weather.rollBackEveryMs,
+    (profile) => profile.rollBackEveryMs,
     () => rollBackDisk(world),
   );
   repeat(
-    (weather) => weather.backUpEveryMs,
+    (profile) => profile.backUpEveryMs,
     () => backUp(world),
   );
   repeat(
-    (weather) => weather.tendDisksEveryMs,
+    (profile) => profile.tendDisksEveryMs,
     () => tendDisks(world),
   );
   repeat(
-    (weather) => weather.partitionEveryMs,
+    (profile) => profile.partitionEveryMs,
     () => {
       network.breakSomething(world);
       world.queue.schedule(50 + world.random.below(400), () => network.mend());
     },
   );
   repeat(
-    (weather) => weather.pauseEveryMs,
+    (profile) => profile.pauseEveryMs,
     () => {
       world.counts.pauses += 1;
       anyNode().pausedUntil = world.queue.now + 20 + world.random.below(300);
     },
   );
   repeat(
-    (weather) => weather.leaderSleepsEveryMs,
+    (profile) => profile.leaderSleepsEveryMs,
     () => leaderSleeps(world, network),
   );
   repeat(
-    (weather) => weather.clockJumpEveryMs,
+    (profile) => profile.clockJumpEveryMs,
     () => {
       world.counts.clockJumps += 1;
       const ticks = 1 + world.random.below(30);

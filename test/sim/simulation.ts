@@ -1,20 +1,18 @@
 // One run: a cluster of real cores in a simulated world, everything following from one seed. First
-// trouble for a number of steps, then fair weather, in which the cluster has to recover.
+// trouble for a number of steps, then fair profile, in which the cluster has to recover.
 import { InvariantError } from '#invariant.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { createRandom, type Random } from '../raft/random.ts';
 import { createChecks, SimulationFailure } from './checks.ts';
 import { EntryRegistry } from './entry-registry.ts';
 import { createEventQueue } from './event-queue.ts';
+import { drawFaultProfile, noFaults } from './fault-profile.ts';
 import { createSimClients, type Workload } from './sim-clients.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import { createSimNetwork } from './sim-network.ts';
 import { createSimNode, diskOf, isSound, type SimNode, start } from './sim-node.ts';
 import { restartLater, startTroubles } from './sim-operator.ts';
-import { drawWeather, fairWeather } from './weather.ts';
 import { type Counts, createCounts, type World } from './world.ts';
 import { WritePathClients } from './write-path/clients.ts';
 
@@ -114,7 +112,7 @@ export const runSeed = (options: RunOptions): RunResult => {
       inFlightMessagesMax: random.pick([1, 4, 32]),
       cachedBytesMax,
     },
-    weather: { ...drawWeather(random), leaderSleepsEveryMs: leaderSleepsEveryMs(seed) },
+    profile: { ...drawFaultProfile(random), leaderSleepsEveryMs: leaderSleepsEveryMs(seed) },
     nodeOf,
     send: (message) => network.send(world, message),
     isConnected: (from, to) => network.isConnected(from, to),
@@ -145,15 +143,15 @@ export const runSeed = (options: RunOptions): RunResult => {
   return { failure, counts, timeline };
 };
 
-/** The weather clears, everything starts, and the cluster has to agree and to go on. */
+/** The profile clears, everything starts, and the cluster has to agree and to go on. */
 const recover = (
   world: World,
   network: ReturnType<typeof createSimNetwork>,
   clients: Workload,
   steps: number,
 ): void => {
-  world.trace(() => 'the weather clears');
-  world.weather = fairWeather;
+  world.trace(() => 'the profile clears');
+  world.profile = noFaults;
   network.mend();
   for (const sim of world.nodes) {
     sim.pausedUntil = 0;

@@ -1,6 +1,6 @@
 // What the simulated clients do: registers that are written and read, lists that are appended to
 // and read. Commands name their client and number, so that each is told apart from every other.
-import type { Entry } from '#raft/entry.ts';
+import type { Entry } from '#raft/types.ts';
 import type { Model, Operation } from './linearizability.ts';
 
 /** What a client asks of one object. */

@@ -1,13 +1,13 @@
 // What the parts of a simulation share: time, chance, the network, the checkers and the counts.
 import type { Message } from '#raft/message.ts';
-import type { NodeId } from '#raft/node-id.ts';
 import type { RaftOptions } from '#raft/raft.ts';
+import type { NodeId } from '#raft/types.ts';
 import type { Random } from '../raft/random.ts';
 import type { Checks } from './checks.ts';
 import type { EventQueue } from './event-queue.ts';
+import type { FaultProfile } from './fault-profile.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import type { NodeListener, SimNode } from './sim-node.ts';
-import type { Weather } from './weather.ts';
 
 /** How often what happened; printed at the end, so that nothing is silently never tried. */
 export interface Counts {
@@ -22,7 +22,7 @@ export interface Counts {
   snapshotsSent: number;
   snapshotsAdopted: number;
   truncations: number;
-  trims: number;
+  compacts: number;
   loads: number;
   lostWrites: number;
   tornWrites: number;
@@ -67,7 +67,7 @@ export const createCounts = (): Counts => ({
   snapshotsSent: 0,
   snapshotsAdopted: 0,
   truncations: 0,
-  trims: 0,
+  compacts: 0,
   loads: 0,
   lostWrites: 0,
   tornWrites: 0,
@@ -107,8 +107,8 @@ export interface World {
   readonly nodes: readonly SimNode[];
   /** The rule that store ids are for is off: an empty disk under a known name is heard. */
   readonly hearsEveryDisk: boolean;
-  /** Changes when the weather clears for the end of the run. */
-  weather: Weather;
+  /** Changes when the profile clears for the end of the run. */
+  profile: FaultProfile;
   nodeOf(id: NodeId): SimNode | undefined;
   send(message: Message): void;
   isConnected(from: NodeId, to: NodeId): boolean;

@@ -2,6 +2,7 @@
 // order, and kills itself right before the given one of its changes to the disk:
 //
 //   node adoption-main.ts DIRECTORY SNAPSHOT OFFER KILL-BEFORE
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
@@ -10,12 +11,11 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { appendRecords } from '#log/append-records.ts';
+import { appendRecords } from '#log/log-client.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { LogState } from '#log/log-state.ts';
 import { SegmentedLog } from '#log/segmented-log.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { cluster } from '#test/db/snapshot/support.ts';
 import { killingFiles } from '#test/killing-files.ts';
 

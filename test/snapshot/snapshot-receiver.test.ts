@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { nodeNameFrom } from '#identity/names.ts';
+import { nodeId } from '#raft/types.ts';
 import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';

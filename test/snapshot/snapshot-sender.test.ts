@@ -5,7 +5,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { SnapshotSender } from '#snapshot/snapshot-sender.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { filledWriter, leftIn } from '#test/db/snapshot/support.ts';

@@ -6,8 +6,7 @@ import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { CodedError } from '#errors.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { ExpiryMonitor } from '#tls/certificate-expiry.ts';
 import { MaterialWatch, reloadableMaterial } from '#tls/reloadable-material.ts';
 

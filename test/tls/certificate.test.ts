@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { testCluster as cluster } from '#test/http/test-api-server.ts';
 import { knownHosts } from '#tls/certificate.ts';
 

@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { parseCertificate } from '#certs-tool/x509/certificate.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { canonicalSerial, denialOf, marksOf } from '#tls/deny-list.ts';
 import { cluster } from './hostile-certificates.ts';

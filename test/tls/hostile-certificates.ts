@@ -41,7 +41,7 @@ import {
 } from '#certs-tool/x509/extensions.ts';
 import { hostsFrom } from '#certs-tool/x509/host.ts';
 import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/x509/oid.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
+import { clusterIdFrom } from '#identity/names.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const peerCa = createAuthority({ kind: 'peer', cluster });

@@ -7,7 +7,7 @@ import { authorityKeyUsage, leafKeyUsage } from '#certs-tool/x509/extensions.ts'
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import {
   checkHttpsMaterial,
   checkPeerMaterial,

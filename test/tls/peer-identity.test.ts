@@ -4,7 +4,7 @@ import { hash, X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { leafKeyUsage } from '#certs-tool/x509/extensions.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { peerIdentityOf, userIdentityOf } from '#tls/peer-identity.ts';
 import {
   type Changes,

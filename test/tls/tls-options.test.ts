@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConnectionOptions, TlsOptions } from 'node:tls';
 import { createAuthority, issueHttps, issueUser } from '#certs-tool/pki/authority.ts';
-import { userNameFrom } from '#identity/user-name.ts';
+import { userNameFrom } from '#identity/names.ts';
 import {
   httpsServerOptions,
   type PeerMaterial,

@@ -1,6 +1,6 @@
 // A peer that does what it is told instead of what the protocol says: real TLS, hand-made frames.
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';

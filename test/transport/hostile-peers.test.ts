@@ -2,7 +2,7 @@
 // nothing, and they are cut off, told why where that is no secret.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { StoreId } from '#identity/store-id.ts';
+import type { StoreId } from '#identity/names.ts';
 import { encodeCall } from '#transport/calls.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 import type { Admission, PeerIdentity } from '#transport/transport.ts';

@@ -14,14 +14,11 @@ import {
   VoteRequestSchema,
 } from '#protocol/generated/peer_pb.js';
 import { WireWriter } from '#protocol/wire.ts';
-import type { Entry } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 import { messageFrameKind } from '#transport/frame-kind.ts';
 import { decodeMessage, encodeMessage } from '#transport/message-codec.ts';
-import { fc } from '../steady-draws.ts';
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(nodeId) as [NodeId, NodeId, NodeId];
 const envelope = { from: n1, to: n2, term: term(5) };

@@ -3,13 +3,9 @@
 
 import { hash } from 'node:crypto';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
-import { logIndex } from '#raft/log-index.ts';
+import { clusterIdFrom, type NodeName, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import type { Append, Heartbeat, Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { CallReply, PeerPolicy, Transport, TransportOptions } from '#transport/transport.ts';

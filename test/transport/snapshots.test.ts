@@ -3,11 +3,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { logIndex } from '#raft/log-index.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import type { Snapshot } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { snapshotChunkBytes, snapshotWindowBytes } from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';

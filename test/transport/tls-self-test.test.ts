@@ -9,7 +9,7 @@ import {
 } from 'node:net';
 import { test } from 'node:test';
 import { createServer, type TlsOptions } from 'node:tls';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';
 import { type Probed, ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
 import { cluster, materialOf, openNode, until } from './nodes.ts';

@@ -14,7 +14,7 @@ import {
   sequence,
 } from '#certs-tool/x509/der.ts';
 import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import {
   type Changes,
   daysFromNow,

@@ -4,10 +4,10 @@ import { Upload } from '#db/load/upload.ts';
 import { setTempDirectory } from '#db/sqlite/connection.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
-import { standBack } from '#io/stand-back.ts';
+import { lowerPriority } from '#io/proc.ts';
 import type { Method } from '#ipc/channel.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
-import { endWithParent } from '#ipc/orphan-guard.ts';
+import { exitWithParent } from '#ipc/lifecycle.ts';
 import { buildLoad, type LoadReply, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
 
 let cleanUp = (): void => undefined;
@@ -33,11 +33,11 @@ serve(startLoad, (dataDirectory) => {
   serve(planLoad, ({ replace }) => {
     const plan = upload.plan(replace);
     // A load that holds the write lock keeps its priority: other writes wait for it.
-    if (plan.kind === 'replace') standBack();
+    if (plan.kind === 'replace') lowerPriority();
     return plan;
   });
   serve(buildLoad, () => {
-    endWithParent();
+    exitWithParent();
     return upload.build(Date.now());
   });
   channel.serve(readLoad, ({ position, bytes }, reply) => {

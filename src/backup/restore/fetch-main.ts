@@ -15,7 +15,7 @@ import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
-import { standBack } from '#io/stand-back.ts';
+import { lowerPriority } from '#io/proc.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
 
 const { files } = systemEffects;
@@ -29,7 +29,7 @@ const channel = serveJob(async () => {
   upload?.close();
 });
 
-standBack();
+lowerPriority();
 
 const contentFrom = async (
   origin: BackupOrigin,

@@ -3,7 +3,7 @@
 
 import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
-import { standBack } from '#io/stand-back.ts';
+import { lowerPriority } from '#io/proc.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
 import { scheduledProgress, takeScheduled } from './scheduled-rpc.ts';
 import { takeBackup } from './take-backup.ts';
@@ -16,7 +16,7 @@ const channel = serveJob(() => {
   return work;
 });
 
-standBack();
+lowerPriority();
 
 channel.serve(takeScheduled, ({ task, store: settings }, reply) => {
   work = openStore(settings, systemEffects.files, cancellation.signal)

@@ -2,14 +2,14 @@
 // and renamed.
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
-import { type FileSystem, meansNoRoom } from '#io/file-system.ts';
+import { type FileSystem, isDiskFull } from '#io/file-system.ts';
 import type { BackupStore, UploadSource } from './backup-store.ts';
 
 const chunkBytes = 1024 * 1024;
 const partSuffix = '.part';
 
 const storeError = (path: string, cause: unknown): CodedError => {
-  const full = meansNoRoom(cause);
+  const full = isDiskFull(cause);
   const reason = cause instanceof Error ? cause.message : String(cause);
   return new CodedError(full ? 'disk_full' : 'store_failed', `${path} cannot be used: ${reason}`, {
     hint: full

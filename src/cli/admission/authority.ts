@@ -20,7 +20,7 @@ import { parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import type { SignedCertificates, SignRequest } from '#server/admin/admin-rpc.ts';
 import { loopbackHosts } from './certified-hosts.ts';
 

@@ -17,7 +17,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { report, stopRequest } from '#cli/process-io.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { openAuthority, type Passphrase, passphraseFrom, passphraseOption } from './authority.ts';

@@ -18,8 +18,8 @@ import { identityFileName, identityFrom, identityText } from '#data-directory/id
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
+import { type StoreId, storeIdFrom } from '#identity/names.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';

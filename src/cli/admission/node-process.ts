@@ -6,7 +6,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { report, type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { type SupervisedNode, superviseNode, type WatchedNode } from '#cli/up/supervise.ts';
 import { CodedError } from '#errors.ts';
-import { openAppend } from '#io/open-append.ts';
+import { openAppend } from '#io/file-system.ts';
 import { type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
 import type { NodeAddresses } from './node-location.ts';
 

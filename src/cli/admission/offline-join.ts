@@ -19,8 +19,7 @@ import {
 import { identityFileName, identityFrom } from '#data-directory/identity-file.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';

@@ -8,7 +8,7 @@ import { report, type StopRequest } from '#cli/process-io.ts';
 import { grantKeyFrom } from '#cluster/join/grant-key.ts';
 import { tokenText } from '#cluster/join/token.ts';
 import { CodedError } from '#errors.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import {
   type AdminMember,
   adminGrant,

@@ -21,9 +21,7 @@ import {
   identityFileName,
   identityText,
 } from '#data-directory/identity-file.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
+import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { authorityMachine, noPassphrase, type Passphrase } from './authority.ts';
 import type { NodeAddresses } from './node-location.ts';

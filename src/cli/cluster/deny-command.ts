@@ -7,7 +7,7 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
+import type { ClusterId } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { type AdminDeny, adminDeny } from '#server/admin/admin-rpc.ts';

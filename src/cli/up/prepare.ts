@@ -21,9 +21,7 @@ import {
   identityFileName,
   identityText,
 } from '#data-directory/identity-file.ts';
-import { type ClusterId, clusterIdFromBytes } from '#identity/cluster-id.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
+import { type ClusterId, clusterIdFromBytes, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';

@@ -8,8 +8,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { openAppend } from '#io/open-append.ts';
+import { openAppend, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import {

@@ -5,7 +5,7 @@ import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
-import { isUserName } from '#identity/user-name.ts';
+import { isUserName } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
 import {
   authFileOf,

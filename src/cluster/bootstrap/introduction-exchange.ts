@@ -3,8 +3,7 @@
 
 import { connect, type TLSSocket } from 'node:tls';
 import type { Discovery, Target } from '#cluster/discovery/discovery.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { ClusterId, NodeName } from '#identity/names.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
 import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';

@@ -9,9 +9,13 @@ import type { MembershipChanges } from '#cluster/membership/membership-changes.t
 import { withMember } from '#cluster/membership/membership-records.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
+import {
+  type ClusterId,
+  isNodeName,
+  type NodeName,
+  nodeNameFrom,
+  storeIdFrom,
+} from '#identity/names.ts';
 import type { Channel } from '#ipc/channel.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';

@@ -5,7 +5,7 @@ import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
-import { awakeTimeout } from '#io/awake-timeout.ts';
+import { awakeTimeout } from '#io/timers.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';

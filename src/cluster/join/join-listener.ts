@@ -1,10 +1,11 @@
 // The listener for joining nodes. It has its own port, open only while a grant is pending, so that
 // the peer port never accepts self-signed certificates. admission.ts decides who may join.
+
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
 import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
-import { awakeTimeout } from '#io/awake-timeout.ts';
+import { awakeTimeout } from '#io/timers.ts';
 import { identifyApplicant } from '#tls/peer-identity.ts';
 import { joinServerOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';

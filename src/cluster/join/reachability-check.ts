@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
 import { probeBytes, reachabilityTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
-import { awakeTimeout } from '#io/awake-timeout.ts';
+import { awakeTimeout } from '#io/timers.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 
 /** When a join is repeated, every member may already be dialing with two connections. */

@@ -4,8 +4,7 @@
 import { hash } from 'node:crypto';
 import { tokenAddressesMax, tokenTextBytesMax, tokenTtlMsMax } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFromBytes } from '#identity/cluster-id.ts';
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
+import { type ClusterId, clusterIdFromBytes, isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 

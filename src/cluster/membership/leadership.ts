@@ -3,10 +3,10 @@
 
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
+import { type NodeId, nodeId } from '#raft/types.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
 

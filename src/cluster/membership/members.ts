@@ -2,16 +2,15 @@
 // Decides whether a peer with a valid certificate may connect.
 import type { PeerRole } from '#cluster/peers/peer-permissions.ts';
 import { epochOf, isRecoveryTerm } from '#data-directory/epoch.ts';
-import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
+import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
 import type {
   ClusterRecord,
   DeniedRecord,
   MemberRecord,
   TombstoneRecord,
 } from '#protocol/member.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
+import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type PlacedRecord } from '#replication/cluster-records.ts';
 import { type CertificateId, denialOf } from '#tls/deny-list.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';

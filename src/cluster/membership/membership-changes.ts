@@ -3,11 +3,9 @@
 
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { type Entry, type LogIndex, nodeId } from '#raft/types.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
 import type { Transport } from '#transport/transport.ts';
 import { Leadership, type LeadershipContext } from './leadership.ts';

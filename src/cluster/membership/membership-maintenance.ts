@@ -4,10 +4,9 @@
 
 import { X509Certificate } from 'node:crypto';
 import { describeNode } from '#cluster/peers/peer-calls.ts';
-import type { NodeConfig } from '#config/config.ts';
-import { addressText } from '#config/config.ts';
+import { addressText, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Consensus } from '#replication/consensus.ts';

@@ -4,11 +4,10 @@
 import { CodedError } from '#errors.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
-import type { LogIndex } from '#raft/log-index.ts';
 import type { MembershipChange } from '#raft/membership.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Refusal } from '#raft/ready.ts';
-import type { Term } from '#raft/term.ts';
+import type { LogIndex, Term } from '#raft/types.ts';
 import type { Leadership } from './leadership.ts';
 import type { Members } from './members.ts';
 

@@ -1,11 +1,11 @@
 // Transfers leadership away from this node, on request or before shutdown.
-import { isNodeName } from '#identity/node-name.ts';
+import { isNodeName } from '#identity/names.ts';
 import type { Clock } from '#io/clock.ts';
 import type { BackendRefusal, DoneReply } from '#protocol/backend.ts';
 import { backendRefusalOf, refused } from '#protocol/write-request.ts';
-import type { NodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Refusal } from '#raft/ready.ts';
+import type { NodeId } from '#raft/types.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Transport } from '#transport/transport.ts';
 

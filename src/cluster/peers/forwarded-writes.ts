@@ -4,7 +4,7 @@ import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { codedBody, errorResponse } from '#http/error-response.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import { encodeForwardReply, forwardKinds } from '#protocol/forward.ts';
 import type { CallResponse } from '#transport/transport.ts';
 import { decoded, WireFields } from '#transport/wire-fields.ts';

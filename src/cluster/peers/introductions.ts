@@ -3,7 +3,7 @@
 
 import type { Members } from '#cluster/membership/members.ts';
 import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
+import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
 import type { Transport } from '#transport/transport.ts';

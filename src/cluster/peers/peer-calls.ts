@@ -1,7 +1,7 @@
 // Calls between nodes outside Raft: request forwarding, read indexes and node descriptions.
 
 import { type Members, votingNames } from '#cluster/membership/members.ts';
-import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
+import { isNodeName, nodeNameFrom } from '#identity/names.ts';
 import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';

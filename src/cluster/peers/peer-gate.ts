@@ -3,10 +3,10 @@
 
 import type { Members } from '#cluster/membership/members.ts';
 import { isReachableTerm } from '#data-directory/epoch.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
+import { nodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { FrameName } from '#transport/frame-kind.ts';

@@ -2,9 +2,9 @@
 // not use clocks, but entries carry the leader's time, which never decreases. Clock skew therefore
 // raises an alarm, and a leader whose clock is far ahead steps down. This is a call rather than a
 // heartbeat field so that the round trip bounds the error and the Raft core needs no clock.
-import { isNodeName, type NodeName } from '#identity/node-name.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { isNodeName, type NodeName } from '#identity/names.ts';
 import type { Raft } from '#raft/raft.ts';
+import { nodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';

@@ -3,7 +3,7 @@
 // because it may be the only survivor, and the excluded nodes must not form a second cluster.
 
 import { recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 
 export class RemovalNotices {
   readonly #self: NodeName;

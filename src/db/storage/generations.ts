@@ -5,8 +5,7 @@
 import { basename, dirname, join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
-import { type FileSystem, meansNoRoom, systemErrorCode } from '#io/file-system.ts';
-import { removeAll } from '#io/remove-all.ts';
+import { type FileSystem, meansNoRoom, removeAll, systemErrorCode } from '#io/file-system.ts';
 import {
   type FileEffects,
   fileBytes,

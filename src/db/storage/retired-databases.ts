@@ -1,11 +1,11 @@
 // Frees large, unused database files gradually. Deleting one at once stalled every sync on the disk
 // for 0.4 ms per MB. Truncating is safe only without readers, which SQLite's lock reveals: a
 // connection holds it until it closes.
+
 import { join } from 'node:path';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
+import { type FileSystem, removeAll, systemErrorCode } from '#io/file-system.ts';
 import { DroppedFiles } from '#io/large-file.ts';
-import { removeAll } from '#io/remove-all.ts';
 import { fileBytes, generationsDirectory } from './database-files.ts';
 import { isRetired, retiredFromBytes } from './generations.ts';
 

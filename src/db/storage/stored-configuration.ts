@@ -2,7 +2,7 @@
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeConfiguration } from '#protocol/configuration-codec.ts';
 import type { Membership } from '#raft/membership.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { nodeId } from '#raft/types.ts';
 import { configurationKey, type PositionStore } from './position.ts';
 
 /** The Raft membership and the members' details. */

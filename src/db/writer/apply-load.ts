@@ -9,7 +9,7 @@ import type { FileEffects } from '#db/storage/database-files.ts';
 import { makeCurrent } from '#db/storage/generations.ts';
 import type { Position, PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
-import { meansNoRoom } from '#io/file-system.ts';
+import { isDiskFull } from '#io/file-system.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';
@@ -138,7 +138,7 @@ export const asMachine = <Value>(work: () => Value): Value => {
     const error = sqlErrorFrom(thrown);
     if (error !== undefined) throw new MachineError(error);
     if (!(thrown instanceof Error) || !('code' in thrown) || !('syscall' in thrown)) throw thrown;
-    const code = meansNoRoom(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
+    const code = isDiskFull(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
     throw new MachineError({ code, message: thrown.message });
   }
 };

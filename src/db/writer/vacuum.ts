@@ -31,7 +31,7 @@ import { maintainedKey, type Position, PositionStore } from '#db/storage/positio
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import { meansNoRoom } from '#io/file-system.ts';
+import { isDiskFull } from '#io/file-system.ts';
 
 /** A temporary offset that keeps schema rowids from colliding while they are reassigned. */
 const rowidOffset = 2 ** 40;
@@ -79,7 +79,7 @@ const reusableIn = (path: string): number => {
 const isOutOfSpace = (thrown: unknown): boolean => {
   if (thrown instanceof CodedError) return thrown.code === 'disk_full';
   if (sqlErrorFrom(thrown)?.code === 'SQLITE_FULL') return true;
-  return meansNoRoom(thrown);
+  return isDiskFull(thrown);
 };
 
 const makeGeneration = (options: VacuumOptions): string => {

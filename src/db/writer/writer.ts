@@ -8,8 +8,8 @@ import type { CaptureMetrics } from '#db/changes/open-capture.ts';
 import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Idempotency } from '#protocol/command.ts';
-import type { EntryKind } from '#raft/entry.ts';
 import type { Membership } from '#raft/membership.ts';
+import type { EntryKind } from '#raft/types.ts';
 
 /** A committed entry to apply. */
 export interface CommittedEntry {

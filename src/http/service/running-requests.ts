@@ -4,7 +4,7 @@
 import type { RunningQuery } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { runningShownMax } from '#http/limits.ts';
-import { Places } from '#places.ts';
+import { Slab } from '#slab.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 
 /** A `proposed` request is with the node process, a `forwarded` one with the leader. */
@@ -45,7 +45,7 @@ export interface Running {
 
 export class RunningRequests {
   readonly #options: RunningOptions;
-  readonly #running = new Places<Running>();
+  readonly #running = new Slab<Running>();
   /** Counts of slow and of killed requests. */
   slow = 0;
   killed = 0;

@@ -3,8 +3,7 @@
 import type { Admission } from '#cluster/join/admission.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { ClusterId, NodeName } from '#identity/names.ts';
 import type { Channel } from '#ipc/channel.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { version } from '#version.ts';

@@ -6,7 +6,7 @@ import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { CodedError } from '#errors.ts';
 import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
-import { watchAnswers } from '#ipc/watch-responses.ts';
+import { watchResponses } from '#ipc/watch-responses.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
@@ -104,7 +104,7 @@ export const startApiServerProcess = async (
     throw new CodedError(answer.code, answer.message, { hint: answer.hint });
   }
   running = true;
-  watchAnswers(channel, pingApiServer, silentLooksMax, () => {
+  watchResponses(channel, pingApiServer, silentLooksMax, () => {
     events.onSilent();
     child.kill();
   });

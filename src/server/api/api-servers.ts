@@ -8,7 +8,7 @@ import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
 import { invariant } from '#invariant.ts';
-import { closingOnFailure } from '#io/closing-on-failure.ts';
+import { closingOnFailure } from '#io/file-system.ts';
 import type { Channel, ChannelEvent } from '#ipc/channel.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';

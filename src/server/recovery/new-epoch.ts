@@ -10,8 +10,7 @@ import type { RecoveredLog } from '#log/durable-log.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import type { ClusterRecord, DeniedRecord, MemberRecord } from '#protocol/member.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexAfter } from '#raft/log-index.ts';
+import { type Entry, indexAfter } from '#raft/types.ts';
 import type { StoppedLog, StoppedNode } from './stopped-node.ts';
 
 /** A member of the recovered cluster. */

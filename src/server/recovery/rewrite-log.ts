@@ -1,12 +1,12 @@
 // Replaces entries of a stopped node's log: the whole log is written again beside the old one, and
 // takes its place when it is durable. The old one stays, under a name of its own, until a person
 // removes it. A crash leaves the old log, or a `raft.ready` that the next run puts in its place.
+
 import { join } from 'node:path';
 import { clearDirectory } from '#db/storage/generations.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexAfter, type LogIndex } from '#raft/log-index.ts';
+import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
 import { logDirectory, openStoppedLog, readBytesMax, type StoppedLog } from './stopped-node.ts';
 
 const remove = (directory: string, files: FileSystem): void => {

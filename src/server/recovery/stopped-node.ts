@@ -1,6 +1,7 @@
 // The data directory of a node that does not run, opened to be looked at and repaired: identity,
 // log and database, with the lock that a running node holds. Opening does what every start does and
 // changes nothing else.
+
 import { join } from 'node:path';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
@@ -9,16 +10,14 @@ import { takeNodeLock } from '#db/storage/node-lock.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
-import { closingOnFailure } from '#io/closing-on-failure.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import { closingOnFailure } from '#io/file-system.ts';
 import type { DurableLog, LogAppend } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
-import type { Entry } from '#raft/entry.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
-import type { Term } from '#raft/term.ts';
+import { type Entry, type LogIndex, logIndex, type Term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 

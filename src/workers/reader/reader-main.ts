@@ -12,7 +12,7 @@ import { systemEffects } from '#io/effects.ts';
 import { collectGarbage } from '#io/garbage-collector.ts';
 import { Channel } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
-import { exitNow } from '#ipc/exit.ts';
+import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { QuickTexts } from './quick-texts.ts';

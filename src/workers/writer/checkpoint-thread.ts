@@ -1,9 +1,10 @@
 // The thread of write-back-aside.ts: one round for each message, and its answer on a port that the
 // writer looks at when it likes.
+
 import { parentPort, workerData } from 'node:worker_threads';
 import { type SqlError, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { checkpointRound } from '#db/storage/checkpoint.ts';
-import { meansNoRoom, type OpenFile, systemErrorText, systemFiles } from '#io/file-system.ts';
+import { isDiskFull, type OpenFile, systemErrorText, systemFiles } from '#io/file-system.ts';
 import type { CheckpointThreadStart } from './background-checkpoint.ts';
 
 const { paths, answers, roundsDone } = workerData as CheckpointThreadStart;
@@ -18,7 +19,7 @@ const round = (): SqlError | undefined => {
     return undefined;
   } catch (thrown) {
     if (!(thrown instanceof Error)) throw thrown;
-    const code = meansNoRoom(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
+    const code = isDiskFull(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
     return sqlErrorFrom(thrown) ?? { code, message: systemErrorText(thrown) };
   }
 };

@@ -10,11 +10,10 @@ import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
-import { meansNoRoom, systemErrorText } from '#io/file-system.ts';
+import { isDiskFull, systemErrorText } from '#io/file-system.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
-import { exitNow } from '#ipc/exit.ts';
-import { endWithParent } from '#ipc/orphan-guard.ts';
+import { exitNow, exitWithParent } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import { backgroundCheckpointer } from './background-checkpoint.ts';
@@ -79,7 +78,7 @@ const brokenDisk = 'look into the kernel log and at the health of the disk';
 const diskFailureFrom = (error: unknown): WriterFailure | undefined => {
   if (!(error instanceof Error && 'syscall' in error)) return undefined;
   return {
-    code: meansNoRoom(error) ? 'disk_full' : 'storage_failed',
+    code: isDiskFull(error) ? 'disk_full' : 'storage_failed',
     message: `the disk of the database reported an error: ${systemErrorText(error)}`,
     hint: brokenDisk,
   };
@@ -119,7 +118,7 @@ const guarded = (work: () => void): void => {
 
 let hasGuard = false;
 const guardFromNowOn = (): void => {
-  if (!hasGuard) endWithParent();
+  if (!hasGuard) exitWithParent();
   hasGuard = true;
 };
 

@@ -25,8 +25,8 @@ import {
   type Method,
 } from '#ipc/channel.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
-import type { EntryKind } from '#raft/entry.ts';
 import type { Membership } from '#raft/membership.ts';
+import type { EntryKind } from '#raft/types.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 
 /** One writer for all: the link copies what it is lent, and no encoding calls another one. */

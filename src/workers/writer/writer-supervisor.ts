@@ -8,7 +8,7 @@ import { Marker } from '#db/writer/marker.ts';
 import type { Reaped } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { processorMsOf, residentBytesOf } from '#io/proc-text.ts';
+import { processorMsOf, residentBytesOf } from '#io/proc.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';

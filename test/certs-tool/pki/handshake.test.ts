@@ -8,7 +8,7 @@ import { createAuthority, issueHttps, issueNode, issueUser } from '#certs-tool/p
 import { createRevocationList } from '#certs-tool/pki/crl.ts';
 import { parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { certificateUriOf } from '#identity/certificate-uri.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { ada, cluster, n1 } from '#test/certs-tool/fixture.ts';
 
 const peerCa = createAuthority({ kind: 'peer', cluster });

@@ -26,7 +26,7 @@ import {
 import { hostsFrom } from '#certs-tool/x509/host.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/x509/oid.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 import { clientCa, cluster, now, otherCluster, peerCa } from '#test/certs-tool/fixture.ts';
 
 const trust = [peerCa, clientCa].map(({ certificate }) => parseCertificate(certificate));

@@ -16,7 +16,7 @@ import {
   time,
   timeOf,
 } from '#certs-tool/x509/der.ts';
-import { fc } from '#test/steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const hex = (text: string) => parseDer(Buffer.from(text.replaceAll(' ', ''), 'hex'));
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hostsFrom } from '#certs-tool/x509/host.ts';
-import { fc } from '#test/steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const text = (host: string): string | undefined => hostsFrom([host])[0]?.text;
 

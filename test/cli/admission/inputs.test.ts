@@ -6,7 +6,7 @@ import { nodeAddresses } from '#cli/admission/node-location.ts';
 import { configText } from '#cli/admission/prepare-first-node.ts';
 import { durationMsFrom } from '#cli/cluster/options.ts';
 import { configFrom } from '#config/config.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 
 test('a duration needs a unit and must be in range; the error gives an example', () => {
   const of = (text: string) => durationMsFrom('ttl', text, 1000, 3_600_000);

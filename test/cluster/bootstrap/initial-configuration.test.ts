@@ -15,7 +15,7 @@ import {
   type InitialMember,
   type Introduction,
 } from '#cluster/bootstrap/introduction.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 
 const initialMember = (at: number): InitialMember => ({
   name: `n${at}`,

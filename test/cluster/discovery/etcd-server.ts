@@ -8,7 +8,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
-import { clusterIdFromBytes } from '#identity/cluster-id.ts';
+import { clusterIdFromBytes } from '#identity/names.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 
 const program = '/usr/bin/etcd';

@@ -21,7 +21,7 @@ import {
   JoinRequestSchema,
   JoinResponseSchema,
 } from '#protocol/generated/join_pb.js';
-import { fc } from '#test/steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const request: JoinRequest = {
   cluster: '0'.repeat(32),

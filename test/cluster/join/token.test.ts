@@ -9,9 +9,8 @@ import {
   tokenFrom,
   tokenText,
 } from '#cluster/join/token.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { fc } from '#test/steady-draws.ts';
+import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const token: JoinToken = {
   name: nodeNameFrom('n2-b'),

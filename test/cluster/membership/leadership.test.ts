@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Leadership, type LeadershipContext } from '#cluster/membership/leadership.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { nodeId } from '#raft/node-id.ts';
+import { nodeNameFrom } from '#identity/names.ts';
+import { nodeId } from '#raft/types.ts';
 
 const self = nodeNameFrom('n1');
 

@@ -5,16 +5,13 @@ import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
 import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
+import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
-import { nodeId } from '#raft/node-id.ts';
 import { createRaft } from '#raft/raft.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
 
 const names = ['n1', 'n2', 'n3'];

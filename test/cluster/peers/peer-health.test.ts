@@ -4,12 +4,10 @@ import { test } from 'node:test';
 import { transferTarget } from '#cluster/membership/step-down.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { PeerHealth } from '#cluster/peers/peer-health.ts';
-import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { Role } from '#raft/ready.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
 
 interface Peer {
   /** Its clock minus that of n1. */

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
 import { RemovalNotices } from '#cluster/peers/removal-notice.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
+import { nodeNameFrom } from '#identity/names.ts';
 
 const self = nodeNameFrom('n1');
 const [a, b, c] = [nodeNameFrom('a'), nodeNameFrom('b'), nodeNameFrom('c')];

@@ -3,8 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Engines, engineRefusal } from '#cluster/peers/sqlite-versions.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
+import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import type { PeerIdentity } from '#transport/transport.ts';
 
 const own = 'sqlite=3.54.1 source=aa options=bb arch=x64 floats=cc';

@@ -10,11 +10,10 @@ import {
   membersOf,
   noMembership,
 } from '#raft/configuration.ts';
-import { logIndex } from '#raft/log-index.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
-import { type NodeId, nodeId } from '#raft/node-id.ts';
 import { type Progress, reconcileProgress } from '#raft/progress.ts';
 import { majorityReached, majorityVote, quorumReached, quorumVote } from '#raft/quorum.ts';
+import { logIndex, type NodeId, nodeId } from '#raft/types.ts';
 import { type GoldenCase, goldenCases } from './golden-file.ts';
 
 const filesIn = (directory: string): readonly string[] => {

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { statementRuleOf } from '#sql/statement-rules.ts';
 import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
-import { fc } from '#test/steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const schema = `CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE TABLE u(a UNIQUE);
   CREATE VIEW v AS SELECT a FROM t; CREATE INDEX i ON t(a);`;

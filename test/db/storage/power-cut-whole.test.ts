@@ -9,9 +9,7 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { seededRandom } from '#io/random.ts';
-import type { Entry } from '#raft/entry.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, logIndex, term } from '#raft/types.ts';
 import { effects, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertEachOnce, chainIn, countedEntries, lookInto } from '#test/db/writer/counted-log.ts';
 import { SimulatedDisk } from '#test/log/simulated-disk.ts';
@@ -149,7 +147,7 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
     }
     if (draw(3) === 0 || durable === 0) durable = writer.durableIndex();
     if (draw(4) === 0) {
-      log.log.trim(logIndex(Math.max(0, durable - draw(10))));
+      log.log.compact(logIndex(Math.max(0, durable - draw(10))));
       trims += 1;
       cut(chain);
     }

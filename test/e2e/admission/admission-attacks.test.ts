@@ -22,11 +22,8 @@ import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, tokenFrom, tokenText } from '#cluster/join/token.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
-import { logIndex } from '#raft/log-index.ts';
-import { nodeId } from '#raft/node-id.ts';
-import { term } from '#raft/term.ts';
+import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
+import { logIndex, nodeId, term } from '#raft/types.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, type FormedStatus } from '#test/e2e/support/formed-cluster.ts';
 import {

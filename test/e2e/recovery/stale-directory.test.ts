@@ -5,7 +5,7 @@ import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { termFloorAt } from '#data-directory/epoch.ts';
-import { term } from '#raft/term.ts';
+import { term } from '#raft/types.ts';
 import { eventually, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 

@@ -6,10 +6,13 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { createAuthority, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
-import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { nodeNameFrom } from '#identity/node-name.ts';
-import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
-import { userNameFrom } from '#identity/user-name.ts';
+import {
+  clusterIdFrom,
+  nodeNameFrom,
+  type StoreId,
+  storeIdFrom,
+  userNameFrom,
+} from '#identity/names.ts';
 import { Cluster, patienceMs } from '#test/e2e/support/cluster.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';

@@ -3,9 +3,7 @@
 import { systemEffects } from '#io/effects.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
-import type { Entry } from '#raft/entry.ts';
-import { indexAfter } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { type Entry, indexAfter, term } from '#raft/types.ts';
 import { openStoppedNode } from '#server/recovery/stopped-node.ts';
 
 /** A statement that never finishes and writes nothing. */

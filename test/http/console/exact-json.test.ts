@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { NumberText, parseExactJson } from '#http/console/exact-json.js';
-import { fc } from '../../steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 const textsOf = (json: string): readonly string[] =>
   (parseExactJson(json) as unknown[]).map(String);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { splitSql } from '#cli/shell/split-sql.ts';
 import { splitStatements } from '#http/console/split-statements.js';
-import { fc } from '../../steady-draws.ts';
+import { fc } from '#test/seeded-fast-check.ts';
 
 test('a semicolon in a string, a name, a comment or a trigger ends no statement', () => {
   const trigger = 'CREATE TRIGGER r AFTER INSERT ON t BEGIN DELETE FROM t; SELECT 1; END';

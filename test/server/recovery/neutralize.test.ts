@@ -1,8 +1,7 @@
 // A client whose request an operator has neutralized heard no answer, and sends it again.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { logIndex } from '#raft/log-index.ts';
-import { term } from '#raft/term.ts';
+import { logIndex, term } from '#raft/types.ts';
 import { neutralEntry } from '#server/recovery/neutralize.ts';
 import { commandEntry, execute, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 

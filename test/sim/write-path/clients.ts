@@ -9,11 +9,11 @@ import {
   type WriteReply,
   type WriteRequest,
 } from '#protocol/write-request.ts';
-import type { Entry } from '#raft/entry.ts';
+import type { Entry } from '#raft/types.ts';
+import { noFaults } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
 import { leadersOf } from '#test/sim/sim-disks.ts';
 import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';
-import { fairWeather } from '#test/sim/weather.ts';
 import type { World } from '#test/sim/world.ts';
 import {
   type Command,
@@ -212,7 +212,7 @@ export class WritePathClients implements Workload {
   #disturb(everyMs: number): void {
     const world = this.#world;
     world.queue.schedule(world.random.below(2 * everyMs), () => {
-      if (world.weather === fairWeather) return;
+      if (world.profile === noFaults) return;
       runIn(world, this.#target(), (life) => {
         const writer = this.#writerOf(life);
         if (world.random.chance(0.3)) {
@@ -231,7 +231,7 @@ export class WritePathClients implements Workload {
   #bounceLeadership(): void {
     const world = this.#world;
     const [leader] = leadersOf(world);
-    if (leader === undefined || world.weather === fairWeather) return;
+    if (leader === undefined || world.profile === noFaults) return;
     const other = world.random.pick(world.nodes);
     const transfer = (from: SimNode, to: SimNode) => () =>
       runIn(world, from, ({ node }) => node.raft.transferLeadership(to.id));

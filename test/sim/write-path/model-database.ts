@@ -1,5 +1,5 @@
 // The database of the write-path simulation: one counter, and commands that may fail or never end.
-import type { Entry } from '#raft/entry.ts';
+import type { Entry } from '#raft/types.ts';
 
 export type Statement =
   | 'increment'

@@ -2,8 +2,7 @@
 // transaction and a marker, handles calls in order with random delays, and can die at any point.
 
 import type { WriteRequest } from '#protocol/write-request.ts';
-import type { Entry } from '#raft/entry.ts';
-import type { LogIndex } from '#raft/log-index.ts';
+import type { Entry, LogIndex } from '#raft/types.ts';
 import {
   type Batch,
   type Execution,
@@ -273,9 +272,9 @@ export class ModelWriter implements SequencedWriter {
   #work(process: WriterProcess): void {
     if (process.busy || process.hanging !== undefined || process.calls.length === 0) return;
     process.busy = true;
-    const { random, weather } = this.#world;
+    const { random, profile } = this.#world;
     const delayMs =
-      this.#extraDelayMs + random.below(random.chance(weather.slowSyncChance) ? 120 : 3);
+      this.#extraDelayMs + random.below(random.chance(profile.slowSyncChance) ? 120 : 3);
     this.#extraDelayMs = 0;
     this.later(delayMs, () => {
       if (this.#process !== process) return;

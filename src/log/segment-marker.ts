@@ -1,0 +1,35 @@
+// An empty file whose name says which segment is the newest. A gap between two segments shows by
+// their numbers; that the last one is gone, with all that was acknowledged in it, shows only here.
+import { join } from 'node:path';
+import { type FileSystem, isDiskFull } from '#io/file-system.ts';
+import { segmentNameOf } from './segment-file.ts';
+
+const markName = /^\d{20}\.newest$/;
+
+const marksIn = (files: FileSystem, directory: string): readonly string[] =>
+  files.list(directory).filter((name) => markName.test(name));
+
+/** The log has had a segment of this number; 0: nothing is known. It may have had later ones. */
+export const markedNumber = (files: FileSystem, directory: string): number =>
+  Number.parseInt(marksIn(files, directory).at(-1) ?? '0', 10);
+
+/** Of a segment whose name is durable. Without room the mark stays behind, which is harmless. */
+export const markNewest = (files: FileSystem, directory: string, number: number): void => {
+  const name = segmentNameOf(number).replace(/log$/, 'newest');
+  const before = marksIn(files, directory).at(-1);
+  if (before === name) return;
+  try {
+    if (before === undefined) files.create(join(directory, name)).close();
+    else files.rename(join(directory, before), join(directory, name));
+  } catch (error) {
+    if (isDiskFull(error)) return;
+    throw error;
+  }
+  files.syncDirectory(directory);
+};
+
+/** For a repair that gives segments up. */
+export const forgetNewest = (files: FileSystem, directory: string): void => {
+  for (const name of marksIn(files, directory)) files.remove(join(directory, name));
+  files.syncDirectory(directory);
+};

@@ -1,0 +1,46 @@
+// InstallSnapshot at the receiver (dissertation 5). The snapshot is already on this node's disk,
+// beside the database in use; here it is decided whether the log starts again behind it.
+import { invariant } from '#invariant.ts';
+import type { Snapshot } from '#raft/message.ts';
+import { retractAcknowledgements } from '#raft/outbox.ts';
+import { type RaftState, send } from '#raft/raft-state.ts';
+import { indexAfter } from '#raft/types.ts';
+import { followLeader, isContradiction } from './leader-checks.ts';
+
+/**
+ * Adopts the snapshot if it holds more than what is committed here. What it holds is committed, and
+ * that does not expire: a snapshot whose transfer outlived its sender's leadership is adopted all
+ * the same.
+ */
+export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
+  invariant(message.term <= state.term, 'a later term was entered before');
+  const isLate = message.term < state.term;
+  if (isLate ? state.role.kind !== 'follower' : !followLeader(state, message)) return;
+  if (!isLate && isContradiction(state, message.from, message.index, message.indexTerm)) return;
+  adoptSnapshot(state, message);
+  send(state, {
+    kind: 'append-reply',
+    from: state.self,
+    to: message.from,
+    term: state.term,
+    accepted: true,
+    matchIndex: state.commitIndex,
+  });
+};
+
+const adoptSnapshot = (state: RaftState, message: Snapshot): void => {
+  const { index, indexTerm, membership } = message;
+  if (index <= state.commitIndex) return;
+  if (state.log.matches(index, indexTerm)) {
+    // The log holds the snapshot's last entry, and so all before it: it need only be applied.
+    state.commitIndex = index;
+    return;
+  }
+  // Entries behind a conflict with a committed one cannot be committed, so none is lost here.
+  state.log.restartBehind(index, indexTerm);
+  state.persistence.restartedBehind(index, indexTerm);
+  retractAcknowledgements(state.outbox, indexAfter(index));
+  state.history.restart({ index, membership });
+  state.commitIndex = index;
+  state.appliedIndex = index;
+};

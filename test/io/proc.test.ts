@@ -1,0 +1,29 @@
+// A process that stands back does so with all its threads, and never on behalf of its parent.
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { text } from 'node:stream/consumers';
+import { test } from 'node:test';
+
+const program = `import { readdirSync, readFileSync } from 'node:fs';
+import { getPriority } from 'node:os';
+import { lowerPriority } from '${import.meta.resolve('#io/proc.ts')}';
+const group = () => readFileSync('/proc/self/autogroup', 'latin1');
+const before = group();
+lowerPriority();
+const threads = readdirSync('/proc/self/task').map((id) => getPriority(Number(id)));
+process.stdout.write(JSON.stringify([Math.min(...threads) >= 10, group() !== before]));`;
+
+const seenBy = async (detached: boolean): Promise<unknown> => {
+  const child = spawn(process.execPath, ['--input-type=module', '-e', program], { detached });
+  return JSON.parse(await text(child.stdout));
+};
+
+// Linux lets others than root do this once in a tenth of a second, all of them together.
+const mayRun = existsSync('/proc/self/autogroup') && process.getuid?.() === 0;
+const skip = mayRun ? false : 'needs autogroups of Linux, and root';
+
+test('all threads stand back, and the session if it is its own', { skip }, async () => {
+  assert.deepEqual(await seenBy(true), [true, true]);
+  assert.deepEqual(await seenBy(false), [true, false]);
+});

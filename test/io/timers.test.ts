@@ -1,0 +1,31 @@
+// Time in which this process stood still is no time that another one had.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { awakeTimeout } from '#io/timers.ts';
+
+const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test('a timeout is not over when this process stood still for longer, and is over later', async () => {
+  let isOver = false;
+  const over = new Promise<void>((resolve) => {
+    awakeTimeout(200, () => {
+      isOver = true;
+      resolve();
+    });
+  });
+  const until = performance.now() + 400;
+  while (performance.now() < until);
+  // Timers that are due, then sockets.
+  await turn();
+  await turn();
+  assert.equal(isOver, false);
+  await over;
+});
+
+test('a timeout that is cancelled never comes', async () => {
+  const cancel = awakeTimeout(20, () => assert.fail('it was cancelled'));
+  cancel();
+  await new Promise<void>((resolve) => {
+    awakeTimeout(60, resolve);
+  });
+});

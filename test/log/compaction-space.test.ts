@@ -1,0 +1,42 @@
+// A compact of many segments makes no append wait until the disk has taken all of them back.
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { test } from 'node:test';
+import { systemClock } from '#io/clock.ts';
+import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { seededRandom } from '#io/random.ts';
+import { encodeBatch } from '#log/log-record.ts';
+import { LogService } from '#log/log-service.ts';
+import { logIndex } from '#raft/types.ts';
+import { entryAt, temporaryDirectory } from './log-fixtures.ts';
+
+const mib = 2 ** 20;
+
+test('compacted segments lose their names at once, and their room in idle moments', (t) => {
+  const directory = temporaryDirectory(t);
+  const idle: (() => void)[] = [];
+  const cuts: number[] = [];
+  const files: FileSystem = {
+    ...systemFiles,
+    open: (path, access) => ({
+      ...systemFiles.open(path, access),
+      truncate: (bytes) => void cuts.push(bytes),
+    }),
+  };
+  const timers = { after: () => () => undefined, whenIdle: (work: () => void) => idle.push(work) };
+  const service = new LogService(
+    { directory, segmentBytes: 5 * mib, recentBytesMax: mib },
+    { files, timers, random: seededRandom(1), clock: systemClock },
+    (message) => assert.notEqual(message.kind, 'failed'),
+  );
+  t.after(() => service.receive({ kind: 'close' }));
+  for (let index = 1; index <= 4; index++) {
+    const entry = { ...entryAt(index), data: Buffer.alloc(3 * mib) };
+    service.receive({ kind: 'batch', payload: encodeBatch([{ kind: 'entry', entry }]) });
+  }
+  service.receive({ kind: 'compact', index: logIndex(3) });
+  const segments = readdirSync(directory).filter((name) => name.endsWith('.log'));
+  assert.deepEqual([segments.length, cuts], [1, []]);
+  idle.shift()?.();
+  assert.deepEqual([cuts, idle.length], [[mib], 1]);
+});

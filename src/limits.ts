@@ -9,7 +9,7 @@ const mib = 1024 * kib;
  */
 export const frameBytesMax = 16 * mib;
 /** A command, a forwarded request or its answer: with any envelope it fits into such a frame. */
-export const entryPayloadBytesMax = 15 * mib;
+export const payloadBytesMax = 15 * mib;
 /** Outcomes of one batch together, short ones aside; beyond it they are told as lost. */
 export const batchOutcomesBytesMax = 32 * mib;
 /** Largest frame to and from writer, readers and API servers: it holds whole results. */
@@ -49,7 +49,7 @@ export const jsonDepthMax = 64;
 export const statementsMax = 100_000;
 /** SQLite's own SQLITE_MAX_VARIABLE_NUMBER. */
 export const parametersMax = 32_766;
-export const statementBytesMax = entryPayloadBytesMax;
+export const statementBytesMax = payloadBytesMax;
 
 /**
  * A result: an error beyond either, never a cut result (defaults of `db.maxRows`, `db.maxBytes`).

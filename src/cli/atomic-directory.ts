@@ -8,7 +8,7 @@ import { basename, dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import {
   type FileSystem,
-  meansNoRoom,
+  isDiskFull,
   privateDirectoryMode,
   removeAll,
   systemErrorCode,
@@ -88,7 +88,7 @@ const unwritable = (root: string, error: unknown): unknown => {
       cause: error,
     });
   }
-  if (meansNoRoom(error)) {
+  if (isDiskFull(error)) {
     return new CodedError('disk_full', `the disk of ${root} is full`, {
       hint: 'Free some space, or choose another disk with --data DIR.',
       cause: error,

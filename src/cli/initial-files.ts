@@ -1,6 +1,6 @@
 // Generates the initial node.yaml and auth file for `up`, `init` and `join`.
 import { hashPassword } from '#auth/hash-password.ts';
-import { userNameFrom } from '#identity/user-name.ts';
+import { userNameFrom } from '#identity/names.ts';
 import type { Random } from '#io/random.ts';
 
 /** The variable parts of node.yaml. Addresses are host:port. */

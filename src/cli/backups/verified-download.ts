@@ -11,9 +11,8 @@ import {
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
-import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { removeAll } from '#io/remove-all.ts';
 
 const gzipStart = Buffer.from([0x1f, 0x8b]);
 

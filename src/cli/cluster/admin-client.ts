@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import type { CommandInput } from '#cli/command.ts';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
-import type { NodeName } from '#identity/node-name.ts';
+import type { NodeName } from '#identity/names.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#server/admin/admin-rpc.ts';

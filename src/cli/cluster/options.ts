@@ -2,7 +2,7 @@
 import type { CommandOption } from '#cli/command.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
-import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { defaultDirectory } from './node-directory.ts';
 
 const port = (name: string, defaultValue: string, description: string): CommandOption => ({

@@ -3,7 +3,7 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline/promises';
-import { readTextFile, writePrivateText } from '#io/text-files.ts';
+import { readTextFile, writePrivateText } from '#io/file-streams.ts';
 import { dotCommands } from './dot-commands.ts';
 import { modes } from './render.ts';
 import { levels, type Session } from './session.ts';

@@ -8,7 +8,7 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { isUserName } from '#identity/user-name.ts';
+import { isUserName } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
 import { authFileOf, fileOptions, formatUsers, type RawUser, usersIn } from './auth-file-edit.ts';
 import { oneName } from './user-options.ts';

@@ -5,7 +5,7 @@
 import { basename, dirname, join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
-import { type FileSystem, meansNoRoom, removeAll, systemErrorCode } from '#io/file-system.ts';
+import { type FileSystem, isDiskFull, removeAll, systemErrorCode } from '#io/file-system.ts';
 import {
   type FileEffects,
   fileBytes,
@@ -175,7 +175,7 @@ const retire = (directory: string, generation: string, name: string, files: File
   try {
     files.rename(database, join(directory, prefix + generation));
   } catch (thrown) {
-    if (!meansNoRoom(thrown)) throw thrown;
+    if (!isDiskFull(thrown)) throw thrown;
   }
 };
 

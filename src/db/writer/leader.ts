@@ -8,7 +8,7 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
-import { batchOutcomesBytesMax, entryPayloadBytesMax } from '#limits.ts';
+import { batchOutcomesBytesMax, payloadBytesMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
@@ -39,7 +39,7 @@ const batchMsMax = 20;
 const batchBytesMax = 4 * 1024 * 1024;
 
 /** The largest command, with room for its header and recorded failures. */
-const entryBytesMax = entryPayloadBytesMax + 256 * 1024;
+const entryBytesMax = payloadBytesMax + 256 * 1024;
 
 /** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
 const pageCheckEveryMs = 60_000;
@@ -155,7 +155,7 @@ export class Leader {
         result = this.#sessionOf(held).read(reads, render);
       } else {
         held.bytes += bytes.length;
-        if (held.bytes > entryPayloadBytesMax) throw tooLarge();
+        if (held.bytes > payloadBytesMax) throw tooLarge();
         result = this.#runStep(held, plan, render);
         held.steps.push(bytes);
         held.statements += plan.units.length;
@@ -382,7 +382,7 @@ const refused = (code: ErrorCode, message: string, hint: string): Refused => ({
 const tooLarge = (): CodedError =>
   new CodedError(
     'body_too_large',
-    `the writes exceed one log entry (${entryPayloadBytesMax} bytes)`,
+    `the writes exceed one log entry (${payloadBytesMax} bytes)`,
     {
       hint: 'Split them into several transactions.',
     },

@@ -10,7 +10,7 @@ import {
   errorResponseFrom,
   withApplied,
 } from '#http/error-response.ts';
-import { entryPayloadBytesMax } from '#limits.ts';
+import { payloadBytesMax } from '#limits.ts';
 import {
   decodeForwardRequest,
   encodeForwardReply,
@@ -106,7 +106,7 @@ const permissionDenied = (kind: ForwardRequest['kind']): ErrorResponse =>
     'no',
   );
 
-const tooLarge = `A result of more than ${entryPayloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;
+const tooLarge = `A result of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;
 
 const forwardReply = (
   reply: DataReply,
@@ -117,7 +117,7 @@ const forwardReply = (
   switch (reply.kind) {
     case 'results': {
       const { json, error, raftIndex, warning } = reply;
-      if (json.length > entryPayloadBytesMax) {
+      if (json.length > payloadBytesMax) {
         const applied = changes && raftIndex > 0 ? 'yes' : undefined;
         return errorReply(errorResponse('result_too_large', tooLarge, applied), requestId);
       }

@@ -8,7 +8,7 @@ import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { oneAtATime } from '#io/one-at-a-time.ts';
 import { Deadlines } from '#io/timers.ts';
 import type { Answer, Channel } from '#ipc/channel.ts';
-import { entryPayloadBytesMax } from '#limits.ts';
+import { payloadBytesMax } from '#limits.ts';
 import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#protocol/backend.ts';
 import {
   decodeForwardReply,
@@ -143,7 +143,7 @@ export class ApiServerBackend implements Backend {
   }
 
   propose: Backend['propose'] = (proposal, done) => {
-    if (proposal.command.length > entryPayloadBytesMax) {
+    if (proposal.command.length > payloadBytesMax) {
       done(tooLarge);
       return;
     }
@@ -153,7 +153,7 @@ export class ApiServerBackend implements Backend {
   };
 
   transact: Backend['transact'] = (step, done) => {
-    if (step.kind === 'run' && step.command.length > entryPayloadBytesMax) {
+    if (step.kind === 'run' && step.command.length > payloadBytesMax) {
       done(tooLarge);
       return;
     }
@@ -365,13 +365,13 @@ const replyOf = <Reply>(answer: Answer<Reply>): Reply | BackendRefusal =>
 
 const tooLarge = refused(
   'body_too_large',
-  `The request makes more than ${entryPayloadBytesMax} bytes; split it`,
+  `The request makes more than ${payloadBytesMax} bytes; split it`,
 );
 
 const forwardable = (request: ForwardRequest): Uint8Array | BackendRefusal => {
   try {
     const encoded = encodeForwardRequest(request);
-    return encoded.length > entryPayloadBytesMax ? tooLarge : encoded;
+    return encoded.length > payloadBytesMax ? tooLarge : encoded;
   } catch (error) {
     // A text with a lone surrogate, or a bound that only the codec knows.
     if (error instanceof CodedError) return refused(error.code, error.message);

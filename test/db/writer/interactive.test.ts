@@ -1,7 +1,7 @@
 // Interactive transactions hold the leader's writer and commit as one entry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { entryPayloadBytesMax, keptMs } from '#limits.ts';
+import { payloadBytesMax, keptMs } from '#limits.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import { entryTimeMs, interactiveOf } from '../support.ts';
 import { pets, Replicas, rebuildOwner } from './support.ts';
@@ -99,7 +99,7 @@ test('a stale step is not run, and a transaction beyond one entry is rolled back
   const db = new Replicas(t, table);
   db.begin();
   assert.deepEqual(db.tryStep([insert(1)], { schemaIndex: 0 }), { kind: 'stale', schemaIndex: 1 });
-  const large = [insert('length(?)'), Buffer.alloc(entryPayloadBytesMax / 2)] as const;
+  const large = [insert('length(?)'), Buffer.alloc(payloadBytesMax / 2)] as const;
   db.step([large]);
   assert.equal(db.tryStep([large]).kind, 'refused');
   assert.deepEqual(db.rows('SELECT a FROM t'), []);

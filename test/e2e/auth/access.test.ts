@@ -3,9 +3,8 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
 import type { AskOptions } from '#test/e2e/support/request.ts';
-import { waitForLeader } from './cluster.ts';
 
 const password = 'a password of the tests';
 const users = ['query', 'execute', 'status', 'ready', 'leader-ops'] as const;

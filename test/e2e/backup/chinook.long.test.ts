@@ -7,8 +7,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { Cluster, eventually, patienceMs } from '#test/e2e/support/cluster.ts';
-import { waitForLeader } from './cluster.ts';
+import { Cluster, eventually, patienceMs, waitForLeader } from '#test/e2e/support/cluster.ts';
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
 const script = pathOf('../../data/chinook/Chinook_Sqlite.sql');

@@ -9,9 +9,8 @@ import Database from 'better-sqlite3';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
-import { waitForLeader } from './cluster.ts';
 
 const script = fileURLToPath(new URL('../../data/chinook/Chinook_Sqlite.sql', import.meta.url));
 

@@ -18,9 +18,9 @@ import {
   freePortBase,
   steadyElectionMs,
   stockade,
+  waitForLeader,
 } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
-import { waitForLeader } from './cluster.ts';
 
 let cluster: Cluster;
 let follower: number;

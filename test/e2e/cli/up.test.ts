@@ -15,10 +15,10 @@ import {
   patienceMs,
   removeDirectory,
   stockade,
+  waitForLeader,
 } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { certsProgram } from '#test/programs.ts';
-import { waitForLeader } from './cluster.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>
   promisify(execFile)('/bin/sh', ['-c', command], { timeout: patienceMs });

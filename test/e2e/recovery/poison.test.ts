@@ -3,11 +3,10 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { test } from 'node:test';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { pageWords } from '#test/e2e/support/documented-commands.ts';
 import { endless, poisonLogs } from '#test/e2e/support/poison-log.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
-import { waitForLeader } from './cluster.ts';
 
 interface Status {
   readonly alarms: readonly { readonly name: string; readonly message: string }[];

@@ -10,12 +10,11 @@ import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { adminDeny } from '#server/admin/admin-rpc.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';
-import { waitForLeader } from './cluster.ts';
 
 /** The target time from the command to the last closed connection. */
 const evictionMsMax = 1000;

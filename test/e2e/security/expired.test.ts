@@ -8,12 +8,11 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 import { certsProgram } from '#test/programs.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
-import { waitForLeader } from './cluster.ts';
 
 /** The initial lifetime of the expiring certificates. */
 const lifeMsFirst = 4000;

@@ -7,11 +7,10 @@ import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { promisify } from 'node:util';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { certsProgram } from '#test/programs.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
-import { waitForLeader } from './cluster.ts';
 
 const three = [0, 1, 2] as const;
 const taken = 'certificate files changed and are in use';

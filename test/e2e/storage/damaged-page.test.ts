@@ -6,9 +6,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
-import { waitForLeader } from './cluster.ts';
 
 /** Overwrites the first page of table `t` on a stopped or idle node. */
 const rot = (data: string): void => {

@@ -3,12 +3,11 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
-import { waitForLeader } from './cluster.ts';
 
 const straceProgram = '/usr/bin/strace';
 

@@ -5,9 +5,8 @@ import { basename, dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { waitForLeader } from './cluster.ts';
 
 process.umask(0o077);
 

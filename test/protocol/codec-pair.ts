@@ -1,5 +1,4 @@
-// What holds a hand-written codec and the generated one together, and the values that messages
-// share: texts, blobs, indexes, statements.
+// Support for comparing a codec with the generated one, and shared value generators.
 
 import {
   create,
@@ -19,7 +18,7 @@ import {
 } from '#protocol/generated/command_pb.js';
 import { fc } from '#test/seeded-fast-check.ts';
 
-/** One value with its bytes from both sides. */
+/** A value and its encoding by both codecs. */
 export interface Sample {
   readonly value: unknown;
   readonly byHand: Buffer;
@@ -64,7 +63,7 @@ export const record = <Shape extends object>(
   model: { readonly [Key in keyof Shape]: fc.Arbitrary<Shape[Key]> },
 ): fc.Arbitrary<Shape> => fc.record<Shape>(model, { noNullPrototype: true });
 
-/** A message's fields without what is not in the value: the format and the codec's own marks. */
+/** A message's fields without the format number and protobuf metadata. */
 export const fieldsOf = (message: object): Record<string, unknown> =>
   Object.fromEntries(
     Object.entries(message).filter(([key]) => key !== 'format' && !key.startsWith('$')),
@@ -87,7 +86,7 @@ const value: fc.Arbitrary<Value> = fc.oneof(
   blob,
 );
 
-/** Values that stand behind names: their places, by how many names the first and the last skip. */
+/** Positions for positional values that follow named parameters. */
 const placed = (statement: Statement, first: number, last: number): Statement => {
   const { positional, named } = statement;
   if (positional.length === 0 || last % (named.length + 1) === 0) return statement;

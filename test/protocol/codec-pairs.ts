@@ -1,5 +1,4 @@
-// Each hand-written codec beside the generated one: values to try, and both ways to write and read
-// them. Used by the tests that hold the two together; holds no test itself.
+// For each message: a value generator, our codec and the generated codec.
 
 import { create } from '@bufbuild/protobuf';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -390,7 +389,7 @@ const member: fc.Arbitrary<MemberRecord> = fc
   )
   .map(([fields, readReplica]) => (readReplica ? { ...fields, readReplica } : fields));
 
-/** Empty settings are none. */
+/** Empty settings decode as absent. */
 const settingsOf = (settings: Uint8Array | undefined): { settings?: Buffer } =>
   settings === undefined || settings.length === 0 ? {} : { settings: Buffer.from(settings) };
 

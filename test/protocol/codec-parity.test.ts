@@ -1,5 +1,4 @@
-// The hand-written codecs against the generated ones: same bytes, same values, and on broken input
-// never a value that the generated codec would not have read.
+// Our codecs must agree with the generated ones, and may differ only by rejecting more input.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
@@ -8,7 +7,7 @@ import { fc } from '#test/seeded-fast-check.ts';
 import type { CodecPair } from './codec-pair.ts';
 import { codecPairs } from './codec-pairs.ts';
 
-/** Reads by hand; a refusal must be `bad_request`, a value must be the generated codec's value. */
+/** Decoding must either fail with `bad_request` or match the generated codec. */
 const readsLikeGenerated = (pair: CodecPair, bytes: Uint8Array): 'refused' | 'read' => {
   let value: unknown;
   try {
@@ -34,7 +33,7 @@ const fieldOffsets = (bytes: Uint8Array): readonly number[] => {
   return offsets;
 };
 
-/** One field of a number that no message has, in each of the four wire types. */
+/** An unknown field in each of the four wire types. */
 const unknownField = fc
   .tuple(fc.integer({ min: 100, max: 2 ** 29 - 1 }), fc.nat(3))
   .map(([field, type]) => {
@@ -59,7 +58,7 @@ const addUnknownFields = (message: object): void => {
 };
 
 for (const pair of codecPairs) {
-  test(`${pair.name}: the bytes written by hand are those of the generated codec`, () => {
+  test(`${pair.name}: encoding matches the generated codec`, () => {
     fc.assert(
       fc.property(pair.samples, (sample) => {
         assert.deepEqual(sample.byHand, sample.generated);
@@ -67,7 +66,7 @@ for (const pair of codecPairs) {
     );
   });
 
-  test(`${pair.name}: bytes of the generated codec are read by hand as what they mean`, () => {
+  test(`${pair.name}: output of the generated codec decodes correctly`, () => {
     fc.assert(
       fc.property(pair.samples, (sample) => {
         assert.deepEqual(pair.readByHand(sample.generated), sample.value);
@@ -75,7 +74,7 @@ for (const pair of codecPairs) {
     );
   });
 
-  test(`${pair.name}: fields of a later version are skipped, wherever they stand`, () => {
+  test(`${pair.name}: unknown fields are skipped at any position`, () => {
     fc.assert(
       fc.property(pair.samples, unknownField, fc.nat(), (sample, field, pick) => {
         const offsets = fieldOffsets(sample.generated);
@@ -97,7 +96,7 @@ for (const pair of codecPairs) {
     );
   });
 
-  test(`FRM-07 ${pair.name}: cut inside a field it is refused, between fields it reads as the generated codec does`, () => {
+  test(`FRM-07 ${pair.name}: truncation is rejected inside a field and matches the generated codec between fields`, () => {
     fc.assert(
       fc.property(pair.samples, ({ generated }) => {
         const whole = new Set(fieldOffsets(generated));
@@ -110,7 +109,7 @@ for (const pair of codecPairs) {
     );
   });
 
-  test(`${pair.name}: two messages end to end merge as the generated codec merges them`, () => {
+  test(`${pair.name}: concatenated messages merge as in the generated codec`, () => {
     fc.assert(
       fc.property(pair.samples, pair.samples, (first, second) => {
         readsLikeGenerated(pair, Buffer.concat([first.generated, second.generated]));

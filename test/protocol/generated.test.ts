@@ -1,4 +1,4 @@
-// The generated code is checked in; it must be what the .proto files say.
+// The checked-in generated code must match the .proto files.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -15,7 +15,7 @@ const contentsOf = (directory: string): Record<string, string> =>
       .map((name) => [name, readFileSync(join(directory, name), 'utf8')]),
   );
 
-test('src/protocol/generated is what `npm run generate` makes of the .proto files', () => {
+test('src/protocol/generated is up to date: npm run generate', () => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-generated-'));
   try {
     execFileSync(process.execPath, [join(root, 'tools', 'generate.mjs'), directory], {

@@ -1,5 +1,4 @@
-// The steps of a load: the bytes that the generated codec makes, told apart from commands, and
-// nothing else taken for them.
+// The LoadStep codec, and distinguishing load steps from commands.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, toBinary } from '@bufbuild/protobuf';
@@ -27,14 +26,14 @@ const steps: readonly LoadStep[] = [
   { ...common, kind: 'abandon' },
 ];
 
-test('steps of a load read back the same', () => {
+test('load steps round-trip', () => {
   for (const step of steps) {
     const bytes = encodeLoadStep(step);
     assert.deepEqual(decodeLoadStep(bytes), step);
   }
 });
 
-test('a step is no command and a command is no step', () => {
+test("the load step and command decoders reject each other's input", () => {
   const command = encodeCommand({
     texts: ['SELECT 1'],
     statements: [{ text: 0, positional: [], named: [] }],
@@ -53,7 +52,7 @@ test('a step is no command and a command is no step', () => {
   }
 });
 
-test('no command is taken for a step of a load, with a key or without', () => {
+test('a command is never mistaken for a load step, with or without an idempotency key', () => {
   const command: Command = {
     texts: ['SELECT 1'],
     statements: [{ text: 0, positional: [], named: [] }],
@@ -69,13 +68,13 @@ test('no command is taken for a step of a load, with a key or without', () => {
   }
 });
 
-test('FRM-05 FRM-06 a step that is cut, too long or of an unknown kind is refused', () => {
+test('FRM-05 FRM-06 a truncated, oversized or unknown step is rejected', () => {
   for (const step of steps) {
     const bytes = encodeLoadStep(step);
     for (let length = 0; length < Math.min(bytes.length, 60); length++) {
       try {
         const read = decodeLoadStep(bytes.subarray(0, length));
-        // Between two fields it may be whole: then it says less, and nothing else.
+        // Truncation between fields may leave a valid message with fewer fields.
         assert.equal(read.kind, step.kind);
       } catch (error) {
         assert.ok(error instanceof CodedError && error.code === 'bad_request');

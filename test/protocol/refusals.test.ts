@@ -1,5 +1,4 @@
-// What the codecs refuse, by hand: every bound on both sides, and the shapes of hostile bytes that
-// random damage seldom makes.
+// Limits of the codecs, and malformed input that random mutation rarely produces.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
@@ -34,13 +33,13 @@ const commandOf = (parts: Partial<Command>): Command => ({
 const withValue = (value: Value): Command =>
   commandOf({ statements: [{ text: 0, positional: [value], named: [] }] });
 
-/** Bytes of a message from a hexadecimal sketch. */
+/** Parses hexadecimal into bytes. */
 const bytesOf = (hex: string): Buffer => Buffer.from(hex.replaceAll(' ', ''), 'hex');
 
 /** A command of format 1 with one text, then `rest`. */
 const commandWith = (rest: string): Buffer => bytesOf(`0801 3a00 ${rest}`);
 
-test('places that cannot be those of the values are refused, written and read', () => {
+test('invalid parameter positions are rejected by encoder and decoder', () => {
   const named = [['a', 1n]] as const;
   const statement = (places: readonly number[], positional: readonly bigint[] = [2n]) =>
     commandOf({ statements: [{ text: 0, positional, named, places }] });
@@ -49,14 +48,14 @@ test('places that cannot be those of the values are refused, written and read', 
     assert.throws(() => encodeCommand(statement(places)), /places? of|at place/, String(places));
   }
   assert.throws(() => encodeCommand(statement([2, 2], [1n, 2n])), /at place 2/);
-  // Written by somebody else: the last byte of this command is the place.
+  // The last byte of this command is the position.
   const bytes = encodeCommand(statement([2]));
   const at = bytes.lastIndexOf(Buffer.from([0x20, 2]));
   bytes[at + 1] = 9;
   assert.throws(() => decodeCommand(bytes), /places of/);
 });
 
-test('statements up to the bound are written and read, one more is refused by both', () => {
+test('encoder and decoder enforce the exact statement limit', () => {
   const statement = { text: 0, positional: [], named: [] };
   const full = commandOf({ statements: Array.from({ length: statementsMax }, () => statement) });
   const bytes = encodeCommand(full);
@@ -66,7 +65,7 @@ test('statements up to the bound are written and read, one more is refused by bo
   assert.throws(() => decodeCommand(Buffer.concat([bytes, bytesOf('4200')])), badRequest);
 });
 
-test('texts up to the bound are written and read, one more is refused by both', () => {
+test('encoder and decoder enforce the exact text count limit', () => {
   const full = commandOf({ texts: Array.from({ length: statementsMax }, () => '') });
   const bytes = encodeCommand(full);
   assert.equal(decodeCommand(bytes).texts.length, statementsMax);
@@ -74,7 +73,7 @@ test('texts up to the bound are written and read, one more is refused by both', 
   assert.throws(() => decodeCommand(Buffer.concat([bytes, bytesOf('3a00')])), badRequest);
 });
 
-test('parameters up to the bound are written and read, one more is refused by both', () => {
+test('encoder and decoder enforce the exact parameter limit', () => {
   const nulls = Array.from({ length: parametersMax - 1 }, () => null);
   const named = [['a', null]] as const;
   const bytes = encodeCommand(commandOf({ statements: [{ text: 0, positional: nulls, named }] }));
@@ -93,7 +92,7 @@ test('parameters up to the bound are written and read, one more is refused by bo
   assert.throws(() => decodeCommand(writer.finish()), badRequest);
 });
 
-test('a text of the largest size in bytes is written and read, a larger one is refused by both', () => {
+test('encoder and decoder enforce the exact text size limit in bytes', () => {
   const largest = 'ü'.repeat(statementBytesMax / 2);
   const bytes = encodeCommand(commandOf({ texts: [largest] }));
   assert.equal(decodeCommand(bytes).texts[0], largest);
@@ -104,7 +103,7 @@ test('a text of the largest size in bytes is written and read, a larger one is r
   assert.throws(() => decodeCommand(writer.finish()), badRequest);
 });
 
-test('a statement that names a text outside the table is refused by both', () => {
+test('a text index out of range is rejected by encoder and decoder', () => {
   for (const text of [1, -1, 0.5, Number.NaN]) {
     const command = commandOf({ statements: [{ text, positional: [], named: [] }] });
     assert.throws(() => encodeCommand(command), badRequest, String(text));
@@ -119,7 +118,7 @@ test('an integer beyond 64 bits is refused, not wrapped around', () => {
   }
 });
 
-test('half of a surrogate pair is refused wherever text goes, never stored as something else', () => {
+test('a lone surrogate is rejected in every text field', () => {
   for (const text of ['\ud800', 'a\udc00', `${'x'.repeat(300)}\ud83d`]) {
     assert.throws(() => encodeCommand(withValue(text)), badRequest);
     assert.throws(() => encodeCommand(commandOf({ texts: [text] })), badRequest);
@@ -127,21 +126,21 @@ test('half of a surrogate pair is refused wherever text goes, never stored as so
   }
 });
 
-test('a command that was refused half written leaves nothing in the next one', () => {
+test('a failed encoding does not affect the next one', () => {
   const good = withValue('good');
   const bytes = encodeCommand(good);
   assert.throws(() => encodeCommand(withValue('\ud800')), badRequest);
   assert.deepEqual(encodeCommand(good), bytes);
 });
 
-test('a large command keeps its bytes when the next one is written', () => {
+test('a large encoded command is not overwritten by the next one', () => {
   const large = encodeCommand(withValue(Buffer.alloc(1024 * 1024, 1)));
   const before = Buffer.from(large);
   encodeCommand(withValue(Buffer.alloc(1024 * 1024, 2)));
   assert.deepEqual(large, before);
 });
 
-test('FRM-06 a message of no format or of a later one is refused', () => {
+test('FRM-06 a missing or unknown format number is rejected', () => {
   const decoders = [
     decodeCommand,
     decodeProposal,
@@ -183,23 +182,23 @@ test('FRM-05 FRM-06 hostile bytes inside a command are refused', () => {
   assert.equal(decodeCommand(commandWith('4200')).statements.length, 1);
 });
 
-test('of a field that comes twice the last counts', () => {
+test('the last occurrence of a duplicate field wins', () => {
   const command = decodeCommand(commandWith('2001 2002 2a0161 2a0162 4207 1205 0802 1a0178'));
   assert.equal(command.schemaIndex, 2);
   assert.equal(command.user, 'b');
   assert.deepEqual(command.statements[0]?.positional, ['x']);
-  // A parameter's message that comes twice is merged: the second, empty one takes nothing away.
+  // Duplicate embedded messages merge, so an empty second one changes nothing.
   const merged = decodeCommand(commandWith('420b 1a09 0a0161 12020802 1200'));
   assert.deepEqual(merged.statements[0]?.named, [['a', 1n]]);
 });
 
-test('a seed of another length than 16 bytes is refused when read and cannot be written', () => {
+test('a seed must have 16 bytes', () => {
   assert.throws(() => decodeProposal(bytesOf(`0801 1a0f ${'00'.repeat(15)}`)), badRequest);
   const proposal = { timeMs: 1, seed: Buffer.alloc(17), command: Buffer.alloc(0) };
   assert.throws(() => encodeProposal(proposal), InvariantError);
 });
 
-test('a time that is not a whole number from 0 cannot be written', () => {
+test('a negative or fractional time cannot be encoded', () => {
   for (const timeMs of [-1, 0.5, Number.NaN, 2 ** 53]) {
     const proposal = { timeMs, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
     assert.throws(() => encodeProposal(proposal), InvariantError);
@@ -240,7 +239,7 @@ test('a reply with a status outside 100 to 599 is refused when read and cannot b
   }
 });
 
-test('a forwarded request is held to the same bounds as a command', () => {
+test('a forwarded request has the same limits as a command', () => {
   const request = {
     kind: 'execute',
     level: 'weak',
@@ -264,7 +263,7 @@ test('a forwarded request is held to the same bounds as a command', () => {
   assert.throws(() => decodeForwardRequest(bytesOf('0801 1001 1801 820101 78')), badRequest);
 });
 
-test('a member without a name, or too many of them, is refused by both', () => {
+test('empty member names and too many members are rejected by encoder and decoder', () => {
   const record = {
     voters: ['n1'],
     votersOutgoing: [],
@@ -315,7 +314,7 @@ test('a member without a name, or too many of them, is refused by both', () => {
   }
 });
 
-test('what cannot be an idempotency key is refused', () => {
+test('an invalid idempotency key is rejected', () => {
   const digest = '00'.repeat(32);
   assert.doesNotThrow(() => decodeCommand(bytesOf(`0801 4a25 0a016b 1220${digest}`)));
   assert.throws(() => decodeCommand(bytesOf(`0801 4a25 0a0120 1220${digest}`)), badRequest);

@@ -1,4 +1,4 @@
-// What is written is what is read, for each message by hand-picked values at the edges.
+// Round trips of each message with boundary values.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -72,7 +72,7 @@ const command: Command = {
   requestId: 'r-1',
 };
 
-test('a command with every kind of parameter at its edges is read as it was written', () => {
+test('a command round-trips with boundary values of every parameter type', () => {
   assert.deepEqual(decodeCommand(encodeCommand(command)), command);
 });
 
@@ -84,7 +84,7 @@ test('a command with a key has the same format as one without', () => {
   assert.equal(encodeCommand(command).subarray(0, 2).toString('hex'), '0801');
 });
 
-test('a proposal is read as it was written, its command to the byte', () => {
+test('a proposal round-trips with its command unchanged', () => {
   const proposal = {
     timeMs: Number.MAX_SAFE_INTEGER,
     seed: Buffer.from('00112233445566778899aabbccddeeff', 'hex'),
@@ -95,7 +95,7 @@ test('a proposal is read as it was written, its command to the byte', () => {
   assert.deepEqual(Buffer.from(decodeProposal(encodeProposal(empty)).command), empty.command);
 });
 
-test('an outcome of each kind is read as it was written', () => {
+test('every kind of outcome round-trips', () => {
   const json = Buffer.from('{"rows_affected":1}');
   const outcomes: readonly Outcome[] = [
     { kind: 'results', json, error: '', microseconds: 12 },
@@ -110,7 +110,7 @@ test('an outcome of each kind is read as it was written', () => {
   for (const outcome of outcomes) assert.deepEqual(decodeOutcome(encodeOutcome(outcome)), outcome);
 });
 
-test('a forwarded request of each kind and level is read as it was written', () => {
+test('a forwarded request round-trips for every kind and level', () => {
   for (const kind of ['execute', 'query', 'request', 'transaction-run'] as const) {
     for (const level of ['none', 'weak', 'linearizable', 'strong'] as const) {
       const request: ForwardRequest = {
@@ -134,7 +134,7 @@ test('a forwarded request of each kind and level is read as it was written', () 
   }
 });
 
-test('a forwarded reply is read as it was written', () => {
+test('a forwarded reply round-trips', () => {
   const reply = {
     status: 200,
     json: Buffer.from('[]'),
@@ -147,7 +147,7 @@ test('a forwarded reply is read as it was written', () => {
   assert.deepEqual(decodeForwardReply(encodeForwardReply(reply)), reply);
 });
 
-test('a joint configuration with its members is read as it was written', () => {
+test('a joint configuration and its members round-trip', () => {
   const members = [
     {
       name: 'n1',

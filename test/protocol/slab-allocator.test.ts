@@ -1,9 +1,9 @@
-// Memory of what stays: nothing of what is short-lived beside it.
+// Long-lived buffers do not share memory with short-lived ones.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { slabAllocator } from '#protocol/slab-allocator.ts';
 
-test('small ones lie side by side, apart from others; large ones have memory of their own', () => {
+test('small buffers share a dedicated slab and large ones are allocated separately', () => {
   const allocate = slabAllocator();
   const others = slabAllocator();
   const given = Array.from({ length: 1000 }, (_, at) => {

@@ -1,4 +1,4 @@
-// What a node says of the ends of its own certificates.
+// Reporting of certificate expiry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { jsonOf, openTestApiServer, testCertificate } from '#test/http/test-api-server.ts';
@@ -12,7 +12,7 @@ const end = (days: number, name = 'peer'): CertificateExpiry => ({
   notAfterMs: born + days * dayMs,
 });
 
-test('EXP-02 a certificate ages by its own length of life', () => {
+test('EXP-02 expiry thresholds are relative to the certificate lifetime', () => {
   const year = end(360);
   const at = (days: number) => ageOf(year, born + days * dayMs);
   assert.deepEqual(
@@ -25,7 +25,7 @@ test('EXP-02 a certificate ages by its own length of life', () => {
   assert.equal(daysLeft(year, born + 361 * dayMs), -1);
 });
 
-test('EXP-03 /readyz, /status and /metrics count down; a node whose certificate ended is not ready', async (context) => {
+test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is not ready', async (context) => {
   let nowMs = born;
   const ends = [end(360), end(1800, 'peer-ca')];
   const { send } = await openTestApiServer(context, {
@@ -58,9 +58,8 @@ test('EXP-03 /readyz, /status and /metrics count down; a node whose certificate 
   assert.deepEqual([stranger.status, stranger.text], [503, 'not ready']);
 });
 
-// When the certificates of the API end.
 
-test('the files are parsed once, however often a stranger asks whether the node is ready', () => {
+test('repeated readiness checks parse the certificate files only once', () => {
   const { cert: certificate, key, ca } = testCertificate();
   const material = { certificate, key, clientCa: ca };
   const ends = httpsExpiries(material);

@@ -1,4 +1,4 @@
-// Certificate files while a node runs: the countdown in the log, and files that change.
+// Expiry logging and certificate reloading in a running node.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
@@ -23,7 +23,7 @@ const keptLog = () => {
   return { lines, log: { info: keep('info'), warn: keep('warn'), error: keep('error') } };
 };
 
-test('EXP-01 the log counts down: once at each age, once a day while it is not good, and when it is good again', () => {
+test('EXP-01 expiry is logged on each state change and daily while renewal is due', () => {
   const { lines, log } = keptLog();
   let nowMs = 0;
   let notAfterMs = 300 * dayMs;
@@ -46,7 +46,7 @@ test('EXP-01 the log counts down: once at each age, once a day while it is not g
   assert.deepEqual(lookAt(301), ['info certificate peer ends in 599 days']);
 });
 
-test('TLS-26 changed files are taken up when in order; else the old ones stay and the reason is told once', () => {
+test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged once', () => {
   const { lines, log } = keptLog();
   const file = { content: 'first', fault: '' };
   const material = reloadableMaterial(() => {
@@ -77,7 +77,7 @@ test('TLS-26 changed files are taken up when in order; else the old ones stay an
   assert.deepEqual(taken, ['first to second']);
 });
 
-test('TLS-26 a running node takes up a fresh certificate of its key, and none of a key that is not on record', (context) => {
+test('TLS-26 a running node reloads a certificate only if its key matches the cluster record', (context) => {
   const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
   const authority = createAuthority({ kind: 'peer', cluster });
   const request = { authority, cluster, name: nodeNameFrom('n1'), hosts: ['127.0.0.1'] };
@@ -114,7 +114,7 @@ test('TLS-26 a running node takes up a fresh certificate of its key, and none of
   onRecord = keyPinOf(first.certificate);
   assert.equal(kindWith(materialOf(other)), 'kept');
   assert.equal(kindWith(materialOf(first)), 'reloaded');
-  // A node that was started with a wrong key takes up the right one.
+  // A node that started with the wrong key can reload the right one.
   onRecord = keyPinOf(other.certificate);
   assert.equal(kindWith(materialOf(other)), 'reloaded');
 });

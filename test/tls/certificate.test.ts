@@ -1,4 +1,4 @@
-// Which names a node answers to.
+// Validation of the Host header.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
@@ -10,7 +10,7 @@ const authority = createAuthority({ kind: 'peer', cluster });
 const certificateFor = (...hosts: readonly string[]): string =>
   issueNode({ authority, cluster, name: nodeNameFrom('n1'), hosts }).certificate;
 
-test('HOST-01 names of the certificate in use, of the list and of loopback, and no others', () => {
+test('HOST-01 only certificate names, configured names and loopback are allowed hosts', () => {
   let certificate = certificateFor('db.example.com', '10.0.0.1');
   const isKnown = knownHosts(['proxy.example'], () => certificate);
   const known = ['db.example.com', '10.0.0.1', 'proxy.example', 'localhost', '::1'];

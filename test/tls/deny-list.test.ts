@@ -1,4 +1,4 @@
-// Which certificates a denial means.
+// Matching of deny-list entries.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
@@ -21,7 +21,7 @@ const denial = (what: Partial<DeniedRecord>): readonly DeniedRecord[] => [
   { name: '', serial: '', issuer: '', deniedMs: 1, reason: '', ...what },
 ];
 
-test('REV-01 a certificate is known by its serial number and by the key that signed it', () => {
+test('REV-01 a certificate is matched by serial number and issuer', () => {
   const view = parseCertificate(certificate);
   assert.equal(marks.serial, view.serial.toUpperCase());
   assert.equal(marks.issuer, parseCertificate(authority.certificate).extensions.keyId);
@@ -32,13 +32,13 @@ test('REV-01 a certificate is known by its serial number and by the key that sig
   assert.equal(denialOf([], marks, 'n2'), undefined);
 });
 
-test('REV-01 a node is known by its name, whatever certificate it shows; a user never is', () => {
+test('REV-01 a denied name matches any certificate of that node, but never a user', () => {
   assert.ok(denialOf(denial({ name: 'n2' }), marks, 'n2'));
   assert.equal(denialOf(denial({ name: 'n2' }), marks, 'n3'), undefined);
   assert.equal(denialOf(denial({ name: 'n2' }), marks), undefined);
 });
 
-test('a serial number has one form, however it was written', () => {
+test('serial numbers are normalized', () => {
   assert.equal(canonicalSerial('00:0a:b1'), 'AB1');
   assert.equal(canonicalSerial('ab1'), 'AB1');
   assert.equal(canonicalSerial('00'), '0');

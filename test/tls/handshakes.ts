@@ -1,4 +1,4 @@
-// Real handshakes on loopback, to see what a listener made of our options does with a client.
+// Runs real TLS handshakes on loopback.
 import type { AddressInfo } from 'node:net';
 import type { TlsOptions } from 'node:tls';
 import {
@@ -9,7 +9,7 @@ import {
   type TLSSocket,
 } from 'node:tls';
 
-/** What came of a connection: the server sends one byte to whoever it lets in. */
+/** The result of a connection attempt. The server sends one byte to accepted clients. */
 export type Handshake =
   | {
       readonly kind: 'accepted';
@@ -21,9 +21,9 @@ export type Handshake =
     }
   | { readonly kind: 'refused'; readonly code: string };
 
-/** A listener that says "!" to every client it accepts. */
+/** A listener that sends "!" to every client it accepts. */
 export const listen = async (options: TlsOptions): Promise<{ server: Server; port: number }> => {
-  // A machine that stands still is no client that is refused.
+  // A timeout on a slow machine must not look like a rejection.
   const server = createServer({ ...options, handshakeTimeout: 120_000 }, (socket: TLSSocket) => {
     socket.on('error', () => undefined);
     socket.write('!');
@@ -47,7 +47,7 @@ export const handshake = (port: number, options: ConnectionOptions): Promise<Han
     socket.on('close', () => resolve({ kind: 'refused', code }));
     socket.on('data', () => {
       const { name } = socket.getEphemeralKeyInfo() as { name?: string };
-      // A session ticket would follow the first byte; the turn of the loop lets it in.
+      // Wait one event loop turn for a session ticket, which would follow the first byte.
       setImmediate(() => {
         resolve({
           kind: 'accepted',

@@ -1,5 +1,4 @@
-// Certificates that a careful authority would never sign, built part by part: everything is as the
-// product makes it except for what a test changes.
+// Builds invalid certificates. Fields that a test does not override have their normal values.
 
 import {
   createPrivateKey,

@@ -1,5 +1,4 @@
-// What is refused before it is used: certificates, keys and authorities at the start and at a
-// reload.
+// Validation of certificates, keys and CA files.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
@@ -34,7 +33,7 @@ const materialOf = (changes: Changes = {}): PeerMaterial => ({
   ca: peerCa.certificate,
 });
 
-/** The sentence and the hint of a refusal; fails when there is none, or none that helps. */
+/** Returns the error's message and hint. Fails unless there is a useful error. */
 const refusal = (check: () => void): string => {
   try {
     check();
@@ -50,7 +49,7 @@ const refusal = (check: () => void): string => {
 const peerRefusal = (material: PeerMaterial, nowMs = Date.now()): string =>
   refusal(() => checkPeerMaterial(material, n2, nowMs));
 
-test('what the certificate tool makes for this node passes', () => {
+test('material from stockade-certs is accepted', () => {
   checkPeerMaterial(materialOf(), n2, Date.now());
   const https = issueHttps({ authority: clientCa, cluster, hosts: ['127.0.0.1'] });
   checkHttpsMaterial({ ...https, clientCa: clientCa.certificate }, Date.now());
@@ -61,14 +60,14 @@ test('TLS-26 a key that belongs to another certificate is refused', () => {
   assert.match(peerRefusal({ ...materialOf(), key: 'no key' }), /key .* cannot be read/);
 });
 
-test('TLS-14 TLS-15 a certificate outside its dates is refused', () => {
+test('TLS-14 TLS-15 an expired or not yet valid certificate is refused', () => {
   const expired = { notBefore: daysFromNow(-9), notAfter: daysFromNow(-1) };
   assert.match(peerRefusal(materialOf(expired)), /expired on/);
   const early = { notBefore: daysFromNow(1), notAfter: daysFromNow(9) };
   assert.match(peerRefusal(materialOf(early)), /not valid before/);
 });
 
-test('TLS-16 a certificate of another authority is refused, also of one with the same name', () => {
+test('TLS-16 a certificate from another CA is refused, even if the CA has the same name', () => {
   const authority = createAuthority({ kind: 'peer', cluster });
   assert.match(peerRefusal(materialOf({ authority })), /does not lead to the authority/);
   assert.match(peerRefusal({ ...materialOf(), ca: clientCa.certificate }), /does not lead/);
@@ -83,7 +82,7 @@ test('TLS-20 a certificate issued by a leaf is refused', () => {
   }
 });
 
-test('TLS-22 an expired authority in the bundle is refused, and so is what is no authority', () => {
+test('TLS-22 a CA file with an expired or non-CA certificate is refused', () => {
   const nowMs = Date.now() + 20 * 365 * dayMs;
   const future = { notBefore: new Date(nowMs - dayMs), notAfter: new Date(nowMs + dayMs) };
   assert.match(peerRefusal(materialOf(future), nowMs), /the peer CA file expired/);
@@ -91,7 +90,7 @@ test('TLS-22 an expired authority in the bundle is refused, and so is what is no
   assert.match(peerRefusal({ ...materialOf(), ca: mixed }), /not a CA/);
 });
 
-test('two authorities in the bundle pass while a rollover is under way', () => {
+test('a CA file may contain two CAs during a rotation', () => {
   const next = createAuthority({ kind: 'peer', cluster, generation: 2 });
   const bundle = peerCa.certificate + next.certificate;
   checkPeerMaterial({ ...materialOf(), ca: bundle }, n2, Date.now());
@@ -99,7 +98,7 @@ test('two authorities in the bundle pass while a rollover is under way', () => {
   checkPeerMaterial(renewed, n2, Date.now());
 });
 
-test('TLS-17 TLS-24 a certificate that cannot stand for a node is refused', () => {
+test('TLS-17 TLS-24 a certificate that is not a valid node certificate is refused', () => {
   assert.match(peerRefusal(materialOf({ purposes: [oidServerAuth] })), /wrong_purpose/);
   assert.match(peerRefusal(materialOf({ isAuthority: true })), /certificate_authority/);
   assert.match(peerRefusal(materialOf({ names: namesOf(undefined) })), /not_one_uri/);
@@ -111,7 +110,7 @@ test('the certificate of another node, another cluster or a user is refused', ()
   }
 });
 
-test('text that is no certificate, or far too many, is refused', () => {
+test('malformed PEM and too many certificates are refused', () => {
   assert.match(peerRefusal({ ...materialOf(), certificate: '' }), /holds 0 certificates/);
   const garbled = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n';
   assert.match(peerRefusal({ ...materialOf(), certificate: garbled }), /cannot be read/);
@@ -124,7 +123,7 @@ test('TLS-23 RSA of 1024 bits is refused, of 2048 accepted', () => {
   checkPeerMaterial(materialOf({ rsaBits: 2048 }), n2, Date.now());
 });
 
-test('the API refuses a certificate without a host, for clients only, or of an authority', () => {
+test('the HTTPS certificate needs a host name and serverAuth, and must not be a CA', () => {
   const material = (changes: Changes): HttpsMaterial => ({
     ...issueHostile({ purposes: [oidServerAuth], ...changes }),
     clientCa: undefined,
@@ -142,7 +141,7 @@ test('the API refuses a certificate without a host, for clients only, or of an a
   );
 });
 
-test('loading reads the named files and checks what they hold', () => {
+test('loading reads and validates the configured files', () => {
   const peer = materialOf();
   const files = new Map(Object.entries({ c: peer.certificate, k: peer.key, a: peer.ca }));
   const readFile = (path: string): string => files.get(path) ?? assert.fail(path);

@@ -1,4 +1,4 @@
-// Whom a certificate names, by the certificate alone: everything that OpenSSL would let pass.
+// Identity checks on certificates that OpenSSL accepts.
 import assert from 'node:assert/strict';
 import { hash, X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
@@ -27,7 +27,7 @@ const reasonOf = (changes: Changes, expected = anyName): string => {
   return judged.kind === 'refused' ? judged.reason : judged.kind;
 };
 
-test('a node certificate of our cluster names its node, its key and its serial', () => {
+test('a node certificate yields its name, key pin and serial number', () => {
   const certificate = certificateOf();
   const spki = certificate.publicKey.export({ type: 'spki', format: 'der' });
   assert.deepEqual(peerIdentityOf(certificate, facts, { cluster, name: nodeNameFrom('n2') }), {
@@ -41,7 +41,7 @@ test('a node certificate of our cluster names its node, its key and its serial',
   });
 });
 
-test('a handshake that was not verified, was resumed or has no ALPN proves nobody', () => {
+test('an unverified or resumed handshake, or one without ALPN, is refused', () => {
   const certificate = certificateOf();
   const judge = (changed: Partial<typeof facts> | { alpnProtocol: false }) =>
     peerIdentityOf(certificate, { ...facts, ...changed }, anyName);
@@ -57,7 +57,7 @@ test('a handshake that was not verified, was resumed or has no ALPN proves nobod
   });
 });
 
-test('TLS-17 a certificate without both purposes is refused, also one without any', () => {
+test('TLS-17 a node certificate needs both serverAuth and clientAuth', () => {
   for (const purposes of [[oidServerAuth], [oidClientAuth], [], ['1.3.6.1.5.5.7.3.4']]) {
     assert.equal(reasonOf({ purposes }), 'wrong_purpose');
   }
@@ -70,7 +70,7 @@ test('TLS-24 a leaf that is an authority, or has serial 0, is refused', () => {
   assert.equal(reasonOf({ serial: Uint8Array.of(0) }), 'bad_serial');
 });
 
-test('TLS-27 a certificate that only names hosts, or another node than the one dialled, is refused', () => {
+test('TLS-27 a certificate with only host names, or for an unexpected node, is refused', () => {
   assert.equal(reasonOf({ names: undefined }), 'not_one_uri');
   assert.equal(reasonOf({ names: namesOf(undefined) }), 'not_one_uri');
   const expected = { cluster, name: nodeNameFrom('n3') };
@@ -78,7 +78,7 @@ test('TLS-27 a certificate that only names hosts, or another node than the one d
   assert.deepEqual(judged, { kind: 'refused', reason: 'other_name' });
 });
 
-test('ID-02 any URI that is not the one plain form is refused', () => {
+test('ID-02 a non-canonical identity URI is refused', () => {
   assert.equal(reasonOf({ names: urisOf(uriOf('n2'), uriOf('n3')) }), 'not_one_uri');
   assert.equal(reasonOf({ names: urisOf(uriOf('n2'), uriOf('n2')) }), 'not_one_uri');
   const injected = urisOf(`${uriOf('n2')}, URI:${uriOf('n3')}`);
@@ -97,12 +97,12 @@ test('ID-02 any URI that is not the one plain form is refused', () => {
   }
 });
 
-test('ID-07 ID-09 a user of this cluster and a node of another one are no peers', () => {
+test('ID-07 ID-09 users and nodes of other clusters are refused as peers', () => {
   assert.equal(reasonOf({ names: namesOf(uriOf('n2', 'user')) }), 'other_kind');
   assert.equal(reasonOf({ names: namesOf(uriOf('n2', 'node', other)) }), 'other_cluster');
 });
 
-test('ID-08 a client certificate names its user; a node, another cluster or no purpose does not', () => {
+test('ID-08 only a user certificate of this cluster with clientAuth identifies a user', () => {
   const judge = (changes: Changes, verdict = { authorized: true, sessionReused: false }) => {
     const judged = userIdentityOf(certificateOf(changes), verdict, cluster);
     return judged.kind === 'refused' ? judged.reason : judged.kind;

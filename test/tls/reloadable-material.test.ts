@@ -16,7 +16,7 @@ const withFile = (first: string | undefined) => {
   return { file, open: () => reloadableMaterial(load) };
 };
 
-test('new material replaces the old one, equal material keeps the very object', () => {
+test('changed material is replaced and unchanged material keeps its identity', () => {
   const { file, open } = withFile('first');
   const material = open();
   const first = material.current();
@@ -27,7 +27,7 @@ test('new material replaces the old one, equal material keeps the very object', 
   assert.deepEqual(material.current(), { certificate: 'second' });
 });
 
-test('TLS-26 material that fails its checks at a reload changes nothing and says why', () => {
+test('TLS-26 a failed reload keeps the previous material and returns the error', () => {
   const { file, open } = withFile('first');
   const material = open();
   const first = material.current();
@@ -38,6 +38,6 @@ test('TLS-26 material that fails its checks at a reload changes nothing and says
   assert.deepEqual(material.tryReload(), { kind: 'reloaded' });
 });
 
-test('material that fails its checks at the start is an error', () => {
+test('invalid material at startup throws', () => {
   assert.throws(withFile(undefined).open, broken);
 });

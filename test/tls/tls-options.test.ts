@@ -1,4 +1,4 @@
-// What listeners and diallers made of our options do, in real handshakes.
+// The TLS options, tested with real handshakes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConnectionOptions, TlsOptions } from 'node:tls';
@@ -95,7 +95,7 @@ const resumed = async (server: TlsOptions, client: ConnectionOptions, later: Con
   }
 };
 
-test('TLS-11 a saved session is not resumed: every connection proves itself again', async () => {
+test('TLS-11 peer sessions are never resumed', async () => {
   const ours = peerDialOptions(n2);
   const result = await resumed(peerServerOptions(n1), ours, ours);
   assert.equal(result.kind === 'accepted' && result.reused, false);
@@ -115,7 +115,7 @@ test('TLS-13 a saved session offered without certificate and key is refused', as
   assert.deepEqual(result, { kind: 'refused', code: 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED' });
 });
 
-test('the API takes TLS 1.3, TLS 1.2 with forward secrecy, and nothing older or weaker', async () => {
+test('the API accepts only TLS 1.3 and TLS 1.2 with forward secrecy', async () => {
   const server = httpsServerOptions(httpsMaterial);
   const trust = { ca: clientCa.certificate };
   const protocolOf = async (client: ConnectionOptions): Promise<string | null> => {
@@ -134,7 +134,7 @@ test('the API takes TLS 1.3, TLS 1.2 with forward secrecy, and nothing older or 
   assert.equal(await protocolOf(only11), 'refused');
 });
 
-test('TLS-11 the API resumes no session, in neither version', async () => {
+test('TLS-11 API sessions are never resumed in either TLS version', async () => {
   for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
     const client: ConnectionOptions = { ca: clientCa.certificate, maxVersion };
     const result = await resumed(httpsServerOptions(httpsMaterial), client, client);
@@ -142,7 +142,7 @@ test('TLS-11 the API resumes no session, in neither version', async () => {
   }
 });
 
-test('the API lets clients in without a certificate, with one, and with one it cannot trust', async () => {
+test('the API handshake succeeds with a missing, valid or untrusted client certificate', async () => {
   const user = { authority: clientCa, cluster, name: userNameFrom('ada') };
   const { certificate, key } = issueUser(user);
   const trusted: boolean[] = [];

@@ -1,4 +1,4 @@
-// Calls between nodes: each ends exactly once, by its reply, its deadline or the end of the link.
+// Each call between nodes completes exactly once: by reply, deadline or disconnection.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { CallReply, TransportOptions } from '#transport/transport.ts';
@@ -6,12 +6,12 @@ import { callTo, closeAll, openNode, still, type TestNode, until } from './nodes
 
 type Reply = (payload: Uint8Array) => void;
 
-/** For calls whose deadline is to pass. */
+/** For calls that should time out. */
 const moving: Partial<TransportOptions> = { monotonicMs: () => performance.now() };
 
 /**
- * Two connected nodes; calls to the second one wait in `asked` for the test to answer. Time stands
- * still unless told otherwise.
+ * Two connected nodes. Calls to the second wait in `asked` until the test responds. The clock is
+ * frozen by default.
  */
 const withPair = async (
   use: (n1: TestNode, n2: TestNode, asked: Reply[]) => Promise<void>,
@@ -35,7 +35,7 @@ const withPair = async (
   }
 };
 
-test('a call tells the other side who asks what, and its reply may come later, out of order', async () => {
+test('a call delivers its sender, method and payload, and replies may arrive out of order', async () => {
   const questions: unknown[] = [];
   const replies: Reply[] = [];
   const onCall: TransportOptions['onCall'] = (from, method, payload, reply) => {
@@ -60,7 +60,7 @@ test('a call tells the other side who asks what, and its reply may come later, o
   );
 });
 
-test('a call without a reply ends at its deadline, and the late reply is passed over', () =>
+test('a call times out at its deadline and a late reply is ignored', () =>
   withPair(async (n1, n2, asked) => {
     const late = await callTo(n1, n2.name, Buffer.from('slow'), 30);
     assert.deepEqual(late, { kind: 'failed', reason: 'no reply in time', sent: true });
@@ -87,7 +87,7 @@ test('a call to a node that is killed fails as sent; to one without a link as no
     });
   }));
 
-test('a call in the very turn in which the transport closes ends too', () =>
+test('a call made just as the transport closes still completes', () =>
   withPair(async (n1, n2) => {
     const cut = callTo(n1, n2.name, Buffer.from('x'));
     await n1.transport.close();
@@ -118,7 +118,7 @@ test('the payload of a call may be changed as soon as call returned', () =>
     await reply;
   }));
 
-test('more open calls than the bound are refused without being sent; ended ones make room', () =>
+test('calls over the limit fail unsent until others complete', () =>
   withPair(async (n1, n2, asked) => {
     const replies: CallReply[] = [];
     const ask = (): void => {
@@ -136,7 +136,7 @@ test('more open calls than the bound are refused without being sent; ended ones 
     await until('one more is asked', () => asked.length === 4097);
   }));
 
-test('what is larger than a frame is refused before it is sent, or told when it is a reply', () =>
+test('an oversized request fails unsent and an oversized reply is reported as lost', () =>
   withPair(async (n1, n2, asked) => {
     const large = Buffer.alloc(16 * 1024 * 1024);
     assert.deepEqual(await callTo(n1, n2.name, large), {

@@ -1,4 +1,4 @@
-// A peer that does what it is told instead of what the protocol says: real TLS, hand-made frames.
+// A scripted peer that sends arbitrary frames over real TLS.
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { nodeNameFrom } from '#identity/names.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
@@ -22,7 +22,7 @@ export interface FakePeer {
   sendHello(changes?: Partial<Hello>): void;
   /** Waits for a frame of this kind. */
   frame(kind: number): Promise<ReceivedFrame>;
-  /** Waits for the close and returns the reason that was told, if one was. */
+  /** Waits for the close and returns the refusal reason, if any. */
   reason(): Promise<string | undefined>;
 }
 
@@ -66,9 +66,9 @@ export const fakePeerOn = (socket: TLSSocket, name: string): FakePeer => {
       return decoded?.kind === 'ok' ? decoded.value : undefined;
     },
   };
-  // In TLS 1.3 a client learns after its own end of the handshake that it is refused. Node then
-  // tells the alert and leaves the socket open, and what is written after it keeps it so for ever:
-  // no 'close' comes. Whoever dials must destroy it, as PeerConnection does.
+  // In TLS 1.3 a client learns of its rejection after its side of the handshake. Node reports the
+  // alert but, with pending writes, never emits 'close'. The client must destroy the socket, as
+  // PeerConnection does.
   socket.on('error', () => socket.destroy());
   socket.on('close', () => {
     peer.closed = true;
@@ -98,7 +98,7 @@ export const dialAs = async (
   return peer;
 };
 
-/** The same, greeted and ready. */
+/** Connects and completes the hello exchange. */
 export const linkedAs = async (
   name: string,
   node: TestNode,

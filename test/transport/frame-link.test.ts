@@ -1,9 +1,9 @@
-// The framing by itself, over a stream that hands on exactly the chunks that a test decides.
+// Framing, over a stream whose chunk boundaries the test controls.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
 
-/** A link whose incoming chunks and outgoing writes are in the test's hands. */
+/** A link with scripted input and recorded output. */
 const linkWith = (frameBytesMax: number) => {
   let receive: (chunk: Buffer) => void = () => assert.fail('nobody listens');
   const written: Buffer[] = [];
@@ -29,7 +29,7 @@ const linkWith = (frameBytesMax: number) => {
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('everything sent in one turn of the loop leaves in one write', async () => {
+test('frames sent in one event loop turn are batched into one write', async () => {
   const { link, written } = linkWith(100);
   link.send(1, Buffer.from('a'));
   link.send(2, Buffer.from('bc'));
@@ -43,7 +43,7 @@ test('everything sent in one turn of the loop leaves in one write', async () => 
   assert.deepEqual(written[1], Buffer.from([1, 0, 0, 0, 3]));
 });
 
-test('FRM-03 frames arrive whole however the bytes are cut, and in batches as they came', () => {
+test('FRM-03 frames are reassembled across any chunk boundary and delivered in batches', () => {
   const bytes = Buffer.concat(['', 'x', 'yz'].map((text, at) => frameOf(at, Buffer.from(text))));
   const { events, receive } = linkWith(100);
   receive(bytes);
@@ -56,7 +56,7 @@ test('FRM-03 frames arrive whole however the bytes are cut, and in batches as th
   }
 });
 
-test('FRM-01 FRM-02 a length outside the cap is told at once, before any of the frame is kept', () => {
+test('FRM-01 FRM-02 an invalid length is reported before the frame is buffered', () => {
   for (const length of [0xffff_ffff, 0x8000_0000, 101, 0]) {
     const { events, receive } = linkWith(100);
     const head = Buffer.alloc(4);
@@ -70,7 +70,7 @@ test('FRM-01 FRM-02 a length outside the cap is told at once, before any of the 
   assert.equal(events.length, 2);
 });
 
-test('a frame that is not complete is seen since its first byte, a complete one is not', () => {
+test('partialSinceMs is set from the first byte of a frame until it is complete', () => {
   const { link, receive } = linkWith(100);
   assert.equal(link.partialSinceMs, undefined);
   const frame = frameOf(1, Buffer.from('abc'));

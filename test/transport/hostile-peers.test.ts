@@ -1,5 +1,4 @@
-// Nodes with a certificate that is in order and with words that are not: what they say counts for
-// nothing, and they are cut off, told why where that is no secret.
+// Peers with a valid certificate that violate the protocol are ignored and disconnected.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StoreId } from '#identity/names.ts';
@@ -14,11 +13,11 @@ import type { TransportOptions } from '#transport/transport.ts';
 import { dialAs, type FakePeer, helloOf, linkedAs } from './fake-peer.ts';
 import { append, heartbeat, materialOf, openNode, still, type TestNode, until } from './nodes.ts';
 
-/** The read-index rounds of the heartbeats that a node heard. */
+/** The read contexts of the heartbeats that a node received. */
 const heard = ({ messages }: TestNode): readonly number[] =>
   messages.flatMap((message) => (message.kind === 'heartbeat' ? [message.readContext] : []));
 
-/** Time stands still unless a test moves it: no peer is late because the machine is slow. */
+/** The clock is frozen unless a test advances it, so a slow machine causes no timeouts. */
 const withNode = async (
   use: (node: TestNode) => Promise<void>,
   overrides: Partial<TransportOptions> = {},
@@ -31,14 +30,14 @@ const withNode = async (
   }
 };
 
-/** The peer is cut off for `why`, and nothing of what it said was taken for a message. */
+/** Asserts that the peer is disconnected for `why` and that no message was delivered. */
 const cutOff = async (node: TestNode, peer: FakePeer, why: RegExp): Promise<void> => {
   await until('the close', () => peer.closed);
   assert.match(node.refused.join(), why);
   assert.deepEqual(node.messages, []);
 };
 
-test('a peer is greeted with our own hello and is heard', () =>
+test('a valid peer receives a hello and its messages are delivered', () =>
   withNode(async (node) => {
     const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
     const hello = decodeHello((await peer.frame(frameKind.hello)).payload);
@@ -58,7 +57,7 @@ const badHellos: readonly (readonly [string, Parameters<typeof helloOf>[1], RegE
 ];
 
 for (const [what, changes, reason] of badHellos) {
-  test(`${what}: a hello like this is refused, with the reason`, () =>
+  test(`${what}: the hello is refused with a reason`, () =>
     withNode(async (node) => {
       const peer = await dialAs('n2', node);
       peer.sendHello(changes);
@@ -75,7 +74,7 @@ test('a second node with our own name is refused', () =>
     assert.equal(await peer.reason(), 'own_name');
   }));
 
-test('a peer that is not admitted is told why; admission sees name, key pin, serial and disk', async () => {
+test('admission receives the name, key pin, serial and store ID, and its refusal reaches the peer', async () => {
   const seen: unknown[] = [];
   const admit: TransportOptions['admit'] = (peer) => {
     seen.push([peer.name, peer.keyPin.length, peer.serial.length > 0, peer.storeId]);
@@ -92,7 +91,7 @@ test('a peer that is not admitted is told why; admission sees name, key pin, ser
   );
 });
 
-test('FRM-01 a frame beyond the small cap before the hello closes the connection', () =>
+test('FRM-01 an oversized frame before the hello closes the connection', () =>
   withNode(async (node) => {
     const peer = await dialAs('n2', node);
     const head = Buffer.alloc(4);
@@ -104,7 +103,7 @@ test('FRM-01 a frame beyond the small cap before the hello closes the connection
     await cutOff(node, other, /4097 bytes is outside/);
   }));
 
-test('FRM-02 a frame beyond the cap closes a connection that is known', () =>
+test('FRM-02 an oversized frame after the hello closes the connection', () =>
   withNode(async (node) => {
     const bulk = await linkedAs('n2', node, { connection: 'bulk' });
     const head = Buffer.alloc(4);
@@ -116,7 +115,7 @@ test('FRM-02 a frame beyond the cap closes a connection that is known', () =>
     await cutOff(node, beat, /1025 bytes is outside 1\.\.1024/);
   }));
 
-test('FRM-03 a hello that comes byte by byte is a hello', () =>
+test('FRM-03 a hello sent byte by byte is accepted', () =>
   withNode(async (node) => {
     const peer = await dialAs('n2', node);
     for (const byte of frameOf(frameKind.hello, encodeHello(helloOf('n2')))) {
@@ -137,7 +136,7 @@ test('FRM-05 anything but a hello first, a second hello and unknown kinds close 
     }
   }));
 
-test('FRM-05 FRM-07 a broken message closes the connection, and what came with it is not heard', () =>
+test('FRM-05 FRM-07 a malformed message closes the connection and discards its batch', () =>
   withNode(async (node) => {
     const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
     const good = encodeMessage(heartbeat('n2', 'n1'));
@@ -150,7 +149,7 @@ test('FRM-05 FRM-07 a broken message closes the connection, and what came with i
     await cutOff(node, peer, /ends in the middle of a field/);
   }));
 
-test('ID-01 a node that speaks for another one, or to another one, is cut off', () =>
+test('ID-01 a message with a forged sender or wrong recipient closes the connection', () =>
   withNode(async (node) => {
     for (const message of [heartbeat('n3', 'n1'), heartbeat('n2', 'n3')]) {
       const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
@@ -173,7 +172,7 @@ test('messages and calls on the wrong kind of connection close it', () =>
     await cutOff(node, asking, /a call on a heartbeat connection/);
   }));
 
-test('TLS-29 a frame that is cut off by the end of the connection is not heard', () =>
+test('TLS-29 a frame truncated by a disconnect is not delivered', () =>
   withNode(async (node) => {
     const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
     const frame = frameOf(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
@@ -188,7 +187,7 @@ test('TLS-29 a frame that is cut off by the end of the connection is not heard',
     assert.deepEqual(node.messages, []);
   }));
 
-test('ID-03 of two connections of one node and kind only the newest lives', () =>
+test('ID-03 a new connection replaces an older one of the same peer and kind', () =>
   withNode(async (node) => {
     const older = await linkedAs('n2', node, { connection: 'heartbeat' });
     const bulk = await linkedAs('n2', node, { connection: 'bulk' });
@@ -199,7 +198,7 @@ test('ID-03 of two connections of one node and kind only the newest lives', () =
     assert.deepEqual([newer.closed, bulk.closed], [false, false]);
   }));
 
-test('ID-03 a second run of a node takes the place of the first, and both are told', () =>
+test('ID-03 a second process of a node replaces the first, and both sides report it', () =>
   withNode(async (node) => {
     const first = await linkedAs('n2', node, { connection: 'heartbeat' });
     const second = await linkedAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
@@ -208,7 +207,7 @@ test('ID-03 a second run of a node takes the place of the first, and both are to
     assert.equal(second.closed, false);
   }));
 
-test('ID-03 what a former connection, or a former run, still brings is not heard beside the newer one', () =>
+test('ID-03 data from a replaced connection or process is not delivered', () =>
   withNode(async (node) => {
     const beat = (readContext: number) => ({ ...heartbeat('n2', 'n1'), readContext });
     const say = (peer: FakePeer, readContext: number): Promise<void> => {
@@ -253,7 +252,7 @@ test('FRM-04 a frame that is never completed closes the connection', async () =>
       const head = Buffer.alloc(4);
       head.writeUInt32LE(1_000_000);
       peer.write(head);
-      // It is not silent: a byte now and then, for longer than a frame may take.
+      // Trickle bytes for longer than the frame timeout, so that the idle timeout does not fire.
       while (nowMs < 70_000 && !peer.closed) {
         nowMs += 2000;
         peer.write(Buffer.of(0));
@@ -265,7 +264,7 @@ test('FRM-04 a frame that is never completed closes the connection', async () =>
   );
 });
 
-test('a peer that falls silent is cut off; until then it is told that we live', async () => {
+test('an idle peer receives keepalives and is eventually disconnected', async () => {
   let nowMs = 0;
   await withNode(
     async (node) => {
@@ -284,7 +283,7 @@ test('a peer that falls silent is cut off; until then it is told that we live', 
   );
 });
 
-test('a machine that stood still cuts off nobody: the others may have stood still with it', async () => {
+test('a pause of the whole machine does not disconnect peers', async () => {
   let nowMs = 0;
   await withNode(
     async (node) => {
@@ -302,14 +301,14 @@ test('a machine that stood still cuts off nobody: the others may have stood stil
   );
 });
 
-test('a process that stood still does not take for silence what it has only not read yet', async () => {
+test('a paused process reads pending data before applying the idle timeout', async () => {
   let aheadMs = 0;
   await withNode(
     async (node) => {
       const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
-      // Behind an immediate callback, timers come before sockets. The stall is longer than the
-      // interval at which timeouts are looked at: its timer is due first after the first stall, and
-      // the second one is between that timer and the look.
+      // After an immediate callback, timers run before socket reads. Each stall exceeds the timeout
+      // check interval: the first makes the timer due, and the second falls between timer and
+      // check.
       for (const stalls of [1, 2]) {
         await new Promise((resolve) => setImmediate(resolve));
         peer.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));

@@ -1,4 +1,4 @@
-// Links that come, go and come back: restarts, changes of address, sweeps, reloads, full pipes.
+// Connection lifecycle: restarts, address changes, sweeps, reloads and backpressure.
 import assert from 'node:assert/strict';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import { test } from 'node:test';
@@ -28,21 +28,21 @@ import {
 const n2 = nodeNameFrom('n2');
 const n3 = nodeNameFrom('n3');
 
-/** No link is taken for dead because the machine stood still. */
+/** A frozen clock prevents idle timeouts on a slow machine. */
 const openStill: typeof openNode = (name, overrides) => openNode(name, { ...still, ...overrides });
 
-/** A TCP relay in front of a node, so that its address stays while the node comes and goes. */
+/** A TCP relay that gives a node a stable address across restarts. */
 interface Relay {
   readonly server: Server;
   readonly address: string;
   /** Where connections go; those that arrive while it is undefined are closed. */
   target: number | undefined;
   arrived: number;
-  /** What was sent to the node from now on stays in the way. */
+  /** Stops forwarding data to the node. */
   stop(): void;
 }
 
-/** Bytes of array buffers in use: what only waits to be collected is collected. */
+/** ArrayBuffer memory in use after garbage collection. */
 const arrayBuffersHeld = (): number => {
   setFlagsFromString('--expose-gc');
   (runInNewContext('gc') as () => void)();
@@ -82,7 +82,7 @@ const openRelay = async (target: number | undefined): Promise<Relay> => {
   return relay;
 };
 
-test('a peer that restarts is linked again, and both ends are told', async () => {
+test('a restarted peer reconnects and both sides report it', async () => {
   const nodes = [await openStill('n1'), await openStill('n2')];
   const [n1, before] = nodes as [TestNode, TestNode];
   const relay = await openRelay(before.transport.port);
@@ -107,7 +107,7 @@ test('a peer that restarts is linked again, and both ends are told', async () =>
   }
 });
 
-test('a peer that is not there yet is tried again, and why it fails is told once', async () => {
+test('an unreachable peer is retried and the reason is reported once', async () => {
   const nodes = [await openStill('n1'), await openStill('n2')] as const;
   const [n1, other] = nodes;
   const relay = await openRelay(undefined);
@@ -124,7 +124,7 @@ test('a peer that is not there yet is tried again, and why it fails is told once
   }
 });
 
-test('a node is answered on its own connection when nobody told us where it is', async () => {
+test('a peer with no known address gets responses on its incoming connection', async () => {
   const nodes = [await openStill('n1'), await openStill('n2')] as const;
   const [n1, other] = nodes;
   try {
@@ -139,7 +139,7 @@ test('a node is answered on its own connection when nobody told us where it is',
   }
 });
 
-test('a peer that leaves the list is no longer dialled; one with a new address is dialled there', async () => {
+test('setPeers stops dialing removed peers and follows address changes', async () => {
   const nodes = await Promise.all([openStill('n1'), openStill('n2'), openStill('n2')]);
   const [n1, before, after] = nodes;
   try {
@@ -157,7 +157,7 @@ test('a peer that leaves the list is no longer dialled; one with a new address i
   }
 });
 
-test('REV-02 a sweep cuts the links of a peer that is no longer admitted, which stays out', async () => {
+test('REV-02 a sweep disconnects a peer that is no longer admitted, and it cannot reconnect', async () => {
   const denied = new Set<string>();
   const admit = ({ name }: PeerIdentity): Admission =>
     denied.has(name) ? { kind: 'refused', reason: 'denied' } : { kind: 'admitted' };
@@ -181,7 +181,7 @@ test('REV-02 a sweep cuts the links of a peer that is no longer admitted, which 
   }
 });
 
-test('EXP-01 a link outlives its certificate by the grace, not longer', async () => {
+test('EXP-01 a connection outlives its certificate only by the grace period', async () => {
   let aheadMs = 0;
   const wallMs = (): number => Date.now() + aheadMs;
   const nodes = [await openStill('n1', { wallMs }), await openStill('n2')] as const;
@@ -201,7 +201,7 @@ test('EXP-01 a link outlives its certificate by the grace, not longer', async ()
   }
 });
 
-test('ROLL-01 an authority is replaced step by step, each node in turn, and no link is lost', async () => {
+test('ROLL-01 a rolling CA rotation loses no connection', async () => {
   const next = createAuthority({ kind: 'peer', cluster, generation: 2 });
   const both = peerCa.certificate + next.certificate;
   const materials = new Map(['n1', 'n2'].map((name) => [name, materialOf(name)]));
@@ -223,7 +223,7 @@ test('ROLL-01 an authority is replaced step by step, each node in turn, and no l
         materials.set(name, step(name));
         const [n1, other] = nodes;
         assert.ok(n1.transport.isUp(n2) && other.transport.isUp(n1.name), 'links stay');
-        // New links are made with what is in use now.
+        // New connections use the current material.
         for (const node of nodes) node.transport.setPeers(new Map());
         const left = () => [
           ...n1.transport.certificatesOf(n2),
@@ -242,7 +242,7 @@ test('ROLL-01 an authority is replaced step by step, each node in turn, and no l
   }
 });
 
-test('ROLL-01 a live link of an authority that is dropped is cut by the sweep, one that leads to what stays is not', async () => {
+test('ROLL-01 a sweep closes only the connections whose CA is no longer trusted', async () => {
   const next = createAuthority({ kind: 'peer', cluster, generation: 2 });
   let own = materialOf('n1');
   const nodes = [await openStill('n1', { material: () => own }), await openStill('n2')] as const;
@@ -263,7 +263,7 @@ test('ROLL-01 a live link of an authority that is dropped is cut by the sweep, o
   }
 });
 
-test('what is sent without a link, or to oneself, is dropped', async () => {
+test('messages to a disconnected peer or to the node itself are dropped', async () => {
   const n1 = await openStill('n1');
   try {
     n1.transport.send([heartbeat('n1', 'n2'), heartbeat('n1', 'n1')]);
@@ -274,7 +274,7 @@ test('what is sent without a link, or to oneself, is dropped', async () => {
   }
 });
 
-test('a heartbeat sent behind the largest frame arrives before it', async () => {
+test('a heartbeat overtakes a frame of maximum size', async () => {
   const nodes = [await openStill('n1'), await openStill('n2')] as const;
   const [n1, other] = nodes;
   try {
@@ -292,12 +292,11 @@ test('a heartbeat sent behind the largest frame arrives before it', async () => 
   }
 });
 
-test('messages of one kind arrive in the order in which they were sent, though there are two connections', async () => {
+test('messages of one kind stay in order with connections in both directions', async () => {
   const nodes = [await openStill('n1'), await openStill('n2')] as const;
   const [n1, other] = nodes;
   try {
-    // The connection that a node dialled itself is the one that it sends on, also when the other's
-    // is made meanwhile.
+    // A node keeps sending on its outgoing connection when an incoming one appears.
     n1.transport.setPeers(new Map([[n2, other.address]]));
     await until('it is up', () => n1.transport.isUp(n2));
     other.transport.setPeers(new Map([[n1.name, n1.address]]));
@@ -319,7 +318,7 @@ test('messages of one kind arrive in the order in which they were sent, though t
   }
 });
 
-test('a peer that takes nothing costs a bounded number of bytes and is left in the end', async () => {
+test('a peer that does not read uses bounded memory and is eventually disconnected', async () => {
   const nodes = [await openStill('n1'), await openStill('n2')] as const;
   const [n1, other] = nodes;
   const relay = await openRelay(other.transport.port);
@@ -333,7 +332,7 @@ test('a peer that takes nothing costs a bounded number of bytes and is left in t
       n1.transport.send([append('n1', 'n2', data)]);
       await new Promise((resolve) => setImmediate(resolve));
     }
-    // Memory that was collected is given back by another thread.
+    // Collected memory is released by another thread.
     await until('of 160 MiB that were sent less than 100 are held', () => {
       return arrayBuffersHeld() - before < 100 * 1024 * 1024;
     });
@@ -349,7 +348,7 @@ test('a peer that takes nothing costs a bounded number of bytes and is left in t
   }
 });
 
-test('addresses: names, IPv4, bracketed IPv6; nothing else is dialled', async () => {
+test('only host names, IPv4 and bracketed IPv6 are valid addresses', async () => {
   assert.deepEqual(hostPortFrom('n1.lan:4002'), { host: 'n1.lan', port: 4002 });
   assert.deepEqual(hostPortFrom('127.0.0.1:1'), { host: '127.0.0.1', port: 1 });
   assert.deepEqual(hostPortFrom('[::1]:65535'), { host: '::1', port: 65_535 });
@@ -360,7 +359,7 @@ test('addresses: names, IPv4, bracketed IPv6; nothing else is dialled', async ()
   assert.ok((await addressesOf('localhost')).includes('127.0.0.1'));
 });
 
-test('a port that is taken is told as such', async () => {
+test('a port in use is reported as address_in_use', async () => {
   const n1 = await openStill('n1');
   try {
     await assert.rejects(openStill('n2', { listenPort: n1.transport.port }), {

@@ -1,5 +1,4 @@
-// Raft messages to bytes and back: what is written can be read, equals what the generated codec
-// writes, and nothing that arrives can break an invariant of the core.
+// The Raft message codec: round trips, parity with the generated codec, and malformed input.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, type DescMessage, fromBinary, toBinary } from '@bufbuild/protobuf';
@@ -122,7 +121,7 @@ const whyBroken = (kind: Message['kind'], payload: Buffer): string => {
   return result.kind === 'broken' ? result.why : assert.fail('it was read as a message');
 };
 
-test('every kind of message is read as it was written', () => {
+test('every kind of message round-trips', () => {
   for (const message of samples) {
     const result = decodeMessage(messageFrameKind[message.kind], encodeMessage(message));
     assert.deepEqual(result, { kind: 'ok', value: message });
@@ -131,7 +130,7 @@ test('every kind of message is read as it was written', () => {
   assert.equal(kinds.size, Object.keys(messageFrameKind).length, 'a sample of every kind');
 });
 
-test('the generated codec reads every field of what is written and writes the same bytes', () => {
+test('encoding matches the generated codec', () => {
   for (const message of samples) {
     const bytes = encodeMessage(message);
     const schema = schemas[message.kind];
@@ -141,7 +140,7 @@ test('the generated codec reads every field of what is written and writes the sa
   }
 });
 
-test('FRM-05 unknown frame kinds, entry kinds and missing names are broken', () => {
+test('FRM-05 unknown frame kinds, unknown entry kinds and missing names are rejected', () => {
   const heartbeat = encodeMessage({ kind: 'heartbeat-reply', ...envelope, readContext: 0 });
   assert.equal(decodeMessage(99, heartbeat).kind, 'broken');
   assert.match(whyBroken('heartbeat', Buffer.alloc(0)), /name/);
@@ -157,7 +156,7 @@ test('FRM-05 unknown frame kinds, entry kinds and missing names are broken', () 
   assert.match(whyBroken('append', strange), /entry kind 3/);
 });
 
-test('FRM-06 a field of another type, or twice, is broken; an unknown field is passed over', () => {
+test('FRM-06 mistyped and duplicate fields are rejected, and unknown fields are skipped', () => {
   const writer = new WireWriter();
   const withField = (write: () => void): Buffer => {
     writer.stringField(1, 'n1');
@@ -201,7 +200,7 @@ test('FRM-06 a field of another type, or twice, is broken; an unknown field is p
   });
 });
 
-test('FRM-07 a message cut anywhere is broken or has fewer fields, and never throws', () => {
+test('FRM-07 a truncated message is rejected or has fewer fields, and never throws', () => {
   for (const message of samples) {
     const bytes = encodeMessage(message);
     for (let length = 0; length < bytes.length; length++) {
@@ -211,7 +210,7 @@ test('FRM-07 a message cut anywhere is broken or has fewer fields, and never thr
   }
 });
 
-test('FRM-09 numbers beyond 2^53 and logs that cannot be are broken', () => {
+test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
   const message = (fields: object, schema: DescMessage = AppendSchema): Buffer =>
     Buffer.from(toBinary(schema, create(schema, { from: 'n1', to: 'n2', term: 5n, ...fields })));
   const cases: readonly (readonly [Message['kind'], Buffer, RegExp])[] = [
@@ -254,7 +253,7 @@ test('FRM-09 numbers beyond 2^53 and logs that cannot be are broken', () => {
   for (const [kind, bytes, why] of cases) assert.match(whyBroken(kind, bytes), why);
 });
 
-test('FRM-06 changed and random bytes never throw, and what is read is whole', () => {
+test('FRM-06 mutated and random input never throws, and accepted messages are valid', () => {
   const kinds = fc.constantFrom(...Object.values(messageFrameKind));
   const changed = fc
     .record({
@@ -275,7 +274,7 @@ test('FRM-06 changed and random bytes never throw, and what is read is whole', (
     fc.property(kinds, bytes, (kind, payload) => {
       const result = decodeMessage(kind, payload);
       if (result.kind === 'broken') return;
-      // What was accepted is a message: it survives the way there and back.
+      // An accepted message must round-trip.
       const again = decodeMessage(kind, encodeMessage(result.value));
       assert.deepEqual(again, result);
     }),

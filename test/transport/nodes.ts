@@ -1,5 +1,4 @@
-// Transports of one test cluster: real certificates, real TLS on loopback, ports chosen by the
-// kernel. Records what each node hears; tests wait for conditions, never for time to pass.
+// Transports for tests, with real certificates and TLS on loopback. Each records what it receives.
 
 import { hash } from 'node:crypto';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
@@ -43,7 +42,7 @@ export const allowEverything: PeerPolicy = {
   onDialRefused: () => undefined,
 };
 
-/** A transport that records; a call is answered with its payload, reversed. */
+/** A recording transport. It responds to a call with the reversed payload. */
 export const openNode = async (
   name: string,
   overrides: Partial<TransportOptions> = {},
@@ -78,10 +77,10 @@ export const openNode = async (
   return { name: nodeNameFrom(name), transport, messages, links, refused, address };
 };
 
-/** Patience for anything that must happen; far above what it takes on an idle machine. */
+/** A generous timeout for expected events. */
 const patienceMs = 90_000;
 
-/** Time stands still for a node: it takes nobody for dead because the machine is slow. */
+/** A frozen clock prevents idle timeouts on a slow machine. */
 export const still: Partial<TransportOptions> = { monotonicMs: () => 0 };
 
 /** Waits until a condition holds; fails when it does not in time. */
@@ -97,8 +96,8 @@ export const until = async (what: string, condition: () => boolean): Promise<voi
 const connectionsOfPair = 4;
 
 /**
- * Tells every node of all others and waits until each has all its connections to each: one that is
- * still in its handshake would count as refused when it is given up.
+ * Connects all nodes and waits for every connection, since one that is closed during its handshake
+ * would be reported as refused.
  */
 export const connectAll = async (nodes: readonly TestNode[]): Promise<void> => {
   const addresses = new Map(nodes.map(({ name, address }) => [name, address]));

@@ -1,5 +1,4 @@
-// Snapshots between nodes: sent on a connection of their own, no faster than they are taken, within
-// bounds that hold against a peer that keeps to none (threat FRM-10).
+// Snapshot transfer: flow control, and limits against a hostile sender (threat FRM-10).
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
@@ -42,7 +41,7 @@ interface Receiver {
   incoming: IncomingSnapshot | undefined;
 }
 
-/** Accepts every snapshot; acknowledges at once unless told not to. Time stands still. */
+/** Accepts every snapshot and by default acknowledges at once. The clock is frozen. */
 const openReceiver = async (
   t: TestContext,
   acknowledges = true,
@@ -100,7 +99,7 @@ const openSender = async (t: TestContext, receiver: Receiver): Promise<TestNode>
   return sender;
 };
 
-test('a snapshot arrives byte for byte, and its end is told to both', async (t) => {
+test('a snapshot arrives intact and both sides see it complete', async (t) => {
   const receiver = await openReceiver(t);
   const sender = await openSender(t, receiver);
   const snapshot = randomBytes(5 * snapshotChunkBytes + 17);
@@ -114,7 +113,7 @@ test('a snapshot arrives byte for byte, and its end is told to both', async (t) 
   assert.deepEqual(ends, [{ kind: 'taken' }]);
 });
 
-test('heartbeats pass while a snapshot is under way; a receiver that does not write stops it at the window', async (t) => {
+test('a stalled receiver stops the transfer at the window while heartbeats continue', async (t) => {
   const receiver = await openReceiver(t, false);
   const sender = await openSender(t, receiver);
   const { ends, reads, giveUp } = send(sender, Buffer.alloc(8 * snapshotWindowBytes));
@@ -132,7 +131,7 @@ test('heartbeats pass while a snapshot is under way; a receiver that does not wr
   assert.ok(receiver.node.transport.isUp(sender.name));
 });
 
-test('a refusal before or in the middle is told to the sender, once', async (t) => {
+test('a refusal before or during a transfer is reported to the sender once', async (t) => {
   let refuseAt = 0;
   const receiver = await openReceiver(t, true, {
     onSnapshot: (_from, _snapshot, incoming) => {
@@ -161,7 +160,7 @@ test('a refusal before or in the middle is told to the sender, once', async (t) 
   ]);
 });
 
-test('a snapshot for a node that nobody knows, or that is not there, fails', async (t) => {
+test('a snapshot to an unknown or unreachable node fails', async (t) => {
   const receiver = await openReceiver(t);
   const sender = await openNode('a', still);
   t.after(() => closeAll([sender]));
@@ -175,7 +174,7 @@ test('a snapshot for a node that nobody knows, or that is not there, fails', asy
   assert.equal(gone.ends[0]?.kind, 'failed');
 });
 
-test('FRM-10 a second snapshot of the same node during the first is refused, the first goes on', async (t) => {
+test('FRM-10 a concurrent second snapshot from one node is refused and the first continues', async (t) => {
   const receiver = await openReceiver(t, false);
   const sender = await openSender(t, receiver);
   const snapshot = Buffer.alloc(2 * snapshotChunkBytes);
@@ -282,7 +281,7 @@ for (const [what, { reason, act }] of Object.entries(hostile)) {
   });
 }
 
-test('FRM-10 a snapshot message without a snapshot is no message of any connection', async (t) => {
+test('FRM-10 a bare snapshot message is rejected on every kind of connection', async (t) => {
   const receiver = await openReceiver(t);
   const snapshot: Snapshot = {
     kind: 'snapshot',
@@ -307,13 +306,13 @@ test('FRM-10 a snapshot message without a snapshot is no message of any connecti
   assert.deepEqual(receiver.node.messages, []);
 });
 
-test('FRM-10 a snapshot that never ends, and a connection without an offer, end at their time', async (t) => {
+test('FRM-10 an unfinished transfer and a connection without an offer time out', async (t) => {
   let nowMs = 0;
   const receiver = await openReceiver(t, true, { monotonicMs: () => nowMs });
   const endless = await snapshotPeer(receiver);
   endless.sendFrame(frameKind.snapshotOffer, offerOf(1024));
   await endless.frame(frameKind.snapshotProgress);
-  // A byte and a sign of life now and then, faster than any silence is noticed.
+  // Trickle data and keepalives, so that the idle timeout does not fire.
   for (let sent = 0; sent < 40 && !endless.closed; sent++) {
     endless.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1));
     await until('it arrived', () => receiver.chunks.length > sent || endless.closed);
@@ -331,7 +330,7 @@ test('FRM-10 a snapshot that never ends, and a connection without an offer, end 
   assert.match(receiver.node.refused.join(), /no offer of a snapshot in time/);
 });
 
-test('progress says how much is on the disk, and only that', async (t) => {
+test('progress reports only the bytes written to disk', async (t) => {
   const receiver = await openReceiver(t, false);
   const peer = await snapshotPeer(receiver);
   peer.sendFrame(frameKind.snapshotOffer, offerOf(1000));
@@ -349,7 +348,7 @@ test('progress says how much is on the disk, and only that', async (t) => {
   assert.deepEqual(read(of()[1]?.payload ?? Buffer.alloc(0)), { received: 600, taken: false });
 });
 
-test('who accepts a snapshot whose connection has ended meanwhile is told so', async (t) => {
+test('accepting a snapshot after its connection has closed calls onClosed', async (t) => {
   const receiver = await openReceiver(t, false);
   const { giveUp } = send(await openSender(t, receiver), Buffer.alloc(10));
   await until('it is offered', () => receiver.incoming !== undefined);
@@ -360,7 +359,7 @@ test('who accepts a snapshot whose connection has ended meanwhile is told so', a
   assert.equal(onClosed.mock.callCount(), 1);
 });
 
-test('a snapshot that has arrived has half an hour more, for its check', () => {
+test('a fully received snapshot gets another 30 minutes for verification', () => {
   const snapshot = { bytes: 1000, rawBytes: 2 * 1024 * 1024 };
   assert.deepEqual(
     [snapshotDeadlineMs(snapshot, 999), snapshotDeadlineMs(snapshot, 1000)],

@@ -1,4 +1,4 @@
-// A node that knocks at its own port notices a port that lets strangers in, whichever way.
+// The startup self-test detects each way in which a peer port can be insecure.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import {
@@ -32,13 +32,13 @@ const prove = (
     ...(refusalTimeoutMs === undefined ? {} : { refusalTimeoutMs }),
   });
 
-/** So long that no knock is repeated because the machine is slow. */
+/** Long enough that no probe is repeated on a slow machine. */
 const patientMs = 60_000;
 
 const notRefused = (probed: readonly Probed[]): readonly string[] =>
   probed.filter(({ outcome }) => outcome !== 'refused').map(({ probe }) => probe);
 
-test('our own port refuses every stranger', async () => {
+test('the real peer port rejects every probe', async () => {
   const node = await openNode('n1');
   try {
     const probed = await prove(node.transport.port, patientMs);
@@ -48,14 +48,14 @@ test('our own port refuses every stranger', async () => {
       { probe: 'foreign-certificate', outcome: 'refused' },
       { probe: 'tls-1.2', outcome: 'refused' },
     ]);
-    // A machine without CPU knocks again.
+    // An overloaded machine may repeat probes.
     await until('each is told', () => node.refused.length >= 4);
   } finally {
     await node.transport.close();
   }
 });
 
-test('TLS-07 the port tells whose refusals were of these knocks; a stranger at the same time is told as one', async () => {
+test('TLS-07 rejected probes are distinguished from a concurrent unauthenticated client', async () => {
   const probes = new ProbeTracker();
   const strangers: string[] = [];
   const node = await openNode('n1', {
@@ -91,9 +91,9 @@ const withServer = async (server: Server, use: (port: number) => Promise<void>):
   }
 };
 
-/** A peer port with weakened options that answers whoever it lets in. */
+/** A peer port with weakened options that responds to every accepted client. */
 const weak = (changes: TlsOptions): Server => {
-  // What it takes for too slow would look like a refusal.
+  // A handshake timeout would look like a rejection.
   const patient = { ...peerServerOptions(material), handshakeTimeout: 120_000 };
   const server = createServer({ ...patient, ...changes }, (socket) => {
     socket.on('error', () => undefined);
@@ -103,22 +103,22 @@ const weak = (changes: TlsOptions): Server => {
   return server;
 };
 
-test('a port that asks for no certificate is found out', () =>
+test('a port that requests no certificate is detected', () =>
   withServer(weak({ requestCert: false }), async (port) => {
     assert.deepEqual(notRefused(await prove(port)), ['no-certificate', 'foreign-certificate']);
   }));
 
-test('a port that takes any certificate is found out', () =>
+test('a port that accepts any certificate is detected', () =>
   withServer(weak({ rejectUnauthorized: false }), async (port) => {
     assert.deepEqual(notRefused(await prove(port)), ['no-certificate', 'foreign-certificate']);
   }));
 
-test('a port whose context was replaced by one without a minimum version is found out', () =>
+test('a context reloaded without a minimum TLS version is detected', () =>
   withServer(weak({ minVersion: 'TLSv1.2', ciphers: undefined }), async (port) => {
     assert.deepEqual(notRefused(await prove(port)), ['tls-1.2']);
   }));
 
-test('a port without TLS is found out, and so is one that says nothing', async () => {
+test('a port without TLS is detected, even if it never responds', async () => {
   const echo = createPlainServer((socket) => {
     socket.on('error', () => undefined);
     socket.on('data', (bytes) => socket.write(bytes));
@@ -132,12 +132,12 @@ test('a port without TLS is found out, and so is one that says nothing', async (
   });
 });
 
-test('a port that is slow to refuse is asked again, and not taken for one that lets strangers in', async () => {
-  // Each of the four ways seven times.
+test('a port that is slow to reject is probed again and passes', async () => {
+  // Seven attempts for each of the four probes.
   let held = 28;
   const slow = createPlainServer((socket) => {
     socket.on('error', () => undefined);
-    // As on a machine without CPU: the first ones are refused long after anybody waits for it.
+    // Simulates overload: the first attempts are rejected only after they have timed out.
     if (held > 0) held -= 1;
     else socket.destroy();
   });
@@ -147,7 +147,7 @@ test('a port that is slow to refuse is asked again, and not taken for one that l
   assert.equal(held, 0);
 });
 
-test('a port that nobody listens on is unreachable, which is not a refusal', async () => {
+test('a closed port is reported as unreachable, not as refused', async () => {
   const node = await openNode('n1');
   const { port } = node.transport;
   await node.transport.close();

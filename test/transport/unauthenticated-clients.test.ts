@@ -1,5 +1,4 @@
-// Who must not get in at the peer port, and whom a node must not talk to: real handshakes both
-// ways.
+// Clients and servers that the transport must reject, with real handshakes.
 import assert from 'node:assert/strict';
 import { type AddressInfo, connect as connectPlain, createServer as createPlain } from 'node:net';
 import { test } from 'node:test';
@@ -49,7 +48,7 @@ const selfSigned = foreignCertificate({ kind: 'node', cluster, name: n2 }, Date.
 const expired = { notBefore: daysFromNow(-9), notAfter: daysFromNow(-1) };
 const early = { notBefore: daysFromNow(1), notAfter: daysFromNow(9) };
 
-/** What is wrong, what is shown, and the reason that the accepting side gives for its refusal. */
+/** The defect, the certificate, and the expected reason for rejection. */
 const badClients: readonly (readonly [string, PeerMaterial, string])[] = [
   ['TLS-14 expired', issue(expired), 'CERT_HAS_EXPIRED'],
   ['TLS-15 not yet valid', issue(early), 'CERT_NOT_YET_VALID'],
@@ -94,7 +93,7 @@ const withNode = async (use: (node: TestNode) => Promise<void>): Promise<void> =
 };
 
 for (const [what, material, reason] of badClients) {
-  test(`${what}: a client certificate like this is refused, with the reason`, () =>
+  test(`${what}: the client certificate is refused with a reason`, () =>
     withNode(async (node) => {
       const peer = await dialAs('n2', node, {}, material);
       peer.sendHello();
@@ -110,13 +109,13 @@ test('TLS-07 a client without a certificate is refused', () =>
     const anonymous: ConnectionOptions = { cert: undefined, key: undefined };
     const peer = await dialAs('n2', node, anonymous);
     peer.sendHello();
-    // The node's side counts: the alert and the reset that follows it may cross what is sent here.
+    // Assert on the server side: the alert and reset may race with the client's writes.
     await until('the refusal', () => node.refused.length > 0);
     assert.deepEqual(peer.frames, []);
     assert.match(node.refused.join(), /peer did not return a certificate/);
   }));
 
-test('LST-01 a refusal is told with the address that it came from, also when only the certificate was wrong', async () => {
+test('LST-01 a refusal is reported with the remote address, including for certificate errors', async () => {
   const from: string[] = [];
   const node = await openNode('n1', { onRefused: (address) => from.push(address) });
   try {
@@ -130,7 +129,7 @@ test('LST-01 a refusal is told with the address that it came from, also when onl
   }
 });
 
-test('TLS-09 a client that names no protocol is refused before it can say anything', () =>
+test('TLS-09 a client without ALPN is refused before its data is read', () =>
   withNode(async (node) => {
     const peer = await dialAs('n2', node, { ALPNProtocols: [] });
     peer.sendHello();
@@ -139,7 +138,7 @@ test('TLS-09 a client that names no protocol is refused before it can say anythi
     assert.deepEqual(node.refused, ['wrong_protocol']);
   }));
 
-test('TLS-01 bytes that are no TLS are answered with a close and nothing of ours', () =>
+test('TLS-01 plaintext input closes the connection without application data', () =>
   withNode(async (node) => {
     const noises = [
       Buffer.from('GET /status HTTP/1.1\r\nHost: n1\r\n\r\n'),
@@ -163,7 +162,7 @@ test('TLS-01 bytes that are no TLS are answered with a close and nothing of ours
     await until('all are told', () => node.refused.length === noises.length);
   }));
 
-/** What is wrong with a server, and the reason that the dialling side gives. */
+/** The server's defect and the expected reason for rejection. */
 const badServers: readonly (readonly [string, PeerMaterial, string])[] = [
   [
     'TLS-05 of another authority',
@@ -184,13 +183,13 @@ const badServers: readonly (readonly [string, PeerMaterial, string])[] = [
 ];
 
 for (const [what, material, reason] of badServers) {
-  test(`${what}: a server like this is not spoken to`, () => dialledServer(material, reason));
+  test(`${what}: the server is rejected`, () => dialledServer(material, reason));
 }
 
-test('TLS-09 a server that does not choose our protocol is not spoken to', () =>
+test('TLS-09 a server that does not select the peer protocol is rejected', () =>
   dialledServer(issue({}), 'wrong_protocol', []));
 
-/** A node dials a server with this material, says why it will not talk, and has sent no byte. */
+/** Asserts that a node rejects a server with this material without sending it any data. */
 async function dialledServer(
   material: PeerMaterial,
   reason: string,
@@ -211,7 +210,7 @@ async function dialledBy(
   protocols: readonly string[] = ['stockade-peer/1'],
 ): Promise<void> {
   let heard = 0;
-  // It never hangs up by itself, however long this machine stands still.
+  // The server must not time out by itself on a slow machine.
   const patient = { handshakeTimeout: 120_000, rejectUnauthorized: false };
   const options = { ...peerServerOptions(material), ...patient };
   const server = createServer({ ...options, ALPNProtocols: protocols }, (socket) => {
@@ -233,7 +232,7 @@ async function dialledBy(
   }
 }
 
-test('TLS-01 a server that does not speak TLS is not spoken to', async () => {
+test('TLS-01 a server without TLS is rejected', async () => {
   const node = await openNode('n1');
   const heard: Buffer[] = [];
   const server = createPlain((socket) => {
@@ -255,7 +254,7 @@ test('TLS-01 a server that does not speak TLS is not spoken to', async () => {
   }
 });
 
-test('DOS-01 DOS-02 connections that say nothing, before or after TLS, are closed in time', () =>
+test('DOS-01 DOS-02 idle connections time out both before and after the TLS handshake', () =>
   withNode(async (node) => {
     const silent = connectPlain(node.transport.port, '127.0.0.1');
     let closed = false;
@@ -268,7 +267,7 @@ test('DOS-01 DOS-02 connections that say nothing, before or after TLS, are close
     assert.deepEqual(node.refused.toSorted(), ['TLS handshake timeout', 'no hello in time']);
   }));
 
-test('REV-01 a denied node is told so before anything it says is read, and is not dialled into', async () => {
+test('REV-01 a denied node is refused in both directions before its data is read', async () => {
   const node = await openNode('n1', {
     denied: ({ name }) => (name === 'n2' ? 'denied: stolen' : undefined),
   });

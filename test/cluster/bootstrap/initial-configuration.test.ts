@@ -1,4 +1,4 @@
-// Who may found a cluster, when, and with whom: one or none.
+// Bootstrap decisions never create more than one cluster.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -74,18 +74,18 @@ const whyOf = (view: View): string => {
   return 'why' in decision ? `${decision.kind}: ${decision.why}` : decision.kind;
 };
 
-test('of three that have all met each other the smallest name founds, the others agree to it', () => {
+test('the node with the smallest name creates the cluster and the others agree', () => {
   const first = decide(viewOf(1, [met(2), met(3)]));
   assert.deepEqual(first, { kind: 'create', initialMembers: three, digest });
   const second = decide(viewOf(2, [met(3), met(1)]));
   assert.deepEqual(second, { kind: 'agree', creator: initialMember(1), digest });
 });
 
-test('a node that was met at two addresses is one node', () => {
+test('a node that responds at two addresses counts once', () => {
   assert.equal(decide(viewOf(1, [met(2), met(2), met(3)])).kind, 'create');
 });
 
-test('nothing is founded while one is missing, an address is left, or somebody has met others', () => {
+test('bootstrap waits for missing nodes, unresponsive addresses and differing views', () => {
   assert.match(whyOf(viewOf(1, [met(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
   const left = viewOf(1, [met(2), met(3)], { failures: ['n4.lan:4002: ECONNREFUSED'] });
   assert.match(whyOf(left), /^wait: 3 nodes have met, but an address is left: n4\.lan/);
@@ -98,7 +98,7 @@ test('nothing is founded while one is missing, an address is left, or somebody h
   assert.match(whyOf(viewOf(1, [met(2, { stage: 'joining' }), met(3)])), /^wait: n2 waits for/);
 });
 
-test('waiting does not help when there are too many, two of a name, or other numbers', () => {
+test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpect', () => {
   assert.match(
     whyOf(
       viewOf(
@@ -113,7 +113,7 @@ test('waiting does not help when there are too many, two of a name, or other num
   assert.match(whyOf(viewOf(1, [met(2, { expect: 5 })])), /^refuse: n2 expects 5 .* n1 expects 3/);
 });
 
-test('a cluster that exists is followed by who is on its record, and founded again by nobody', () => {
+test('an existing cluster is joined by its members and never bootstrapped again', () => {
   const host = met(3, { stage: 'member' });
   const deaf = met(2, { stage: 'member', nonMemberReason: 'n1 is not in the cluster record' });
   assert.deepEqual(decide(viewOf(1, [deaf, host])), { kind: 'follow', by: 'n3' });
@@ -122,7 +122,7 @@ test('a cluster that exists is followed by who is on its record, and founded aga
 
 const commitment = { proposal: digest, creator: 'n1', creatorStoreId: initialMember(1).storeId };
 
-test('a promise binds to one founding; another one waits, there and at its creator', () => {
+test('a commitment blocks other configurations, both locally and at their creator', () => {
   assert.equal(decide(viewOf(2, [met(1), met(3)], { commitment })).kind, 'agree');
   const others = [initialMember(2), initialMember(3), initialMember(4)];
   const view = viewOf(2, [met(3, { seen: others }), met(4, { seen: others })], { commitment });
@@ -134,7 +134,7 @@ test('a promise binds to one founding; another one waits, there and at its creat
   assert.match(whyOf(bound), /^wait: n2 committed to a different initial configuration/);
 });
 
-test('only its creator, on the same disk and while it forms, voids a promise', () => {
+test('only its creator, with the same store ID and still bootstrapping, releases a commitment', () => {
   assert.equal(isReleased(commitment, [met(1)]), true);
   assert.equal(isReleased(commitment, [met(1, { proposal: digest })]), false);
   assert.equal(isReleased(commitment, [met(1, { storeId: 'f'.repeat(32) })]), false);
@@ -142,7 +142,7 @@ test('only its creator, on the same disk and while it forms, voids a promise', (
   assert.equal(isReleased(commitment, [met(2), met(3)]), false);
 });
 
-test('the digest of a founding is the same in any order, and another one with any other disk or key', () => {
+test('the configuration digest ignores order and covers store IDs and keys', () => {
   assert.equal(configurationDigest([...three].reverse()), digest);
   for (const change of [{ storeId: 'f'.repeat(32) }, { keyPin: 'x' }, { name: 'n9' }]) {
     assert.notEqual(
@@ -152,7 +152,7 @@ test('the digest of a founding is the same in any order, and another one with an
   }
 });
 
-test('an introduction is read as it was written, and nothing else is read as one', () => {
+test('an introduction round-trips and malformed ones are rejected', () => {
   const isValid = introduction(1);
   assert.deepEqual(decodeIntroduction(encodeIntroduction(isValid)), isValid);
   const wrong: readonly Readonly<Record<string, unknown>>[] = [

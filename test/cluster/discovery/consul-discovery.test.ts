@@ -1,4 +1,4 @@
-// Addresses from Consul's keys, against a stand-in that checks what it is sent.
+// Consul discovery, against a fake server that validates requests.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { consulDiscovery } from '#cluster/discovery/consul-discovery.ts';
@@ -17,7 +17,7 @@ const nodeAt = (server: ConsulServer, name: string, token = server.token): Disco
 
 const textsOf = async (discovery: Discovery) => (await discovery.targets()).map(({ text }) => text);
 
-test('nodes find each other under their prefix, keep their session, and are forgotten when they go', async (context) => {
+test('nodes register under their prefix, renew their session and deregister on close', async (context) => {
   const server = await ConsulServer.start('a secret');
   context.after(() => server.close());
   const [first, second] = [nodeAt(server, 'n1'), nodeAt(server, 'n2')];
@@ -33,7 +33,7 @@ test('nodes find each other under their prefix, keep their session, and are forg
   assert.deepEqual(server.refused, []);
 });
 
-test('who founds is written once; whoever comes later reads it', async (context) => {
+test('the bootstrap key is written once and later claims read it', async (context) => {
   const server = await ConsulServer.start('a secret');
   context.after(() => server.close());
   assert.equal(await nodeAt(server, 'n1').claim('one'), 'one');
@@ -41,7 +41,7 @@ test('who founds is written once; whoever comes later reads it', async (context)
   assert.equal(await nodeAt(server, 'n2').claim('another'), 'one');
 });
 
-test('a server that fails for a moment is asked again; a wrong token is told', async (context) => {
+test('a transient failure is retried and a wrong token is reported', async (context) => {
   const server = await ConsulServer.start('a secret');
   context.after(() => server.close());
   server.failures = 1;

@@ -1,5 +1,5 @@
-// A stand-in for Consul's keys and sessions, after its documented HTTP API: it refuses what Consul
-// would refuse, and keeps what it was asked.
+// A fake of Consul's key-value and session API, following its documentation. It validates and
+// records requests.
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -15,15 +15,14 @@ const textOf = async (request: IncomingMessage): Promise<string> => {
   return text;
 };
 
-/** See the head of this file. */
 export class ConsulServer {
   readonly #server = createServer((request, response) => void this.#answer(request, response));
   readonly #sessions = new Map<string, { readonly ttl: string; readonly behavior: string }>();
   readonly keys = new Map<string, Kept>();
   readonly token: string;
-  /** What was refused, as Consul would. */
+  /** Requests that Consul would have rejected. */
   readonly refused: string[] = [];
-  /** How many requests are answered with 500 before it works. */
+  /** The number of upcoming requests that fail with 500. */
   failures = 0;
 
   private constructor(token: string) {
@@ -45,7 +44,7 @@ export class ConsulServer {
     return this.#sessions.size;
   }
 
-  /** As when a node was not heard for the time of its session. */
+  /** Simulates session expiry. */
   expireSessions(): void {
     for (const id of [...this.#sessions.keys()]) this.#end(id);
   }

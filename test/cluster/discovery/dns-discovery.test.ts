@@ -1,4 +1,4 @@
-// Addresses from DNS: asked of a real server on loopback.
+// DNS discovery, against a server on loopback.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dnsDiscovery, dnsSrvDiscovery } from '#cluster/discovery/dns-discovery.ts';
@@ -16,7 +16,7 @@ const zone = {
   },
 };
 
-test('each address of a name is a place, of both families or of one', async (context) => {
+test('each A or AAAA record of the selected families is a target', async (context) => {
   const server = await DnsServer.start(zone);
   context.after(() => server.close());
   const texts = async (family: 0 | 4 | 6, name = 'peers.example') => {
@@ -29,7 +29,7 @@ test('each address of a name is a place, of both families or of one', async (con
   assert.deepEqual(await texts(0, 'nobody.example'), []);
 });
 
-test('each target of a service is a place with its port; one without an address stays to be explained', async (context) => {
+test('each SRV record is a target with its port, even if its host does not resolve', async (context) => {
   const server = await DnsServer.start(zone);
   context.after(() => server.close());
   const settings = { port: 0, servers: [server.address], family: 0 } as const;
@@ -41,7 +41,7 @@ test('each target of a service is a place with its port; one without an address 
   assert.deepEqual(await dnsSrvDiscovery({ ...settings, name: '_no._tcp.example' }).targets(), []);
 });
 
-test('a name server that does not answer is a failure, not an empty answer', async () => {
+test('an unresponsive name server is an error, not an empty result', async () => {
   const server = await DnsServer.start(zone);
   const { address } = server;
   server.close();

@@ -1,4 +1,4 @@
-// A DNS server for a handful of records, on loopback: reads real questions, gives real answers.
+// A minimal DNS server on loopback.
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 
@@ -66,7 +66,7 @@ const answerTo = (message: Buffer, zone: Zone): Buffer => {
   return Buffer.concat([head, message.subarray(12, end), ...answers]);
 };
 
-/** A running server; `zone` may be exchanged. */
+/** A running server. `zone` may be replaced. */
 export class DnsServer {
   readonly #socket: Socket = createSocket('udp4');
   zone: Zone;

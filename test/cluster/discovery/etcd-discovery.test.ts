@@ -1,5 +1,5 @@
-// Addresses from a real etcd, over TLS with client certificates and with a user's password. Debian
-// has it as `etcd-server`; without it these tests are skipped and say so.
+// Discovery against a real etcd with TLS and authentication. Skipped unless etcd is installed
+// (Debian: `etcd-server`).
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
@@ -48,7 +48,7 @@ const nodeAt = (name: string, secret = password): Discovery =>
 
 const textsOf = async (discovery: Discovery) => (await discovery.targets()).map(({ text }) => text);
 
-test('nodes find each other in etcd over TLS as a user, keep their lease, and are forgotten when they go', {
+test('nodes register in etcd over TLS, renew their lease and deregister on close', {
   skip,
 }, async () => {
   const [first, second] = [nodeAt('n1'), nodeAt('n2')];
@@ -60,23 +60,23 @@ test('nodes find each other in etcd over TLS as a user, keep their lease, and ar
   await second.close();
 });
 
-test('a lease that is gone is taken again', { skip }, async () => {
+test('a lost lease is replaced', { skip }, async () => {
   const [node, again] = [nodeAt('n3'), nodeAt('n3')];
   await textsOf(node);
-  // Its lease is revoked behind its back.
+  // Revoke the lease externally.
   await node.close();
   assert.deepEqual(await textsOf(node), ['192.0.2.3:4002']);
   await again.close();
   await node.close();
 });
 
-test('who founds is written once in etcd; whoever comes later reads it', { skip }, async () => {
+test('the bootstrap key is written once in etcd and later claims read it', { skip }, async () => {
   assert.equal(await nodeAt('n1').claim('one'), 'one');
   assert.equal(await nodeAt('n1').claim('one'), 'one');
   assert.equal(await nodeAt('n2').claim('another'), 'one');
 });
 
-test('a wrong password is told, and a certificate of another authority is not trusted', {
+test('a wrong password is reported and a certificate from another CA is rejected', {
   skip,
 }, async () => {
   await assert.rejects(nodeAt('n1', 'wrong').targets(), /etcd authentication failed for user root/);

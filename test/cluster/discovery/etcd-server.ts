@@ -1,5 +1,4 @@
-// A real etcd on loopback (Debian: etcd-server): TLS with a certificate of ours, plain HTTP between
-// its members of which there is one.
+// Runs a single-member etcd on loopback, with TLS on its client port.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -13,7 +12,7 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 
 const program = '/usr/bin/etcd';
 
-/** Whether this machine has one. */
+/** Whether etcd is installed. */
 export const hasEtcd = (): boolean => existsSync(program);
 
 const freePort = (): Promise<number> =>
@@ -24,7 +23,6 @@ const freePort = (): Promise<number> =>
     });
   });
 
-/** See the head of this file. */
 export class EtcdServer {
   readonly endpoint: string;
   /** Path of the authority's certificate. */

@@ -1,5 +1,4 @@
-// The join listener against strangers: what it takes before it knows anybody, and what it never
-// answers.
+// The join listener's handling of unauthenticated clients.
 import assert from 'node:assert/strict';
 import { type AddressInfo, connect as connectPlain, createServer, type Socket } from 'node:net';
 import { after, before, test } from 'node:test';
@@ -51,7 +50,7 @@ before(async () => {
 });
 after(() => listener.close());
 
-/** What comes back until the connection ends. */
+/** Reads until the connection closes. */
 const heard = (socket: Socket, said: Uint8Array = Buffer.alloc(0)): Promise<Buffer> =>
   new Promise((resolve) => {
     const chunks: Buffer[] = [];
@@ -66,7 +65,7 @@ const place = () => ({ host: '127.0.0.1', port: listener.port });
 const dial = (options: ConnectionOptions, said?: Uint8Array): Promise<Buffer> =>
   heard(connect({ ...options, ...place() }), said);
 
-test('a stranger without a certificate gets the authority, whatever it says, and nobody is asked', async () => {
+test('a client without a certificate receives only the CA and never reaches admission', async () => {
   const bytes = await dial(joinFetchOptions(), frameOf(joinFrame.request, Buffer.from('0801')));
   assert.equal(bytes[4], joinFrame.offer);
   const offer = decodeOffer(bytes.subarray(5));
@@ -74,7 +73,7 @@ test('a stranger without a certificate gets the authority, whatever it says, and
   assert.equal(asked, 0);
 });
 
-test('LST-01 TLS-01 TLS-03 TLS-09 plain TCP, TLS 1.2 and a wrong or absent protocol get no byte of ours', async () => {
+test('LST-01 TLS-01 TLS-03 TLS-09 plain TCP, TLS 1.2 and a wrong or missing ALPN protocol receive no application data', async () => {
   const plain = await heard(connectPlain(place()), Buffer.from('GET / HTTP/1.1\r\n\r\n'));
   // At most a TLS alert.
   assert.ok(plain.length === 0 || plain[0] === 21);
@@ -90,7 +89,7 @@ test('LST-01 TLS-01 TLS-03 TLS-09 plain TCP, TLS 1.2 and a wrong or absent proto
   assert.equal(asked, 0);
 });
 
-test('FRM-01 FRM-05 a frame that is too large, of another kind or no request ends the connection, nobody is asked', async () => {
+test('FRM-01 FRM-05 an oversized, unexpected or malformed frame closes the connection before admission', async () => {
   const tooLarge = Buffer.alloc(4);
   tooLarge.writeUInt32LE(joinRequestBytesMax + 1);
   for (const said of [
@@ -103,7 +102,7 @@ test('FRM-01 FRM-05 a frame that is too large, of another kind or no request end
   assert.equal(asked, 0);
 });
 
-test('one request a connection: a second one in the same breath is never looked at', async () => {
+test('a second request on the same connection is ignored', async () => {
   const request = frameOf(joinFrame.request, Buffer.from('0801', 'hex'));
   const bytes = await dial(joinDialOptions(own), Buffer.concat([request, request]));
   assert.equal(bytes[4], joinFrame.refusal);
@@ -111,7 +110,7 @@ test('one request a connection: a second one in the same breath is never looked 
   assert.equal(asked, 1);
 });
 
-test('JOIN-01 a joining node is reached back where it shows its probe, and nowhere else', async (t) => {
+test('JOIN-01 the reachability check passes only at the address that serves the probe', async (t) => {
   const probe = Buffer.alloc(16, 3);
   const taken = { host: '127.0.0.1', port: listener.port, what: 'peer port', option: '--x' };
   await assert.rejects(serveProbe(taken, probe), { code: 'address_in_use', message: /peer port/ });

@@ -1,4 +1,4 @@
-// The messages of the join listener and the proof in them.
+// Join protocol messages and their signature.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, toBinary } from '@bufbuild/protobuf';
@@ -35,7 +35,7 @@ const request: JoinRequest = {
   signature: Buffer.alloc(64, 2),
 };
 
-test('the messages are those of join.proto, byte for byte, and are read as written', () => {
+test('join messages match join.proto and round-trip', () => {
   const asRequest = create(JoinRequestSchema, {
     format: 1,
     ...request,
@@ -68,7 +68,7 @@ test('the messages are those of join.proto, byte for byte, and are read as writt
   assert.deepEqual(decodeOffer(encodeOffer('pem')), { kind: 'ok', value: 'pem' });
 });
 
-test('FRM-06 damaged or foreign bytes are broken messages, never another error', () => {
+test('FRM-06 corrupt or random input is reported as malformed and never throws', () => {
   const whole = encodeRequest(request);
   for (let cut = 0; cut < whole.length; cut++) decodeRequest(whole.subarray(0, cut));
   fc.assert(
@@ -83,7 +83,7 @@ test('FRM-06 damaged or foreign bytes are broken messages, never another error',
   assert.equal(decodeRequest(Buffer.from('08011a01611a0161', 'hex')).kind, 'broken');
 });
 
-test('a refusal shows printable ASCII only, whatever the node put in', () => {
+test('a refusal contains only printable ASCII', () => {
   const refusal = decodeRefusal(
     encodeRefusal({ code: 'x', message: '\u001b[31mred\nline', hint: 'é' }),
   );
@@ -94,7 +94,7 @@ test('a refusal shows printable ASCII only, whatever the node put in', () => {
   });
 });
 
-test('a proof holds for the grant, the claim, the key and the connection it was made for, and for nothing else', () => {
+test('a signature is bound to its grant, claim, key and connection', () => {
   const key = grantKeyFrom(Buffer.alloc(32, 7));
   const binding = Buffer.alloc(32, 9);
   const signature = key.sign(proofOf(request, 'pin', binding));
@@ -115,7 +115,7 @@ test('a proof holds for the grant, the claim, the key and the connection it was 
   assert.notDeepEqual(proofOf(shifted, 'pin', binding), proofOf(request, 'pin', binding));
 });
 
-test('the key of a seed is Ed25519 as RFC 8032 has it', () => {
+test('key derivation matches the RFC 8032 test vector', () => {
   // RFC 8032, 7.1, TEST 1.
   const seed = Buffer.from(
     '9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60',

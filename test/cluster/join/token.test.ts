@@ -1,4 +1,4 @@
-// Join tokens: one line that survives pasting, and one sentence for everything that is no token.
+// Encoding, parsing and expiry of join tokens.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -24,12 +24,12 @@ const text = tokenText(token);
 
 const refusal = (message: RegExp) => ({ name: 'CodedError', code: 'bad_request', message });
 
-test('a token is read as it was written, with space around it', () => {
+test('a token round-trips, ignoring surrounding whitespace', () => {
   assert.match(text, /^STK1-n2-b-[A-Z2-7]+$/);
   assert.deepEqual(tokenFrom(`  ${text}\r\n`), token);
 });
 
-test('every single mistyped, missing or doubled character is found, in the name too', () => {
+test('any single wrong, missing or doubled character is detected, including in the name', () => {
   for (let at = 'STK1-'.length; at < text.length; at++) {
     const changed = text[at] === 'B' ? 'C' : 'B';
     const broken = [
@@ -44,7 +44,7 @@ test('every single mistyped, missing or doubled character is found, in the name 
   assert.throws(() => tokenFrom(text.replace('n2-b', 'n3-b')), refusal(/mistyped or truncated/));
 });
 
-test('what is no token at all is told apart, and never repeated in the error', () => {
+test('text that is not a token has its own error, which does not quote it', () => {
   const secret = 'hunter2hunter2';
   for (const wrong of ['', secret, `STK2${text.slice(4)}`, text.repeat(40)]) {
     assert.throws(() => tokenFrom(wrong), refusal(/begins with STK1-/));
@@ -55,7 +55,7 @@ test('what is no token at all is told apart, and never repeated in the error', (
   );
 });
 
-test('any text is refused with one of the known sentences, never with another error', () => {
+test('arbitrary text fails only with the expected errors', () => {
   fc.assert(
     fc.property(
       fc.oneof(fc.string(), fc.stringMatching(/^STK1-[a-z0-9-]{1,9}-[A-Z2-7]{0,200}$/)),
@@ -66,7 +66,7 @@ test('any text is refused with one of the known sentences, never with another er
   );
 });
 
-test('an expired token says when by which clock, a clock that is behind is told from it', () => {
+test('an expired token is distinguished from a local clock that is behind', () => {
   requireUnexpired(token, token.expiresMs - 1);
   assert.throws(() => requireUnexpired(token, token.expiresMs + 1000), {
     code: 'permission_denied',
@@ -79,7 +79,7 @@ test('an expired token says when by which clock, a clock that is behind is told 
   });
 });
 
-test('base32 gives back any bytes, and reads no text that it does not write', () => {
+test('base32 round-trips and rejects non-canonical text', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       assert.deepEqual(base32From(base32Of(bytes)), Buffer.from(bytes));

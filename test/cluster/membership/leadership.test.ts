@@ -1,4 +1,4 @@
-// Leadership that is given away: who asks learns of the next leader when there is one.
+// Leadership transfers wait for the next leader.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Leadership, type LeadershipContext } from '#cluster/membership/leadership.ts';
@@ -8,7 +8,7 @@ import { nodeId } from '#raft/types.ts';
 
 const self = nodeNameFrom('n1');
 
-/** A leadership whose node hears of a leader only at the `heardAt`-th look at who leads. */
+/** A node that learns of a leader only on poll number `heardAt`. */
 const leadershipOf = (heardAt: number) => {
   let looks = 0;
   let nowMs = 0;
@@ -30,15 +30,15 @@ const leadershipOf = (heardAt: number) => {
   return new Leadership(context as unknown as LeadershipContext);
 };
 
-test('a node that just handed over waits to hear of the next leader before it leaves', async () => {
+test('a node that has stepped down waits for the next leader before leaving', async () => {
   assert.equal(await leadershipOf(4).resign(), 'n2');
 });
 
-test('when nobody takes the leadership in time, that is what it says', async () => {
+test('resigning fails with no_leader if no node takes over in time', async () => {
   await assert.rejects(leadershipOf(1000).resign(), { code: 'no_leader' });
 });
 
-test('leadership that a node asks for goes the way of every other hand-over, which may refuse it', () => {
+test("a peer's request for leadership goes through stepDown, which may refuse it", () => {
   const asked: string[] = [];
   const told: unknown[] = [];
   const context = {

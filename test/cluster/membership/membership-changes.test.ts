@@ -1,4 +1,4 @@
-// What became of a change of membership: one node with a real core, the others played by hand.
+// Outcomes of membership changes, with one real Raft core and scripted peers.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { Members } from '#cluster/membership/members.ts';
@@ -30,7 +30,7 @@ const record: ClusterRecord = {
 const membershipOf = (voters: readonly string[]) =>
   membershipFrom({ voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false });
 
-/** Node n1 leads n1, n2 and n3 in term 2; its disk is done at once. */
+/** n1 is the leader of n1, n2 and n3 in term 2. Disk writes complete immediately. */
 const leader = (context: TestContext) => {
   assert.ok(self !== undefined && other !== undefined && third !== undefined);
   const raft = createRaft(
@@ -87,7 +87,7 @@ const leader = (context: TestContext) => {
     drain,
     ownCertificate: () => ({ serial: 'A1', issuer: '' }),
     stepDown: () => Promise.resolve({ kind: 'done' }),
-    // A change has no end in time, however long the machine stands still.
+    // A frozen clock keeps changes from timing out on a slow machine.
     monotonicMs: () => 0,
     wallMs: () => Date.now(),
   });
@@ -142,13 +142,13 @@ const removing = async (context: TestContext) => {
 const unknown = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'timeout' && error.details.applied === 'unknown';
 
-test('a change that is committed is told as made', async (context) => {
+test('a committed change succeeds', async (context) => {
   const { acknowledge, removal } = await removing(context);
   acknowledge(3);
   await removal;
 });
 
-test('a change that a snapshot overtakes is told as unknown, whether the snapshot holds it or not', async (context) => {
+test('a change overtaken by a snapshot has an unknown outcome, whether or not it is included', async (context) => {
   for (const holds of [record, withoutMember(record, 'n3')]) {
     const { adopt, removal } = await removing(context);
     adopt(9, holds);
@@ -156,7 +156,7 @@ test('a change that a snapshot overtakes is told as unknown, whether the snapsho
   }
 });
 
-test('a change whose entry another leader replaced is made again, when this node leads again', async (context) => {
+test('a change overwritten by another leader is retried once this node is leader again', async (context) => {
   const { hear, envelope, raft, removal } = await removing(context);
   const replacement = {
     index: logIndex(3),
@@ -190,7 +190,7 @@ test('a change whose entry another leader replaced is made again, when this node
   assert.deepEqual(raft.membership.voters, ['n1', 'n2']);
 });
 
-test('a follower that is to remove a name that nobody ever had asks for no leadership', async (context) => {
+test('removing an unknown name on a follower does not transfer leadership', async (context) => {
   const { changes, adopt } = leader(context);
   adopt(9, record);
   const removal = changes.remove('n9');
@@ -198,7 +198,7 @@ test('a follower that is to remove a name that nobody ever had asks for no leade
   await assert.rejects(removal, /there is no member n9/);
 });
 
-test('a follower that is to promote a name that nobody ever had asks for no leadership', async (context) => {
+test('promoting an unknown name on a follower does not transfer leadership', async (context) => {
   const { changes, adopt } = leader(context);
   adopt(9, record);
   const promotion = changes.promote('n9');
@@ -206,9 +206,9 @@ test('a follower that is to promote a name that nobody ever had asks for no lead
   await assert.rejects(promotion, /there is no member n9/);
 });
 
-test('a removal that is asked for again is no success before it is committed', async (context) => {
+test('a repeated removal does not succeed before the first is committed', async (context) => {
   const { changes, acknowledge } = await removing(context);
-  // As when the first one's time is over: by the newest record there is no such member.
+  // As after a timeout: the latest record already lacks the member.
   changes.remove = () => Promise.reject(new CodedError('not_found', 'gone'));
   await assert.rejects(changes.removeOnce('n3'), unknown);
   acknowledge(3);

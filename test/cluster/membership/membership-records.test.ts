@@ -1,4 +1,4 @@
-// What changes of membership make of the cluster's record, and which are refused.
+// Transformations of the cluster record and their errors.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -40,7 +40,7 @@ const joined = withMember(granted, 'key of n2', memberOf('n2'), at);
 
 const denied = (message: RegExp) => ({ code: 'permission_denied', message });
 
-test('a grant and its member become one record: the grant is used, the member is there', () => {
+test('adding a member consumes its grant in the same record', () => {
   assert.deepEqual(
     joined.members.map(({ name }) => name),
     ['n1', 'n2'],
@@ -69,14 +69,14 @@ test('ID-05 a grant is refused for another name, when expired, when used and whe
   assert.throws(() => withMember(granted, 'another key', memberOf('n2'), at), denied(/not known/));
 });
 
-test('a joiner whose answer was lost is a member already and changes nothing, even after the end of its grant', () => {
+test('a repeated join changes nothing, even after the grant has expired', () => {
   assert.equal(
     withMember(joined, 'key of n2', memberOf('n2'), { ...at, nowMs: nowMs + 3_600_000 }),
     joined,
   );
 });
 
-test('ID-06 disk and key of a removed member are not let in again, its name with new ones is', () => {
+test("ID-06 a removed member's name can be reused, but not its store ID or key", () => {
   const removed = withoutMember(joined, 'n2');
   assert.deepEqual(
     removed.members.map(({ name }) => name),
@@ -93,7 +93,7 @@ test('ID-06 disk and key of a removed member are not let in again, its name with
   assert.equal(withMember(again, 'second', fresh, at).members.length, 2);
 });
 
-test("ID-05 a removed member's used grant does not let anybody in", () => {
+test("ID-05 a removed member's grant cannot be used again", () => {
   const removed = withoutMember(joined, 'n2');
   assert.throws(
     () => withMember(removed, 'key of n2', memberOf('n2'), at),
@@ -101,7 +101,7 @@ test("ID-05 a removed member's used grant does not let anybody in", () => {
   );
 });
 
-test("a joining node with another member's disk or key is refused: its removal would bury that member", () => {
+test("a joining node with another member's store ID or key is refused", () => {
   for (const part of [{ storeId: 'disk of n1' }, { keyPin: 'pin of n1' }]) {
     assert.throws(
       () => withMember(granted, 'key of n2', { ...memberOf('n2'), ...part }, at),
@@ -110,13 +110,13 @@ test("a joining node with another member's disk or key is refused: its removal w
   }
 });
 
-test('a second grant for a name makes the first one void; a member needs none', () => {
+test('a new grant replaces the previous one, and a member cannot get one', () => {
   const twice = withGrants(granted, [grantOf('n2', { publicKey: 'second' })], nowMs);
   assert.throws(() => withMember(twice, 'key of n2', memberOf('n2'), at), denied(/not known/));
   assert.throws(() => withGrants(one, [grantOf('n1')], nowMs), { code: 'already_exists' });
 });
 
-test('grants are bounded and forgotten a day after their end', () => {
+test('grants are limited in number and dropped a day after expiry', () => {
   const many = Array.from({ length: grantsMax }, (_, at) => grantOf(`m${at}`));
   const full = withGrants(one, many, nowMs);
   assert.throws(() => withGrants(full, [grantOf('n2')], nowMs), { code: 'queue_full' });
@@ -124,13 +124,13 @@ test('grants are bounded and forgotten a day after their end', () => {
   assert.deepEqual(later.grants, [grantOf('n2')]);
 });
 
-test('a read replica is recorded as one, because its grant says so', () => {
+test('the read replica flag is copied from the grant', () => {
   const record = withGrants(one, [grantOf('n2', { readReplica: true })], nowMs);
   const { members } = withMember(record, 'key of n2', memberOf('n2'), at);
   assert.equal(members[1]?.readReplica, true);
 });
 
-test('tombstones are bounded: the oldest goes', () => {
+test('the oldest tombstone is dropped at the limit', () => {
   const tombstones = Array.from({ length: tombstonesMax }, (_, at) => ({
     name: `old${at}`,
     storeId: '',
@@ -142,13 +142,13 @@ test('tombstones are bounded: the oldest goes', () => {
   assert.equal(after.at(-1)?.name, 'n2');
 });
 
-test('a read replica that is promoted is as any other member, and who is none is named', () => {
+test('promotion clears the read replica flag and fails for an unknown name', () => {
   const replicas = { ...one, members: [memberOf('n1'), { ...memberOf('r1'), readReplica: true }] };
   assert.deepEqual(asVoter(replicas, 'r1').members, [memberOf('n1'), memberOf('r1')]);
   assert.throws(() => asVoter(replicas, 'r2'), { code: 'not_found', message: /no member r2/ });
 });
 
-test('a new address replaces the old one and nothing else; the same one changes nothing', () => {
+test('an address update changes only the address and is idempotent', () => {
   const moved = { peerAddress: '192.0.2.9:4002', apiUrl: 'https://192.0.2.9:4001' };
   assert.deepEqual(withAddresses(one, 'n1', moved).members, [{ ...memberOf('n1'), ...moved }]);
   assert.equal(withAddresses(one, 'n1', memberOf('n1')), one);
@@ -157,7 +157,7 @@ test('a new address replaces the old one and nothing else; the same one changes 
 
 const unknown = { name: '', serial: '', issuer: '' };
 
-test('REV-01 denials are added once, keep their reason, and are lifted by what they name', () => {
+test('REV-01 denials are deduplicated, keep their reason and can be lifted', () => {
   const n2 = { ...unknown, name: 'n2' };
   const leaf = { ...unknown, serial: 'A1', issuer: 'ca' };
   const record = withDenied(joined, [n2, leaf], { reason: 'stolen', nowMs });
@@ -166,7 +166,7 @@ test('REV-01 denials are added once, keep their reason, and are lifted by what t
     { ...leaf, deniedMs: nowMs, reason: 'stolen' },
   ]);
   assert.equal(withDenied(record, [n2, leaf], { reason: 'again', nowMs: nowMs + 1 }), record);
-  // Of any authority is more than of one.
+  // A denial for any issuer is broader than one for a single issuer.
   const any = { ...leaf, issuer: '' };
   assert.equal(withDenied(record, [any], { reason: '', nowMs }).denied.length, 3);
   assert.deepEqual(
@@ -176,7 +176,7 @@ test('REV-01 denials are added once, keep their reason, and are lifted by what t
   assert.throws(() => withoutDenied(joined, [n2]), { code: 'not_found' });
 });
 
-test('a name that is neither a member nor invited is not denied: it would look like safety', () => {
+test('denying a name that has no membership or grant is an error', () => {
   const nope = [{ ...unknown, name: 'nope' }];
   assert.throws(() => withDenied(joined, nope, { reason: '', nowMs }), {
     code: 'not_found',
@@ -184,7 +184,7 @@ test('a name that is neither a member nor invited is not denied: it would look l
   });
 });
 
-test('REV-07 REV-08 the deny-list forgets nothing and never expires: beyond its bound the next denial is refused', () => {
+test('REV-07 REV-08 a full deny-list rejects new entries and never evicts old ones', () => {
   const many = Array.from({ length: deniedMax }, (_, at) => ({ ...unknown, serial: `A${at}` }));
   const full = withDenied(one, many, { reason: '', nowMs });
   assert.equal(full.denied.length, deniedMax);
@@ -192,7 +192,7 @@ test('REV-07 REV-08 the deny-list forgets nothing and never expires: beyond its 
   assert.throws(() => withDenied(full, more, { reason: '', nowMs }), { code: 'queue_full' });
 });
 
-test('ID-04 a denied name does not join, whatever its token', () => {
+test('ID-04 a denied name cannot join with any token', () => {
   const record = withDenied(granted, [{ ...unknown, name: 'n2' }], { reason: '', nowMs });
   assert.throws(
     () => withMember(record, 'key of n2', memberOf('n2'), at),

@@ -1,4 +1,4 @@
-// Which changes of the voters are refused because they would leave the cluster without a quorum.
+// Membership changes that would lose the quorum are refused.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Deniable, withDenied } from '#cluster/membership/membership-records.ts';
@@ -12,19 +12,19 @@ import {
 } from '#cluster/membership/safety-checks.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 
-test('the last voter is not removed, a learner always may be', () => {
+test('the last voter cannot be removed, but a learner always can', () => {
   assert.match(removalProblem({ voters: ['a'], up: ['a'] }, 'a') ?? '', /last voter/);
   assert.equal(removalProblem({ voters: ['a'], up: ['a'] }, 'learner'), undefined);
 });
 
-test('a dead voter may be removed, a living one not when only the dead would be left beside one', () => {
+test('a voter can be removed only if a majority of the rest is reachable', () => {
   const seen = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
   assert.equal(removalProblem(seen, 'c'), undefined);
   assert.match(removalProblem(seen, 'b') ?? '', /2 must answer and c does not/);
   assert.equal(removalProblem({ voters: ['a', 'b'], up: ['a'] }, 'b'), undefined);
 });
 
-test('a voter is added only when the cluster lives on without it; the second one is the exception', () => {
+test('a promotion must tolerate the failure of the new voter, except for the second voter', () => {
   assert.equal(promotionProblem({ voters: ['a'], up: ['a'] }), undefined);
   assert.equal(promotionProblem({ voters: ['a', 'b'], up: ['a', 'b'] }), undefined);
   assert.notEqual(promotionProblem({ voters: ['a', 'b'], up: ['a'] }), undefined);
@@ -32,7 +32,7 @@ test('a voter is added only when the cluster lives on without it; the second one
   assert.notEqual(promotionProblem({ voters: ['a', 'b', 'c'], up: ['a', 'b'] }), undefined);
 });
 
-test('a silent voter is removed without an operator only while three others stay and a majority of them answers', () => {
+test('automatic removal needs three remaining voters with a reachable majority', () => {
   const voters = ['a', 'b', 'c', 'd'];
   assert.equal(reapProblem({ voters, up: ['a', 'b', 'c'] }, 'd'), undefined);
   assert.match(reapProblem({ voters, up: ['a'] }, 'd') ?? '', /2 must answer/);
@@ -41,7 +41,7 @@ test('a silent voter is removed without an operator only while three others stay
   assert.equal(reapProblem(three, 'a replica'), undefined);
 });
 
-test('voters are denied only when a majority of all voters answers without them and those denied before; they stay voters', () => {
+test('a denial needs a majority of all voters that is reachable and not denied', () => {
   const three = ['a', 'b', 'c'];
   const seen = { voters: three, up: three };
   assert.equal(denialProblem(seen, ['c'], []), undefined);
@@ -51,13 +51,12 @@ test('voters are denied only when a majority of all voters answers without them 
   const pair = { voters: ['a', 'b'], up: ['a', 'b'] };
   assert.match(denialProblem(pair, ['b'], []) ?? '', /2 must answer/);
   assert.equal(denialProblem({ voters: three, up: ['a'] }, ['learner'], []), undefined);
-  // All of one call together, and what is in force although it still answers.
+  // Denials in one call add up, as do earlier denials of members that are still connected.
   assert.match(denialProblem(seen, ['b', 'c'], []) ?? '', /without them 1 would/);
   assert.match(denialProblem(seen, ['b'], ['c']) ?? '', /without it 1 would/);
   assert.equal(denialProblem(seen, ['c', 'learner'], ['c']), undefined);
 });
 
-// Whom denials would cut off, however they name them: by name, certificate or serial number.
 
 const names = ['n1', 'n2', 'n3'];
 const record: ClusterRecord = {
@@ -77,13 +76,13 @@ const view: LeaderView = {
 };
 const byName = (name: string): Deniable => ({ name, serial: '', issuer: '' });
 const bySerial = (serial: string): Deniable => ({ name: '', serial, issuer: '' });
-/** A certificate that nobody shows now, with a member's key. */
+/** A certificate with a member's key that is not in use on any connection. */
 const byKey = (name: string): Deniable => ({ ...bySerial('OTHER'), keyPin: `pin of ${name}` });
 const ways = [byName, byKey, (name: string) => bySerial(`SERIAL ${name}`)];
 const when = { reason: '', nowMs: 1 };
 const lost = { code: 'not_ready', message: /would lose the quorum/ };
 
-test('REV-01 two of three voters are not denied, in one call or one after the other, however each is named', () => {
+test('REV-01 two of three voters cannot be denied, together or in turn, by any identifier', () => {
   for (const second of ways) {
     for (const third of ways) {
       assert.throws(() => validateDenials(record, [second('n2'), third('n3')], view), {
@@ -92,7 +91,7 @@ test('REV-01 two of three voters are not denied, in one call or one after the ot
       });
       const denials = validateDenials(record, [second('n2')], view);
       const before = withDenied(record, denials, when);
-      // Its links are cut, as soon as this node comes to it.
+      // Its connections are closed by the next sweep.
       for (const up of second === byKey ? [['n1', 'n3']] : [names, ['n1', 'n3']]) {
         const seen = { ...view, voters: { voters: names, up } };
         assert.throws(() => validateDenials(before, [third('n3')], seen), lost);
@@ -102,21 +101,21 @@ test('REV-01 two of three voters are not denied, in one call or one after the ot
   }
 });
 
-test('a node does not deny itself, whether by its name, its certificate or its serial number', () => {
+test('a node cannot deny itself by name, certificate or serial number', () => {
   for (const way of ways) {
     assert.throws(() => validateDenials(record, [way('n1')], view), { code: 'bad_request' });
   }
   assert.doesNotThrow(() => validateDenials(record, [byKey('n4'), bySerial('A1')], view));
 });
 
-test("a serial number of another authority is no member's, and a member with a new certificate counts again", () => {
+test("a denial affects neither another CA's serial number nor a member's new certificate", () => {
   const foreign = { ...bySerial('SERIAL n1'), issuer: 'other ca' };
   assert.deepEqual(validateDenials(record, [foreign], view), [foreign]);
   const before = withDenied(record, validateDenials(record, [byKey('n2')], view), when);
   assert.doesNotThrow(() => validateDenials(before, [byName('n3')], view));
 });
 
-test("a denial of a member's certificate is recorded with its key pin, another one without any", () => {
+test("only a denial of a member's certificate stores a key pin", () => {
   const wanted = [bySerial('SERIAL n2'), byKey('n2'), byKey('n4'), byName('n2')];
   assert.deepEqual(validateDenials(record, wanted, view), [
     { ...bySerial('SERIAL n2'), keyPin: 'pin of n2' },

@@ -1,4 +1,4 @@
-// Asking members for members: over real transports, one question at a time, broken answers aside.
+// Requesting the member list from other voters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Members } from '#cluster/membership/members.ts';
@@ -25,7 +25,7 @@ const membersOf = (self: string, names: readonly string[]): Members => {
   return new Members(nodeNameFrom(self), records);
 };
 
-test('a node that slept asks the member it knows, and learns of the one that came meanwhile', async () => {
+test('a node that was down learns of a new member from a known one', async () => {
   const slept = membersOf('n1', ['n1', 'n2']);
   const awake = membersOf('n2', ['n1', 'n2', 'n3']);
   const isIntroduced = (name: string): boolean =>
@@ -45,7 +45,7 @@ test('a node that slept asks the member it knows, and learns of the one that cam
       ...still,
       onCall: (_from, method, _payload, reply) => {
         asked += 1;
-        // The first answer is garbage.
+        // The first response is malformed.
         if (asked === 1) reply(Buffer.from('ffff', 'hex'));
         else assert.ok(answering.answer(method, reply));
       },
@@ -74,11 +74,11 @@ test('a node that slept asks the member it knows, and learns of the one that cam
   }
 });
 
-test('who is asked also says where a member is by now; a member that is connected is not looked for', () => {
+test('the response updates the addresses of disconnected members only', () => {
   const awake = membersOf('n2', ['n1', 'n2', 'n3', 'n4']);
   const slept = membersOf('n1', ['n1', 'n2', 'n3', 'n4']);
   for (const name of ['n3', 'n4']) awake.setAddress(nodeNameFrom(name), `${name}.new:4002`);
-  /** Who is connected to the node, and what a call of it comes to. */
+  /** A transport with fixed connections and a fixed call handler. */
   const wired = (up: readonly string[], called?: Introductions) => () => ({
     isUp: (name: string) => up.includes(name),
     sweep: () => undefined,
@@ -98,7 +98,7 @@ test('who is asked also says where a member is by now; a member that is connecte
     transport: wired(['n2'], answering),
   }).ask();
   assert.equal(slept.addresses().get(nodeNameFrom('n3')), 'n3.new:4002');
-  // Not even the one that is asked reaches n4 where it once said to be.
+  // The responding node cannot reach n4 at its advertised address either.
   assert.equal(slept.addresses().get(nodeNameFrom('n4')), 'n4.lan:4002');
   assert.equal(told, 1);
 });

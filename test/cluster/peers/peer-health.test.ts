@@ -1,4 +1,4 @@
-// What a leader makes of the clocks and the databases of the other voters.
+// The leader's monitoring of the voters' clocks, databases and disks.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { transferTarget } from '#cluster/membership/step-down.ts';
@@ -15,11 +15,11 @@ interface Peer {
   stalledMs?: number;
   isFull?: boolean;
   isUp?: boolean;
-  /** How long its answer takes. */
+  /** The response time. */
   tripMs?: number;
 }
 
-/** Node n1 and its vitals, the leader of itself and these. */
+/** The leader n1 with the given peers. */
 const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
   const names = ['n1', ...Object.keys(peers)];
   const stalled = new Set<string>();
@@ -82,7 +82,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
       isUp,
       call: (to, method, _question, _deadlineMs, done) => {
         const { offsetMs = 0, stalledMs = 0, tripMs = 0 } = peers[to] ?? {};
-        // The other side's own answer, half way of the trip.
+        // The peer responds halfway through the round trip.
         const other = new PeerHealth({
           ...effects,
           self: to,
@@ -104,7 +104,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
       },
     },
   });
-  /** Asks, and a second later judges what came. */
+  /** Polls, then evaluates the responses a second later. */
   const look = (): void => {
     vitals.poll();
     state.nowMs += 1000;
@@ -113,7 +113,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
   return { vitals, state, look, raft, isUp };
 };
 
-test('clocks within two seconds of the median are no alarm, however long the answers take', () => {
+test('skew under two seconds raises no alarm, regardless of round-trip time', () => {
   const { look, state } = leaderOf({
     n2: { offsetMs: 1900, tripMs: 900 },
     n3: { offsetMs: -1900, tripMs: 10 },
@@ -122,7 +122,7 @@ test('clocks within two seconds of the median are no alarm, however long the ans
   assert.equal(state.alarm, '');
 });
 
-test('a clock that is off by more raises an alarm that names it, until it is right again', () => {
+test('larger skew raises an alarm that names the node, until it is corrected', () => {
   const n3 = { offsetMs: -7000 };
   const { look, state } = leaderOf({ n2: { offsetMs: 100 }, n3 });
   look();
@@ -133,7 +133,7 @@ test('a clock that is off by more raises an alarm that names it, until it is rig
   assert.equal(state.alarm, '');
 });
 
-test('a leader ten seconds ahead of the others gives its leadership away, one that is behind does not', () => {
+test('a leader ten seconds ahead steps down, but one that is behind does not', () => {
   const ahead = leaderOf({ n2: { offsetMs: -10_500 }, n3: { offsetMs: -10_400 } });
   ahead.look();
   assert.ok(ahead.state.givenUp > 0);
@@ -144,7 +144,7 @@ test('a leader ten seconds ahead of the others gives its leadership away, one th
   assert.match(behind.state.alarm, /the clock of n1 is about 60 s behind/);
 });
 
-test('less than a quorum of clocks, and clocks that were told long ago, say nothing', () => {
+test('stale readings and fewer than a quorum of readings are ignored', () => {
   const far = { offsetMs: 60_000 };
   const alone = leaderOf({ n2: far, n3: { ...far, isUp: false }, n4: { ...far, isUp: false } });
   alone.look();
@@ -159,7 +159,7 @@ test('less than a quorum of clocks, and clocks that were told long ago, say noth
   assert.equal(late.state.alarm, '');
 });
 
-test('who does not lead asks nobody and has no alarm of clocks', () => {
+test('a follower neither polls nor raises the clock alarm', () => {
   const { look, state, raft } = leaderOf({
     n2: { offsetMs: 9000 },
     n3: { offsetMs: 0 },
@@ -176,7 +176,7 @@ test('who does not lead asks nobody and has no alarm of clocks', () => {
   );
 });
 
-test('leadership goes to nobody whose database stood still for a second, and to who is wanted', () => {
+test('the transfer target is neither stalled nor excluded by the caller', () => {
   const n2: Peer = { offsetMs: 0, stalledMs: 1000 };
   const { look, raft, isUp } = leaderOf({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
   look();
@@ -194,12 +194,12 @@ test('leadership goes to nobody whose database stood still for a second, and to 
   );
 });
 
-test('every call between peers has a number of its own', () => {
+test('peer call numbers are unique', () => {
   const numbers = Object.values(peerCalls);
   assert.equal(new Set(numbers).size, numbers.length);
 });
 
-test('voters whose logs take nothing are named where no quorum is left without them', () => {
+test('voters with full disks are reported if the quorum depends on them', () => {
   const [n2, n3]: [Peer, Peer] = [{ offsetMs: 0, isFull: true }, { offsetMs: 0 }];
   const { look, state } = leaderOf({ n2, n3 });
   const seen = [{}, { isFull: true }, { isFull: false }, { isUp: false }].map((change) => {

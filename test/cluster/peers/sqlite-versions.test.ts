@@ -1,4 +1,4 @@
-// Which engines may be of one cluster.
+// Compatibility of SQLite engine fingerprints.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -21,7 +21,7 @@ const peer = (engine: string): PeerIdentity => ({
 
 const heard = { kind: 'admitted' } as const;
 
-test('another architecture or arithmetic is refused with both named, another version is not', () => {
+test('a different architecture or arithmetic is refused, but a different version is not', () => {
   const refusal = engineRefusal(own, own.replace('x64', 'arm64')) ?? '';
   assert.match(refusal, /arch arm64, this node's x64/);
   assert.match(engineRefusal(own, own.replace('cc', 'dd')) ?? '', /floats dd, this node's cc/);
@@ -29,13 +29,13 @@ test('another architecture or arithmetic is refused with both named, another ver
   assert.equal(engineRefusal(own, newer), undefined);
 });
 
-test('a node that says nothing of its engine, or in other words, is heard as before', () => {
+test('a peer with an empty or unrecognized fingerprint is admitted', () => {
   for (const engine of ['', 'something else', 'arch', '=', 'sqlite=3.53.0']) {
     assert.equal(engineRefusal(own, engine), undefined, engine);
   }
 });
 
-test('engines that differ are shown; a refusal for another reason stays what it is', () => {
+test('differing engines are listed and other refusals are preserved', () => {
   const engines = new Engines(own);
   assert.equal(engines.admit(peer(own), heard), heard);
   assert.deepEqual([...engines.others], []);

@@ -54,8 +54,8 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
     503,
     ['[+]certificate peer expired on 2026-12-27T00:00:00.000Z: renew it with stockade-certs renew'],
   ]);
-  const stranger = await send('GET', '/readyz');
-  assert.deepEqual([stranger.status, stranger.text], [503, 'not ready']);
+  const outsider = await send('GET', '/readyz');
+  assert.deepEqual([outsider.status, outsider.text], [503, 'not ready']);
 });
 
 

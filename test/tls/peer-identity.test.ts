@@ -23,8 +23,8 @@ const certificateOf = (changes: Changes = {}): X509Certificate =>
   new X509Certificate(issueHostile(changes).certificate);
 
 const reasonOf = (changes: Changes, expected = anyName): string => {
-  const judged = peerIdentityOf(certificateOf(changes), facts, expected);
-  return judged.kind === 'refused' ? judged.reason : judged.kind;
+  const checked = peerIdentityOf(certificateOf(changes), facts, expected);
+  return checked.kind === 'refused' ? checked.reason : checked.kind;
 };
 
 test('a node certificate yields its name, key pin and serial number', () => {
@@ -43,13 +43,13 @@ test('a node certificate yields its name, key pin and serial number', () => {
 
 test('an unverified or resumed handshake, or one without ALPN, is refused', () => {
   const certificate = certificateOf();
-  const judge = (changed: Partial<typeof facts> | { alpnProtocol: false }) =>
+  const evaluate = (changed: Partial<typeof facts> | { alpnProtocol: false }) =>
     peerIdentityOf(certificate, { ...facts, ...changed }, anyName);
-  assert.deepEqual(judge({ authorized: false }), { kind: 'refused', reason: 'not_authorized' });
-  assert.deepEqual(judge({ sessionReused: true }), { kind: 'refused', reason: 'session_reused' });
+  assert.deepEqual(evaluate({ authorized: false }), { kind: 'refused', reason: 'not_authorized' });
+  assert.deepEqual(evaluate({ sessionReused: true }), { kind: 'refused', reason: 'session_reused' });
   for (const alpnProtocol of [false, 'http/1.1', 'stockade-join/1'] as const) {
-    const judged = peerIdentityOf(certificate, { ...facts, alpnProtocol }, anyName);
-    assert.deepEqual(judged, { kind: 'refused', reason: 'wrong_protocol' });
+    const checked = peerIdentityOf(certificate, { ...facts, alpnProtocol }, anyName);
+    assert.deepEqual(checked, { kind: 'refused', reason: 'wrong_protocol' });
   }
   assert.deepEqual(peerIdentityOf(undefined, facts, anyName), {
     kind: 'refused',
@@ -74,8 +74,8 @@ test('TLS-27 a certificate with only host names, or for an unexpected node, is r
   assert.equal(reasonOf({ names: undefined }), 'not_one_uri');
   assert.equal(reasonOf({ names: namesOf(undefined) }), 'not_one_uri');
   const expected = { cluster, name: nodeNameFrom('n3') };
-  const judged = peerIdentityOf(certificateOf(), facts, expected);
-  assert.deepEqual(judged, { kind: 'refused', reason: 'other_name' });
+  const checked = peerIdentityOf(certificateOf(), facts, expected);
+  assert.deepEqual(checked, { kind: 'refused', reason: 'other_name' });
 });
 
 test('ID-02 a non-canonical identity URI is refused', () => {
@@ -103,17 +103,17 @@ test('ID-07 ID-09 users and nodes of other clusters are refused as peers', () =>
 });
 
 test('ID-08 only a user certificate of this cluster with clientAuth identifies a user', () => {
-  const judge = (changes: Changes, verdict = { authorized: true, sessionReused: false }) => {
-    const judged = userIdentityOf(certificateOf(changes), verdict, cluster);
-    return judged.kind === 'refused' ? judged.reason : judged.kind;
+  const evaluate = (changes: Changes, checkResult = { authorized: true, sessionReused: false }) => {
+    const checked = userIdentityOf(certificateOf(changes), checkResult, cluster);
+    return checked.kind === 'refused' ? checked.reason : checked.kind;
   };
   const ada = { names: urisOf(uriOf('ada', 'user')), purposes: [oidClientAuth] };
-  assert.equal(judge(ada), 'user');
-  assert.equal(judge(ada, { authorized: false, sessionReused: false }), 'not_authorized');
-  assert.equal(judge(ada, { authorized: true, sessionReused: true }), 'session_reused');
-  assert.equal(judge({ ...ada, purposes: [oidServerAuth] }), 'wrong_purpose');
-  assert.equal(judge({ ...ada, names: urisOf(uriOf('ada', 'user', other)) }), 'other_cluster');
-  assert.equal(judge({}), 'other_kind');
+  assert.equal(evaluate(ada), 'user');
+  assert.equal(evaluate(ada, { authorized: false, sessionReused: false }), 'not_authorized');
+  assert.equal(evaluate(ada, { authorized: true, sessionReused: true }), 'session_reused');
+  assert.equal(evaluate({ ...ada, purposes: [oidServerAuth] }), 'wrong_purpose');
+  assert.equal(evaluate({ ...ada, names: urisOf(uriOf('ada', 'user', other)) }), 'other_cluster');
+  assert.equal(evaluate({}), 'other_kind');
   const none = userIdentityOf(undefined, { authorized: false, sessionReused: false }, cluster);
   assert.deepEqual(none, { kind: 'none' });
 });

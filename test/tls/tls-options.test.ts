@@ -74,11 +74,11 @@ test('TLS-07 a client without a certificate is refused', async () => {
 });
 
 test('TLS-10 a client or a server with another protocol is refused', async () => {
-  const stranger = { ALPNProtocols: ['http/1.1'] };
+  const outsider = { ALPNProtocols: ['http/1.1'] };
   const alert = { kind: 'refused', code: 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL' };
   const ours = peerDialOptions(n2);
-  assert.deepEqual(await against(peerServerOptions(n1), { ...ours, ...stranger }), alert);
-  assert.deepEqual(await against({ ...peerServerOptions(n1), ...stranger }, ours), alert);
+  assert.deepEqual(await against(peerServerOptions(n1), { ...ours, ...outsider }), alert);
+  assert.deepEqual(await against({ ...peerServerOptions(n1), ...outsider }, ours), alert);
 });
 
 /** Connects, then offers the session of the first connection in a second one. */

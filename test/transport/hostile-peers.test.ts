@@ -14,7 +14,7 @@ import { dialAs, type FakePeer, helloOf, linkedAs } from './fake-peer.ts';
 import { append, heartbeat, materialOf, openNode, still, type TestNode, until } from './nodes.ts';
 
 /** The read contexts of the heartbeats that a node received. */
-const heard = ({ messages }: TestNode): readonly number[] =>
+const delivered = ({ messages }: TestNode): readonly number[] =>
   messages.flatMap((message) => (message.kind === 'heartbeat' ? [message.readContext] : []));
 
 /** The clock is frozen unless a test advances it, so a slow machine causes no timeouts. */
@@ -167,9 +167,9 @@ test('messages and calls on the wrong kind of connection close it', () =>
     const bulk = await linkedAs('n2', node, { connection: 'bulk' });
     bulk.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
     await cutOff(node, bulk, /heartbeat on a connection for bulk/);
-    const asking = await linkedAs('n2', node, { connection: 'heartbeat' });
-    asking.sendFrame(frameKind.call, encodeCall(1, 1, Buffer.from('x')));
-    await cutOff(node, asking, /a call on a heartbeat connection/);
+    const caller = await linkedAs('n2', node, { connection: 'heartbeat' });
+    caller.sendFrame(frameKind.call, encodeCall(1, 1, Buffer.from('x')));
+    await cutOff(node, caller, /a call on a heartbeat connection/);
   }));
 
 test('TLS-29 a frame truncated by a disconnect is not delivered', () =>
@@ -222,9 +222,9 @@ test('ID-03 data from a replaced connection or process is not delivered', () =>
     for (const [readContext, peer] of [first, second].entries()) await say(peer, 3 + readContext);
     await say(third, 5);
     await say(third, 6);
-    await until('it is heard again', () => heard(node).at(-1) === 6);
+    await until('it is heard again', () => delivered(node).at(-1) === 6);
     assert.deepEqual(
-      heard(node).filter((readContext) => readContext !== 2),
+      delivered(node).filter((readContext) => readContext !== 2),
       [5, 6],
     );
   }));

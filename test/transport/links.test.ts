@@ -170,8 +170,8 @@ test('REV-02 a sweep disconnects a peer that is no longer admitted, and it canno
     assert.equal(n1.transport.isUp(n2), false);
     assert.equal(n1.transport.isUp(n3), true);
     await until('it is told', () => other.links.some((line) => line.includes('denied')));
-    const told = n1.refused.length;
-    await until('it tries again in vain', () => n1.refused.length > told);
+    const reported = n1.refused.length;
+    await until('it tries again in vain', () => n1.refused.length > reported);
     other.transport.send([heartbeat('n2', 'n1')]);
     third.transport.send([heartbeat('n3', 'n1')]);
     await until('the third is heard', () => n1.messages.length > 0);
@@ -188,11 +188,11 @@ test('EXP-01 a connection outlives its certificate only by the grace period', as
   const [n1] = nodes;
   try {
     await connectAll(nodes);
-    const lifeMs = 366 * 1.1 * 86_400_000;
-    aheadMs = lifeMs / 2;
+    const lifetimeMs = 366 * 1.1 * 86_400_000;
+    aheadMs = lifetimeMs / 2;
     n1.transport.sweep();
     assert.equal(n1.transport.isUp(n2), true);
-    aheadMs = lifeMs + 25 * 3_600_000;
+    aheadMs = lifetimeMs + 25 * 3_600_000;
     n1.transport.sweep();
     assert.equal(n1.transport.isUp(n2), false);
     assert.ok(n1.refused.includes('certificate_expired'));
@@ -249,10 +249,10 @@ test('ROLL-01 a sweep closes only the connections whose CA is no longer trusted'
   const [n1] = nodes;
   try {
     await connectAll(nodes);
-    const told = [...n1.links];
+    const reported = [...n1.links];
     own = { ...own, ca: peerCa.certificate + next.certificate };
     n1.transport.sweep();
-    assert.deepEqual([n1.refused, n1.links], [[], told], 'neither end of the link was cut');
+    assert.deepEqual([n1.refused, n1.links], [[], reported], 'neither end of the link was cut');
     assert.equal(n1.transport.isUp(n2), true);
     own = { ...own, ca: next.certificate };
     n1.transport.sweep();

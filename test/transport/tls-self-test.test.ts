@@ -57,25 +57,25 @@ test('the real peer port rejects every probe', async () => {
 
 test('TLS-07 rejected probes are distinguished from a concurrent unauthenticated client', async () => {
   const probes = new ProbeTracker();
-  const strangers: string[] = [];
+  const outsiders: string[] = [];
   const node = await openNode('n1', {
     onRefused: (from, reason) => {
-      if (!probes.isRefusalOf(from)) strangers.push(`${from} ${reason}`);
+      if (!probes.isRefusalOf(from)) outsiders.push(`${from} ${reason}`);
     },
   });
   try {
     const { port } = node.transport;
-    const stranger = connect(port, '127.0.0.1');
-    stranger.on('error', () => undefined);
-    await once(stranger, 'connect');
-    const from = `${stranger.localAddress}:${stranger.localPort}`;
-    stranger.write('GET / HTTP/1.1\r\n\r\n');
+    const outsider = connect(port, '127.0.0.1');
+    outsider.on('error', () => undefined);
+    await once(outsider, 'connect');
+    const from = `${outsider.localAddress}:${outsider.localPort}`;
+    outsider.write('GET / HTTP/1.1\r\n\r\n');
     const probed = await prove(port, patientMs, probes);
     await probes.drain();
-    await until('the stranger is told', () => strangers.length > 0);
+    await until('the stranger is told', () => outsiders.length > 0);
     assert.deepEqual(notRefused(probed), []);
-    assert.equal(strangers.length, 1, strangers.join());
-    assert.ok(strangers[0]?.startsWith(from), 'with its address');
+    assert.equal(outsiders.length, 1, outsiders.join());
+    assert.ok(outsiders[0]?.startsWith(from), 'with its address');
     assert.equal(probes.isRefusalOf(from), false, 'nobody is excused afterwards');
   } finally {
     await node.transport.close();

@@ -147,16 +147,16 @@ test('TLS-01 plaintext input closes the connection without application data', ()
     ];
     for (const noise of noises) {
       const socket = connectPlain(node.transport.port, '127.0.0.1');
-      const answer: Buffer[] = [];
+      const response: Buffer[] = [];
       let closed = false;
-      socket.on('data', (bytes) => answer.push(bytes));
+      socket.on('data', (bytes) => response.push(bytes));
       socket.on('error', () => undefined);
       socket.on('close', () => {
         closed = true;
       });
       socket.write(noise);
       await until('the close', () => closed);
-      const bytes = Buffer.concat(answer);
+      const bytes = Buffer.concat(response);
       assert.ok(bytes.length === 0 || (bytes[0] === 21 && bytes.length === 7), 'an alert at most');
     }
     await until('all are told', () => node.refused.length === noises.length);
@@ -209,13 +209,13 @@ async function dialledBy(
   reason: string,
   protocols: readonly string[] = ['stockade-peer/1'],
 ): Promise<void> {
-  let heard = 0;
+  let delivered = 0;
   // The server must not time out by itself on a slow machine.
   const patient = { handshakeTimeout: 120_000, rejectUnauthorized: false };
   const options = { ...peerServerOptions(material), ...patient };
   const server = createServer({ ...options, ALPNProtocols: protocols }, (socket) => {
     socket.on('data', (bytes) => {
-      heard += bytes.length;
+      delivered += bytes.length;
     });
     socket.on('error', () => undefined);
   });
@@ -226,7 +226,7 @@ async function dialledBy(
     node.transport.setPeers(new Map([[n2, `127.0.0.1:${port}`]]));
     await until('a reason', () => node.links.length > 0);
     assert.deepEqual(node.links, [`n2 down: ${reason}`]);
-    assert.equal(heard, 0);
+    assert.equal(delivered, 0);
   } finally {
     server.close();
   }
@@ -234,11 +234,11 @@ async function dialledBy(
 
 test('TLS-01 a server without TLS is rejected', async () => {
   const node = await openNode('n1');
-  const heard: Buffer[] = [];
+  const delivered: Buffer[] = [];
   const server = createPlain((socket) => {
     socket.on('error', () => undefined);
     socket.once('data', (bytes) => {
-      heard.push(bytes);
+      delivered.push(bytes);
       socket.write('HTTP/1.1 400 Bad Request\r\n\r\n');
     });
   });
@@ -247,7 +247,7 @@ test('TLS-01 a server without TLS is rejected', async () => {
   try {
     node.transport.setPeers(new Map([[n2, `127.0.0.1:${port}`]]));
     await until('a reason', () => node.links.length > 0);
-    assert.ok(heard.length > 0 && heard.every((bytes) => bytes[0] === 22));
+    assert.ok(delivered.length > 0 && delivered.every((bytes) => bytes[0] === 22));
   } finally {
     await node.transport.close();
     server.close();

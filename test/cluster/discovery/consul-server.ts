@@ -16,7 +16,7 @@ const textOf = async (request: IncomingMessage): Promise<string> => {
 };
 
 export class ConsulServer {
-  readonly #server = createServer((request, response) => void this.#answer(request, response));
+  readonly #server = createServer((request, response) => void this.#respond(request, response));
   readonly #sessions = new Map<string, { readonly ttl: string; readonly behavior: string }>();
   readonly keys = new Map<string, Kept>();
   readonly token: string;
@@ -61,7 +61,7 @@ export class ConsulServer {
     for (const [key, kept] of this.keys) if (kept.session === id) this.keys.delete(key);
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const body = await textOf(request);
     const url = new URL(request.url ?? '/', 'http://consul');
     const refuse = (status: number, why: string): void => {

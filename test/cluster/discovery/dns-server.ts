@@ -46,7 +46,7 @@ const dataFor = ({ a, aaaa, srv }: Zone, name: string, type: number): readonly B
   }
 };
 
-const answerTo = (message: Buffer, zone: Zone): Buffer => {
+const responseTo = (message: Buffer, zone: Zone): Buffer => {
   const { name, type, end } = questionOf(message);
   const records = dataFor(zone, name, type);
   const known = [zone.a, zone.aaaa, zone.srv].some((part) => part?.[name] !== undefined);
@@ -55,7 +55,7 @@ const answerTo = (message: Buffer, zone: Zone): Buffer => {
   head.writeUInt16BE(0x8400 | (known ? 0 : 3), 2);
   head.writeUInt16BE(1, 4);
   head.writeUInt16BE(records.length, 6);
-  const answers = records.map((data) => {
+  const responses = records.map((data) => {
     const fixed = Buffer.alloc(12);
     fixed.writeUInt16BE(0xc00c, 0);
     fixed.writeUInt16BE(type, 2);
@@ -63,7 +63,7 @@ const answerTo = (message: Buffer, zone: Zone): Buffer => {
     fixed.writeUInt16BE(data.length, 10);
     return Buffer.concat([fixed, data]);
   });
-  return Buffer.concat([head, message.subarray(12, end), ...answers]);
+  return Buffer.concat([head, message.subarray(12, end), ...responses]);
 };
 
 /** A running server. `zone` may be replaced. */
@@ -74,7 +74,7 @@ export class DnsServer {
   private constructor(zone: Zone) {
     this.zone = zone;
     this.#socket.on('message', (message, from) => {
-      this.#socket.send(answerTo(message, this.zone), from.port, from.address);
+      this.#socket.send(responseTo(message, this.zone), from.port, from.address);
     });
   }
 

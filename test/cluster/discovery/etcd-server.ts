@@ -58,7 +58,7 @@ export class EtcdServer {
     ];
     const child = spawn(program, words, { stdio: 'ignore', env: { PATH: '/usr/bin:/bin' } });
     const etcd = new EtcdServer(directory, url, ca, child);
-    await eventually('etcd answers', () => etcd.#answers());
+    await eventually('etcd answers', () => etcd.#responds());
     return etcd;
   }
 
@@ -69,7 +69,7 @@ export class EtcdServer {
     rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  #answers(): Promise<boolean> {
+  #responds(): Promise<boolean> {
     const ca = readFileSync(this.caFile);
     return new Promise((resolve) => {
       const probe = request(`${this.endpoint}/health`, { ca, timeout: 2000 }, (response) => {

@@ -34,7 +34,7 @@ const own = {
 };
 
 let listener: JoinListener;
-let asked = 0;
+let requested = 0;
 
 before(async () => {
   listener = await openJoinListener({
@@ -42,7 +42,7 @@ before(async () => {
     port: 0,
     material: () => material,
     admit: () => {
-      asked += 1;
+      requested += 1;
       return Promise.reject(new CodedError('permission_denied', 'nobody is let in here'));
     },
     onRefused: () => undefined,
@@ -51,30 +51,30 @@ before(async () => {
 after(() => listener.close());
 
 /** Reads until the connection closes. */
-const heard = (socket: Socket, said: Uint8Array = Buffer.alloc(0)): Promise<Buffer> =>
+const delivered = (socket: Socket, output: Uint8Array = Buffer.alloc(0)): Promise<Buffer> =>
   new Promise((resolve) => {
     const chunks: Buffer[] = [];
     socket.on('data', (chunk) => chunks.push(chunk));
     socket.on('error', () => undefined);
     socket.on('close', () => resolve(Buffer.concat(chunks)));
-    socket.write(said);
+    socket.write(output);
   });
 
 const place = () => ({ host: '127.0.0.1', port: listener.port });
 
-const dial = (options: ConnectionOptions, said?: Uint8Array): Promise<Buffer> =>
-  heard(connect({ ...options, ...place() }), said);
+const dial = (options: ConnectionOptions, output?: Uint8Array): Promise<Buffer> =>
+  delivered(connect({ ...options, ...place() }), output);
 
 test('a client without a certificate receives only the CA and never reaches admission', async () => {
   const bytes = await dial(joinFetchOptions(), frameOf(joinFrame.request, Buffer.from('0801')));
   assert.equal(bytes[4], joinFrame.offer);
   const offer = decodeOffer(bytes.subarray(5));
   assert.deepEqual(offer, { kind: 'ok', value: authority.certificate });
-  assert.equal(asked, 0);
+  assert.equal(requested, 0);
 });
 
 test('LST-01 TLS-01 TLS-03 TLS-09 plain TCP, TLS 1.2 and a wrong or missing ALPN protocol receive no application data', async () => {
-  const plain = await heard(connectPlain(place()), Buffer.from('GET / HTTP/1.1\r\n\r\n'));
+  const plain = await delivered(connectPlain(place()), Buffer.from('GET / HTTP/1.1\r\n\r\n'));
   // At most a TLS alert.
   assert.ok(plain.length === 0 || plain[0] === 21);
   for (const wrong of [
@@ -86,20 +86,20 @@ test('LST-01 TLS-01 TLS-03 TLS-09 plain TCP, TLS 1.2 and a wrong or missing ALPN
     const options = { ...joinDialOptions(own), ...wrong } as ConnectionOptions;
     assert.equal((await dial(options)).length, 0, JSON.stringify(wrong));
   }
-  assert.equal(asked, 0);
+  assert.equal(requested, 0);
 });
 
 test('FRM-01 FRM-05 an oversized, unexpected or malformed frame closes the connection before admission', async () => {
   const tooLarge = Buffer.alloc(4);
   tooLarge.writeUInt32LE(joinRequestBytesMax + 1);
-  for (const said of [
+  for (const output of [
     tooLarge,
     frameOf(joinFrame.response, Buffer.from('0801', 'hex')),
     frameOf(joinFrame.request, Buffer.from('garbage')),
   ]) {
-    assert.equal((await dial(joinDialOptions(own), said)).length, 0);
+    assert.equal((await dial(joinDialOptions(own), output)).length, 0);
   }
-  assert.equal(asked, 0);
+  assert.equal(requested, 0);
 });
 
 test('a second request on the same connection is ignored', async () => {
@@ -107,7 +107,7 @@ test('a second request on the same connection is ignored', async () => {
   const bytes = await dial(joinDialOptions(own), Buffer.concat([request, request]));
   assert.equal(bytes[4], joinFrame.refusal);
   assert.equal(bytes.readUInt32LE(0) + 4, bytes.length);
-  assert.equal(asked, 1);
+  assert.equal(requested, 1);
 });
 
 test('JOIN-01 the reachability check passes only at the address that serves the probe', async (t) => {

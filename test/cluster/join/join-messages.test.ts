@@ -43,7 +43,7 @@ test('join messages match join.proto and round-trip', () => {
   assert.deepEqual(encodeRequest(request), Buffer.from(toBinary(JoinRequestSchema, asRequest)));
   assert.deepEqual(decodeRequest(encodeRequest(request)), { kind: 'ok', value: request });
 
-  const answer = {
+  const response = {
     peerCertificate: 'a',
     peerCa: 'b',
     httpsCertificate: 'c',
@@ -53,10 +53,10 @@ test('join messages match join.proto and round-trip', () => {
   };
   const asResponse = create(JoinResponseSchema, {
     format: 1,
-    ...answer,
+    ...response,
   });
-  assert.deepEqual(encodeResponse(answer), Buffer.from(toBinary(JoinResponseSchema, asResponse)));
-  assert.deepEqual(decodeResponse(encodeResponse(answer)), { kind: 'ok', value: answer });
+  assert.deepEqual(encodeResponse(response), Buffer.from(toBinary(JoinResponseSchema, asResponse)));
+  assert.deepEqual(decodeResponse(encodeResponse(response)), { kind: 'ok', value: response });
 
   const refusal = { code: 'unreachable', message: 'no', hint: 'try' };
   const asRefusal = create(JoinRefusalSchema, { format: 1, ...refusal });

@@ -8,14 +8,14 @@ import { nodeId } from '#raft/types.ts';
 
 const self = nodeNameFrom('n1');
 
-/** A node that learns of a leader only on poll number `heardAt`. */
-const leadershipOf = (heardAt: number) => {
+/** A node that learns of a leader only on poll number `knownAt`. */
+const leadershipOf = (knownAt: number) => {
   let looks = 0;
   let nowMs = 0;
   const raft = {
     get softState() {
       looks += 1;
-      return { role: 'follower', ...(looks >= heardAt ? { leader: nodeId('n2') } : {}) };
+      return { role: 'follower', ...(looks >= knownAt ? { leader: nodeId('n2') } : {}) };
     },
   };
   const context = {
@@ -39,22 +39,22 @@ test('resigning fails with no_leader if no node takes over in time', async () =>
 });
 
 test("a peer's request for leadership goes through stepDown, which may refuse it", () => {
-  const asked: string[] = [];
-  const told: unknown[] = [];
+  const requested: string[] = [];
+  const reported: unknown[] = [];
   const context = {
     self,
     stepDown: (to: string, waitMs: number) => {
-      asked.push(`${to} ${waitMs}`);
+      requested.push(`${to} ${waitMs}`);
       return Promise.resolve({ kind: 'refused', code: 'not_ready', message: 'it lags' });
     },
-    log: { info: (line: unknown) => told.push(line) },
+    log: { info: (line: unknown) => reported.push(line) },
   };
   const leadership = new Leadership(context as unknown as LeadershipContext);
   let replied = false;
   assert.ok(
-    leadership.answer(nodeNameFrom('n2'), peerCalls.handOver, Buffer.alloc(0), () => {
+    leadership.handleCall(nodeNameFrom('n2'), peerCalls.handOver, Buffer.alloc(0), () => {
       replied = true;
     }),
   );
-  assert.deepEqual([asked, replied, told], [['n2 0'], true, []]);
+  assert.deepEqual([requested, replied, reported], [['n2 0'], true, []]);
 });

@@ -32,42 +32,42 @@ test('a node that was down learns of a new member from a known one', async () =>
     slept.roleOf({ name: nodeNameFrom(name), keyPin: 'key' }) === 'voter';
   let nowMs = 0;
   const base = { monotonicMs: () => nowMs, onAddressChanged: () => undefined };
-  const answering = new Introductions({
+  const responder = new Introductions({
     ...base,
     self: nodeNameFrom('n2'),
     members: awake,
     transport: () => undefined,
   });
-  let asked = 0;
+  let requested = 0;
   const nodes = [
     await openNode('n1', still),
     await openNode('n2', {
       ...still,
       onCall: (_from, method, _payload, reply) => {
-        asked += 1;
+        requested += 1;
         // The first response is malformed.
-        if (asked === 1) reply(Buffer.from('ffff', 'hex'));
-        else assert.ok(answering.answer(method, reply));
+        if (requested === 1) reply(Buffer.from('ffff', 'hex'));
+        else assert.ok(responder.handleCall(method, reply));
       },
     }),
   ] as const;
   try {
     await connectAll(nodes);
-    const asking = new Introductions({
+    const caller = new Introductions({
       ...base,
       self: nodeNameFrom('n1'),
       members: slept,
       transport: () => nodes[0].transport,
     });
-    assert.deepEqual(asking.known, ['n2']);
-    asking.ask();
-    asking.ask();
-    await until('it is asked', () => asked === 1);
+    assert.deepEqual(caller.known, ['n2']);
+    caller.refresh();
+    caller.refresh();
+    await until('it is asked', () => requested === 1);
     assert.equal(isIntroduced('n3'), false);
     nowMs += 1000;
-    asking.ask();
+    caller.refresh();
     await until('n3 is introduced', () => isIntroduced('n3'));
-    assert.equal(asked, 2, 'two questions in one breath are one');
+    assert.equal(requested, 2, 'two questions in one breath are one');
     assert.equal(isIntroduced('n7'), false);
   } finally {
     await closeAll(nodes);
@@ -83,22 +83,22 @@ test('the response updates the addresses of disconnected members only', () => {
     isUp: (name: string) => up.includes(name),
     sweep: () => undefined,
     call: (...[, method, , , done]: Parameters<Transport['call']>) => {
-      called?.answer(method, (payload) => done({ kind: 'reply', payload: Buffer.from(payload) }));
+      called?.handleCall(method, (payload) => done({ kind: 'reply', payload: Buffer.from(payload) }));
     },
   });
-  let told = 0;
-  const base = { monotonicMs: () => 0, onAddressChanged: () => (told += 1) };
+  let reported = 0;
+  const base = { monotonicMs: () => 0, onAddressChanged: () => (reported += 1) };
   const self = nodeNameFrom('n2');
   const transport = wired(['n1', 'n3']);
-  const answering = new Introductions({ ...base, self, members: awake, transport });
+  const responder = new Introductions({ ...base, self, members: awake, transport });
   new Introductions({
     ...base,
     self: nodeNameFrom('n1'),
     members: slept,
-    transport: wired(['n2'], answering),
-  }).ask();
+    transport: wired(['n2'], responder),
+  }).refresh();
   assert.equal(slept.addresses().get(nodeNameFrom('n3')), 'n3.new:4002');
   // The responding node cannot reach n4 at its advertised address either.
   assert.equal(slept.addresses().get(nodeNameFrom('n4')), 'n4.lan:4002');
-  assert.equal(told, 1);
+  assert.equal(reported, 1);
 });

@@ -73,7 +73,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     },
   };
   const isUp = (name: NodeName): boolean => peers[name]?.isUp !== false;
-  const vitals: PeerHealth = new PeerHealth({
+  const health: PeerHealth = new PeerHealth({
     ...effects,
     self: nodeNameFrom('n1'),
     raft,
@@ -95,7 +95,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
         state.nowMs += tripMs / 2;
         let payload = Buffer.alloc(0);
         assert.ok(
-          other.answer(method, (bytes) => {
+          other.handleCall(method, (bytes) => {
             payload = Buffer.from(bytes);
           }),
         );
@@ -106,11 +106,11 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
   });
   /** Polls, then evaluates the responses a second later. */
   const look = (): void => {
-    vitals.poll();
+    health.poll();
     state.nowMs += 1000;
-    vitals.poll();
+    health.poll();
   };
-  return { vitals, state, look, raft, isUp };
+  return { health, state, look, raft, isUp };
 };
 
 test('skew under two seconds raises no alarm, regardless of round-trip time', () => {
@@ -151,11 +151,11 @@ test('stale readings and fewer than a quorum of readings are ignored', () => {
   assert.equal(alone.state.alarm, '');
   const peers = { n2: { ...far, isUp: true }, n3: { ...far, isUp: true } };
   const late = leaderOf(peers);
-  late.vitals.poll();
+  late.health.poll();
   peers.n2.isUp = false;
   peers.n3.isUp = false;
   late.state.nowMs += 5001;
-  late.vitals.poll();
+  late.health.poll();
   assert.equal(late.state.alarm, '');
 });
 

@@ -9,30 +9,30 @@ const self = nodeNameFrom('n1');
 const [a, b, c] = [nodeNameFrom('a'), nodeNameFrom('b'), nodeNameFrom('c')];
 
 test('a node believes its removal when a majority of the other voters report it', () => {
-  const word = new RemovalNotices(self, () => 3);
+  const notices = new RemovalNotices(self, () => 3);
   const reason = `${removedMessage(self)}; advice`;
-  word.refused(a, reason);
-  word.refused(a, reason);
-  word.refused(b, 'certificate_expired');
-  assert.equal(word.removed, false);
-  word.accepted(a);
-  word.refused(b, reason);
-  assert.deepEqual([word.removed, word.shouldTick(false)], [false, true]);
-  word.refused(c, reason);
-  assert.deepEqual([word.removed, word.leftBehind], [true, false]);
-  assert.equal(word.shouldTick(false), false, 'it does not campaign');
-  assert.equal(word.shouldTick(true), true, 'a leader notices the loss of its quorum');
+  notices.refused(a, reason);
+  notices.refused(a, reason);
+  notices.refused(b, 'certificate_expired');
+  assert.equal(notices.removed, false);
+  notices.accepted(a);
+  notices.refused(b, reason);
+  assert.deepEqual([notices.removed, notices.shouldTick(false)], [false, true]);
+  notices.refused(c, reason);
+  assert.deepEqual([notices.removed, notices.leftBehind], [true, false]);
+  assert.equal(notices.shouldTick(false), false, 'it does not campaign');
+  assert.equal(notices.shouldTick(true), true, 'a leader notices the loss of its quorum');
 });
 
 test('a refusal that names another node is ignored', () => {
-  const word = new RemovalNotices(self, () => 1);
-  word.refused(a, removedMessage(nodeNameFrom('n10')));
-  word.refused(a, recoveredMessage(nodeNameFrom('n10')));
-  assert.equal(word.removed, false);
+  const notices = new RemovalNotices(self, () => 1);
+  notices.refused(a, removedMessage(nodeNameFrom('n10')));
+  notices.refused(a, recoveredMessage(nodeNameFrom('n10')));
+  assert.equal(notices.removed, false);
 });
 
 test('one voter is enough to report a recovery without this node', () => {
-  const word = new RemovalNotices(self, () => 2);
-  word.refused(a, recoveredMessage(self));
-  assert.deepEqual([word.removed, word.leftBehind], [true, true]);
+  const notices = new RemovalNotices(self, () => 2);
+  notices.refused(a, recoveredMessage(self));
+  assert.deepEqual([notices.removed, notices.leftBehind], [true, true]);
 });

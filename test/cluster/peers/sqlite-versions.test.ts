@@ -19,7 +19,7 @@ const peer = (engine: string): PeerIdentity => ({
   address: '',
 });
 
-const heard = { kind: 'admitted' } as const;
+const delivered = { kind: 'admitted' } as const;
 
 test('a different architecture or arithmetic is refused, but a different version is not', () => {
   const refusal = engineRefusal(own, own.replace('x64', 'arm64')) ?? '';
@@ -37,12 +37,12 @@ test('a peer with an empty or unrecognized fingerprint is admitted', () => {
 
 test('differing engines are listed and other refusals are preserved', () => {
   const engines = new Engines(own);
-  assert.equal(engines.admit(peer(own), heard), heard);
+  assert.equal(engines.admit(peer(own), delivered), delivered);
   assert.deepEqual([...engines.others], []);
   const newer = own.replace('3.54.1', '3.55.0');
-  assert.equal(engines.admit(peer(newer), heard), heard);
+  assert.equal(engines.admit(peer(newer), delivered), delivered);
   assert.deepEqual([...engines.others], [['n2', newer]]);
   const refused = { kind: 'refused', reason: 'removed' } as const;
   assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), refused), refused);
-  assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), heard).kind, 'refused');
+  assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), delivered).kind, 'refused');
 });

@@ -159,16 +159,6 @@ export interface Exception {
 /** Each must be in use: one that no file needs any more fails the test. */
 export const exceptions: readonly Exception[] = [
   {
-    file: 'src/cluster/join/admission.ts',
-    module: '#server/admin/admin-rpc.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/cluster/peers/forwarded-writes.ts',
-    module: '#http/error-response.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
     file: 'src/config/cdc-config.ts',
     module: '#cdc/webhook-settings.ts',
     reason: 'declared in a higher layer',

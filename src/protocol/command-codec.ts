@@ -151,7 +151,7 @@ const renderMax = 255;
 
 /** Rejects an invalid key, digest or render flags. */
 const checkIdempotency = ({ key, digest, render }: Idempotency): void => {
-  if (!isIdempotencyKey(key)) throw malformedMessage('a key of other than printable characters');
+  if (!isIdempotencyKey(key)) throw malformedMessage('an invalid idempotency key');
   if (digest.length !== digestBytes) throw malformedMessage(`a digest of ${digest.length} bytes`);
   if (render > renderMax) throw malformedMessage(`render ${render}`);
 };
@@ -189,7 +189,7 @@ const seedBytes = 16;
 
 /** Rejects an invalid transaction ID or seed. */
 const checkInteractive = ({ id, seed }: Interactive): void => {
-  if (!isTransactionId(id)) throw malformedMessage('an id that names no transaction');
+  if (!isTransactionId(id)) throw malformedMessage('an invalid transaction ID');
   if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
 };
 

@@ -137,11 +137,11 @@ export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
 };
 
 const checkKey = (key: string): void => {
-  if (!isIdempotencyKey(key)) throw malformedMessage('a key of other than printable characters');
+  if (!isIdempotencyKey(key)) throw malformedMessage('an invalid idempotency key');
 };
 
 const checkTransaction = (id: string): void => {
-  if (id !== '' && !isTransactionId(id)) throw malformedMessage('an id that names no transaction');
+  if (id !== '' && !isTransactionId(id)) throw malformedMessage('an invalid transaction ID');
 };
 
 /**
@@ -324,6 +324,7 @@ export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
     }
   }
   if (status < statusMin || status > statusMax) throw malformedMessage(`status ${status}`);
-  if (!headerLine.test(warning)) throw malformedMessage('a warning that is no line of a header');
+  if (!headerLine.test(warning))
+    throw malformedMessage('a warning that is not a valid header value');
   return { status, json, error, raftIndex, servedBy, microseconds, warning };
 };

@@ -127,7 +127,7 @@ const readValue = (reader: WireReader, before?: Value): Value => {
     }
   }
   reader.leave(outer);
-  if (value === undefined) throw malformedMessage('a parameter of no known kind');
+  if (value === undefined) throw malformedMessage('a parameter of unknown kind');
   return value;
 };
 

@@ -18,7 +18,7 @@ const shortTextMax = 42;
 
 /** The error for malformed input. */
 export const malformedMessage = (why: string): CodedError =>
-  new CodedError('bad_request', `broken message: ${why}`);
+  new CodedError('bad_request', `malformed message: ${why}`);
 
 /** The tag of a field, as `WireReader.tag` returns it. */
 export const tagOf = (field: number, type: number): number => field * 8 + type;

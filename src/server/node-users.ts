@@ -22,14 +22,14 @@ import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import type { Channel } from '#ipc/channel.ts';
 import {
   adminGetUsers,
   adminSetUsers,
   replicatedUsersMarker,
   type UsersChange,
   type UsersChanged,
-} from '#server/admin/admin-rpc.ts';
+} from '#ipc/admin-rpc.ts';
+import type { Channel } from '#ipc/channel.ts';
 import type { Audited } from '#server/admin/audited.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { recordAudit, reloadAuthFile } from '#server/api/node-rpc.ts';

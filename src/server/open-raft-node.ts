@@ -85,12 +85,12 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         policy: gate,
         onIntroduction: (socket, proved) => {
           if (addressRefresh === undefined) socket.destroy();
-          else addressRefresh.answer(socket, proved);
+          else addressRefresh.respond(socket, proved);
         },
         onMessages: (_from, messages) => node?.onMessages(messages),
         onCall: (from, method, payload, reply) => {
-          if (introductions.answer(method, reply)) return;
-          if (changes?.answer(from, method, payload, reply) === true) return;
+          if (introductions.handleCall(method, reply)) return;
+          if (changes?.handleCall(from, method, payload, reply) === true) return;
           if (node === undefined) reply('declined');
           else node.onCall(from, method, payload, reply);
         },
@@ -127,7 +127,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         random: effects.random,
         members,
         isUp: (name) => opened.membership.isUp(name),
-        ask: () => introductions.ask(),
+        requestAddresses: () => introductions.refresh(),
         onAddressChanged: () => node?.setPeersLater(),
       });
       const parts = {

@@ -11,8 +11,7 @@ import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import type { MembershipMaintenance } from '#cluster/membership/membership-maintenance.ts';
 import { type HandOver, handOver, stepDown } from '#cluster/membership/step-down.ts';
-import { ForwardedWrites } from '#cluster/peers/forwarded-writes.ts';
-import { answerPeer, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
+import { handlePeerCall, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { healthPollIntervalMs, PeerHealth } from '#cluster/peers/peer-health.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
@@ -47,6 +46,7 @@ import { newestTimeMs } from '#replication/raft-start.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
+import { ForwardedWrites } from '#server/api/forwarded-writes.ts';
 import type { StepDownRequest, ViewPush } from '#server/api/node-rpc.ts';
 import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { Quota } from '#server/disk/disk-space.ts';
@@ -450,12 +450,12 @@ export class RaftNode {
       reply(Buffer.from(this.#users.digest));
       return;
     }
-    if (this.peerHealth.answer(method, reply)) return;
+    if (this.peerHealth.handleCall(method, reply)) return;
     if (this.tasks.answer(from, method, payload, reply)) return;
     const refusal =
       method === peerCalls.forward ? this.#forwarded?.check(from, payload) : undefined;
     if (refusal !== undefined) reply(refusal);
-    else answerPeer(this.peerCallsContext, this.apiServers, method, payload, reply);
+    else handlePeerCall(this.peerCallsContext, this.apiServers, method, payload, reply);
   }
 
   /** Why the node accepts no write now, if so. `frees`: the write can only free space. */

@@ -61,7 +61,6 @@ export const loadHttpsMaterial = (
   return material;
 };
 
-
 /** This node's identity according to its configuration and data directory. */
 export interface ExpectedNode {
   readonly cluster: ClusterId;
@@ -93,7 +92,7 @@ const certificatesIn = (pem: string, what: string, max: number): readonly X509Ce
     try {
       return new X509Certificate(block);
     } catch (cause) {
-      throw invalid(`${what} cannot be read`, 'Copy the file again from where it was made.', cause);
+      throw invalid(`${what} cannot be read`, 'Copy the original file again.', cause);
     }
   });
 };
@@ -150,7 +149,7 @@ const requireChain = (
   const last = chain.at(-1);
   if (broken === -1 && last && authorities.some((authority) => isIssuedBy(last, authority))) return;
   throw invalid(
-    `${what} does not lead to the authority that this node trusts`,
+    `${what} does not chain to a trusted CA`,
     'Use the CA file of the issuer. Put intermediate certificates after the leaf in the certificate file.',
   );
 };
@@ -187,7 +186,10 @@ const checkedAuthorities = (
     requireDates(authority, what, nowMs);
     requireStrength(authority, what);
     if (!authority.ca) {
-      throw invalid(`${what} contains a certificate that is not a CA`, 'Name the CA file there.');
+      throw invalid(
+        `${what} contains a certificate that is not a CA`,
+        'Configure the path of the CA certificate instead.',
+      );
     }
   }
   return authorities;
@@ -237,7 +239,7 @@ export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void
   }
   if (leaf.subjectAltName === undefined) {
     throw invalid(
-      'the HTTPS certificate names no host',
+      'the HTTPS certificate has no host names',
       'Clients compare the host with its subject alternative names: make it with `--host`.',
     );
   }

@@ -78,7 +78,7 @@ export class MaterialWatch<M> {
     if (reload.kind === 'kept') this.#logError(reload.error);
     else this.#lastError = '';
     if (reload.kind === 'reloaded') {
-      log.info({ certificate: what }, 'certificate files changed and are in use');
+      log.info({ certificate: what }, 'reloaded the changed certificate files');
       onReloaded(before, material.current());
     }
     return reload;

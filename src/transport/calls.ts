@@ -103,7 +103,7 @@ export const encodeReply = (id: number, outcome: ReplyOutcome, payload: Uint8Arr
   encodeProto(ReplySchema, { id: BigInt(id), outcome: outcomes.indexOf(outcome), payload });
 
 const idOf = (id: bigint): number => {
-  if (id === 0n) throw broken('a call without a number');
+  if (id === 0n) throw broken('a call without an ID');
   return Number(id);
 };
 

@@ -13,7 +13,7 @@ import { handshakeTimeoutMs } from '#limits.ts';
 /** With Node's default of 511, the kernel would drop expected clients during a flood. */
 export const listenBacklog = 4096;
 export const silentConnectionsMax = 1024;
-/** Per lane. A full queue drains within the timeout of a dialling node. */
+/** Per lane. A full queue drains within the timeout of a dialing node. */
 export const waitingHandshakesMax = 256;
 export const authenticatingMax = 64;
 /** Per lane: 100 handshakes a second, about a quarter of a core. */

@@ -93,7 +93,7 @@ export interface HelloContext {
   readonly cluster: ClusterId;
   readonly self: NodeName;
   readonly proved: AuthenticatedNode;
-  /** What the connection was dialled for; undefined on the accepting side. */
+  /** What the connection was dialed for; undefined on the accepting side. */
   readonly dialedFor: ConnectionKind | undefined;
   readonly admit: (peer: PeerIdentity) => Admission;
 }

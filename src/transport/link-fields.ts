@@ -4,12 +4,12 @@ const hints = [
   {
     // OpenSSL reports these on a node that was offline during a CA rotation.
     of: /^(?:SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_)/,
-    hint: 'Its certificate is of an authority that peer.ca does not hold. If the CA was replaced meanwhile: "A node that was away" in docs/CERTIFICATES.md.',
+    hint: 'The peer certificate was issued by a CA that is not in peer.ca. If the CA was replaced meanwhile: "A node that was away" in docs/CERTIFICATES.md.',
   },
   {
     // A normal restart does not cause this, because the previous process has exited.
-    of: /another run of this node took its place/,
-    hint: "Another process runs with this node's name, key and disk: a copy of its directory. Stop the copy: together they can lose what was acknowledged.",
+    of: /replaced by another process of this node/,
+    hint: "Another process runs with this node's name, key and disk: a copy of its directory. Stop the copy: running both can lose acknowledged writes.",
   },
 ] as const;
 

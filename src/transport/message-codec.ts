@@ -281,7 +281,7 @@ const decodeSnapshot = (payload: Buffer): Snapshot => {
   const envelope = envelopeWithTerm(fields);
   const index = indexOf(fields, 4);
   const indexTerm = termOf(fields, 5);
-  if (index === 0) throw broken('a snapshot of nothing');
+  if (index === 0) throw broken('an empty snapshot');
   requirePlace(index, indexTerm, envelope.term);
   const membership = decodeMembership(fields.bytes(6));
   return { kind: 'snapshot', ...envelope, index, indexTerm, membership };

@@ -200,7 +200,7 @@ export class PeerConnection {
     if (admission.kind === 'refused') this.#sweepOut(admission.reason);
     else if (wallMs() > peer.notAfterMs + expiryGraceMs) this.#sweepOut('certificate_expired');
     else if (!this.#isTrusted()) {
-      this.#sweepOut('the authority of this certificate is trusted no more');
+      this.#sweepOut('the CA of this certificate is no longer trusted');
     }
   }
 

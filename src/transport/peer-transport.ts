@@ -309,7 +309,7 @@ class OpenTransport implements Transport {
 }
 
 const slotOf = (connection: PeerConnection): string =>
-  `${connection.dialedFor === undefined ? 'accepted' : 'dialled'} ${connection.kind}`;
+  `${connection.dialedFor === undefined ? 'accepted' : 'dialed'} ${connection.kind}`;
 
 /**
  * The newest ready connection to one peer for each kind and direction. Sending prefers outgoing
@@ -343,7 +343,7 @@ class PeerLinks {
 
   /** The connection to send on. */
   pick(kind: ConnectionKind): PeerConnection | undefined {
-    return this.#ready.get(`dialled ${kind}`) ?? this.#ready.get(`accepted ${kind}`);
+    return this.#ready.get(`dialed ${kind}`) ?? this.#ready.get(`accepted ${kind}`);
   }
 
   /**
@@ -355,8 +355,8 @@ class PeerLinks {
     const older = this.#ready.get(slot);
     this.#ready.set(slot, connection);
     if (older === undefined) return;
-    if (older.boot === connection.boot) older.close('a newer connection took its place');
-    else older.refuse('another run of this node took its place');
+    if (older.boot === connection.boot) older.close('replaced by a newer connection');
+    else older.refuse('replaced by another process of this node');
   }
 
   /** Removes a closed connection. Returns whether it was present. */

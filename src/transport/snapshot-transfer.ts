@@ -203,14 +203,15 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   }
 
   #onChunk(payload: Buffer): string | undefined {
-    if (this.#snapshot === undefined || this.#sink === undefined) return 'bytes of no snapshot';
+    if (this.#snapshot === undefined || this.#sink === undefined)
+      return 'a chunk before the snapshot was accepted';
     if (payload.length === 0 || payload.length > snapshotChunkBytes) {
       return `${payload.length} bytes of a snapshot at once`;
     }
     this.#arrived += payload.length;
     if (this.#arrived > this.#snapshot.bytes) return 'a snapshot longer than announced';
     if (this.#arrived - this.#acknowledged > snapshotWindowBytes)
-      return 'more than the window holds';
+      return 'the snapshot window was exceeded';
     this.#sink.onChunk(payload);
     return undefined;
   }
@@ -256,7 +257,7 @@ export const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnounceme
       digest: digest.toString('hex'),
     };
     const { index, term, bytes, rawBytes, senderTerm } = snapshot;
-    if ([index, term, bytes, rawBytes].includes(0)) throw broken('a snapshot of nothing');
+    if ([index, term, bytes, rawBytes].includes(0)) throw broken('an empty snapshot');
     if (term > senderTerm) throw broken('a snapshot of a later term than its sender');
     return snapshot;
   });

@@ -50,7 +50,7 @@ export interface PeerPolicy {
   isMember(peer: PeerKey): boolean;
   /** A member's store id, which is the secret for the priority lane of its peer port. */
   storeIdOf(name: NodeName): string | undefined;
-  /** A peer refused a connection that this node dialled, and its refusal frame was allowed. */
+  /** A peer refused a connection that this node dialed, and its refusal frame was allowed. */
   onDialRefused(peer: PeerKey, reason: string): void;
 }
 

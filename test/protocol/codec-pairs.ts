@@ -99,7 +99,11 @@ const commandPair = pairOf({
         held,
       ]): Command => ({
         ...statements,
-        ...{ transaction, schemaIndex, changesSchema, user, requestId },
+        transaction,
+        schemaIndex,
+        changesSchema,
+        user,
+        requestId,
         ...(foreignKeys === null ? {} : { foreignKeys }),
         ...(kept === null ? {} : { idempotency: kept }),
         ...(held === null ? {} : { interactive: steps === null ? held : { ...held, steps } }),

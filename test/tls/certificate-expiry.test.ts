@@ -58,7 +58,6 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
   assert.deepEqual([outsider.status, outsider.text], [503, 'not ready']);
 });
 
-
 test('repeated readiness checks parse the certificate files only once', () => {
   const { cert: certificate, key, ca } = testCertificate();
   const material = { certificate, key, clientCa: ca };

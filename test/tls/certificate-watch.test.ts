@@ -73,7 +73,7 @@ test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged o
   file.content = 'second';
   watch.poll();
   watch.poll();
-  assert.deepEqual(lines, ['info certificate files changed and are in use']);
+  assert.deepEqual(lines, ['info reloaded the changed certificate files']);
   assert.deepEqual(taken, ['first to second']);
 });
 

@@ -70,7 +70,7 @@ test('TLS-14 TLS-15 an expired or not yet valid certificate is refused', () => {
 test('TLS-16 a certificate from another CA is refused, even if the CA has the same name', () => {
   const authority = createAuthority({ kind: 'peer', cluster });
   assert.match(peerRefusal(materialOf({ authority })), /does not lead to the authority/);
-  assert.match(peerRefusal({ ...materialOf(), ca: clientCa.certificate }), /does not lead/);
+  assert.match(peerRefusal({ ...materialOf(), ca: clientCa.certificate }), /does not chain/);
 });
 
 test('TLS-20 a certificate issued by a leaf is refused', () => {
@@ -78,7 +78,7 @@ test('TLS-20 a certificate issued by a leaf is refused', () => {
     const authority = issueHostile({ keyUsage });
     const issued = issueHostile({ authority, subject: 'n3' });
     const chain = { ...issued, certificate: issued.certificate + authority.certificate };
-    assert.match(peerRefusal({ ...chain, ca: peerCa.certificate }), /does not lead/);
+    assert.match(peerRefusal({ ...chain, ca: peerCa.certificate }), /does not chain/);
   }
 });
 

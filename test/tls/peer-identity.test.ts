@@ -46,7 +46,10 @@ test('an unverified or resumed handshake, or one without ALPN, is refused', () =
   const evaluate = (changed: Partial<typeof facts> | { alpnProtocol: false }) =>
     peerIdentityOf(certificate, { ...facts, ...changed }, anyName);
   assert.deepEqual(evaluate({ authorized: false }), { kind: 'refused', reason: 'not_authorized' });
-  assert.deepEqual(evaluate({ sessionReused: true }), { kind: 'refused', reason: 'session_reused' });
+  assert.deepEqual(evaluate({ sessionReused: true }), {
+    kind: 'refused',
+    reason: 'session_reused',
+  });
   for (const alpnProtocol of [false, 'http/1.1', 'stockade-join/1'] as const) {
     const checked = peerIdentityOf(certificate, { ...facts, alpnProtocol }, anyName);
     assert.deepEqual(checked, { kind: 'refused', reason: 'wrong_protocol' });

@@ -202,8 +202,8 @@ test('ID-03 a second process of a node replaces the first, and both sides report
   withNode(async (node) => {
     const first = await linkedAs('n2', node, { connection: 'heartbeat' });
     const second = await linkedAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
-    assert.equal(await first.reason(), 'another run of this node took its place');
-    assert.deepEqual(node.refused, ['another run of this node took its place']);
+    assert.equal(await first.reason(), 'replaced by another process of this node');
+    assert.deepEqual(node.refused, ['replaced by another process of this node']);
     assert.equal(second.closed, false);
   }));
 

@@ -11,13 +11,15 @@ test('an unknown CA gets a hint about CA rotation', () => {
 });
 
 test('being replaced by another process gets a hint about a copied node', () => {
-  const reason = 'refused by the peer: another run of this node took its place';
+  const reason = 'refused by the peer: replaced by another process of this node';
   assert.match(hintOf(reason), /Stop the copy/);
 });
 
 test('other reasons get no hint', () => {
   assert.equal(hintOf('the peer closed the connection'), '');
   assert.deepEqual(linkFields('n1', true, 'connected'), {
-    ...{ peer: 'n1', up: true, reason: 'connected' },
+    peer: 'n1',
+    up: true,
+    reason: 'connected',
   });
 });

@@ -257,7 +257,7 @@ test('ROLL-01 a sweep closes only the connections whose CA is no longer trusted'
     own = { ...own, ca: next.certificate };
     n1.transport.sweep();
     assert.equal(n1.transport.isUp(n2), false);
-    assert.ok(n1.refused.includes('the authority of this certificate is trusted no more'));
+    assert.ok(n1.refused.includes('the CA of this certificate is no longer trusted'));
   } finally {
     await closeAll(nodes);
   }

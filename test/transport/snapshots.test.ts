@@ -205,7 +205,7 @@ const hostile: Readonly<
       peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(11));
     },
   },
-  'more than the window holds': {
+  'the snapshot window was exceeded': {
     reason: /more than the window/,
     act: (peer) => {
       peer.sendFrame(frameKind.snapshotOffer, offerOf(100 * snapshotWindowBytes));
@@ -233,7 +233,7 @@ const hostile: Readonly<
     },
   },
   'bytes before an offer': {
-    reason: /bytes of no snapshot/,
+    reason: /a chunk before the snapshot was accepted/,
     act: (peer) => peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1)),
   },
   'a second offer': {
@@ -244,7 +244,7 @@ const hostile: Readonly<
     },
   },
   'an offer of nothing': {
-    reason: /a snapshot of nothing/,
+    reason: /an empty snapshot/,
     act: (peer) => peer.sendFrame(frameKind.snapshotOffer, offerOf(0)),
   },
   'an offer with a short digest': {

@@ -16,7 +16,7 @@ import { report, stopRequest } from '#cli/process-io.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { adminSocketName } from '#server/admin/admin-rpc.ts';
+import { adminSocketName } from '#ipc/admin-rpc.ts';
 import { openAuthority, passphraseFrom, passphraseOption } from './authority.ts';
 import { hostsOption, namedHosts } from './certified-hosts.ts';
 import { namesIn } from './node-location.ts';

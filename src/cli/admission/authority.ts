@@ -21,7 +21,7 @@ import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
-import type { SignedCertificates, SignRequest } from '#server/admin/admin-rpc.ts';
+import type { SignedCertificates, SignRequest } from '#ipc/admin-rpc.ts';
 import { loopbackHosts } from './certified-hosts.ts';
 
 /** The system interface that the certificate tool needs. */

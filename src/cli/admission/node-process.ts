@@ -7,7 +7,7 @@ import { report, type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { type SupervisedNode, superviseNode, type WatchedNode } from '#cli/up/supervise.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/file-system.ts';
-import { type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
+import { type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 const stopGraceMs = 15_000;

@@ -26,7 +26,7 @@ import {
   adminAdmitOffline,
   adminStatus,
   type SignedCertificates,
-} from '#server/admin/admin-rpc.ts';
+} from '#ipc/admin-rpc.ts';
 import {
   openAuthority,
   type Passphrase,

@@ -17,7 +17,7 @@ import {
   type SignedCertificates,
   type SignRequest,
   signCertificates,
-} from '#server/admin/admin-rpc.ts';
+} from '#ipc/admin-rpc.ts';
 import {
   authorityPin,
   type Passphrase,

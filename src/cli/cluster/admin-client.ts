@@ -6,8 +6,8 @@ import type { CommandInput } from '#cli/command.ts';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { systemErrorCode } from '#io/file-system.ts';
+import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
-import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#server/admin/admin-rpc.ts';
 import { nodeDirectory } from './node-directory.ts';
 import { parseNodeName } from './options.ts';
 

@@ -9,8 +9,8 @@ import { readDirectoryIdentity, readPublicText } from '#data-directory/node-file
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/names.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { type AdminDeny, adminDeny } from '#ipc/admin-rpc.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import { type AdminDeny, adminDeny } from '#server/admin/admin-rpc.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, marksOf } from '#tls/deny-list.ts';
 import { openAdminClient } from './admin-client.ts';

@@ -3,7 +3,7 @@
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
-import { adminPromote, adminRemove, adminTransfer } from '#server/admin/admin-rpc.ts';
+import { adminPromote, adminRemove, adminTransfer } from '#ipc/admin-rpc.ts';
 import { oneNameOf, requestLocalNode } from './admin-client.ts';
 import { dataOption, parseNodeName } from './options.ts';
 

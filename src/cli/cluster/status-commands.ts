@@ -3,7 +3,7 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { isOutputClosed, type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { CodedError } from '#errors.ts';
-import { type AdminMember, type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
+import { type AdminMember, type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
 import { tableText } from '#table.ts';
 import { requestLocalNode } from './admin-client.ts';
 import { dataOption, jsonOption, watchOption } from './options.ts';

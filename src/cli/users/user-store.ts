@@ -8,14 +8,14 @@ import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import type { Method } from '#ipc/channel.ts';
 import {
   type AdminReply,
   adminGetUsers,
   adminSetUsers,
   replicatedUsersMarker,
   type UsersChange,
-} from '#server/admin/admin-rpc.ts';
+} from '#ipc/admin-rpc.ts';
+import type { Method } from '#ipc/channel.ts';
 import {
   authFileOf,
   createUsers,

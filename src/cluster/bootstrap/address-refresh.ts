@@ -34,7 +34,7 @@ export interface AddressRefreshContext {
   readonly discovery: Discovery;
   readonly isUp: (name: string) => boolean;
   /** Requests the other members' addresses from the reachable voters. */
-  readonly ask: () => void;
+  readonly requestAddresses: () => void;
   /** Called when a peer address has changed. */
   readonly onAddressChanged: () => void;
 }
@@ -58,7 +58,7 @@ export class AddressRefresh {
   }
 
   /** Responds to an incoming introduction. */
-  answer(socket: IntroductionSocket, proved: AuthenticatedNode): void {
+  respond(socket: IntroductionSocket, proved: AuthenticatedNode): void {
     respondToIntroduction(socket, proved, (met) => {
       const nonMemberReason = this.#checkMember(met, proved);
       return this.#introduction(nonMemberReason);
@@ -108,7 +108,7 @@ export class AddressRefresh {
     const { discovery, identity, material, log } = this.#context;
     try {
       if (this.#hasMissingMember()) {
-        this.#context.ask();
+        this.#context.requestAddresses();
         const cluster: ClusterId = identity.cluster;
         const round = await contactAll(discovery, this.#introduction(''), { cluster, material });
         for (const met of round.met) {

@@ -56,7 +56,7 @@ export interface BootstrapOptions {
 export const formCluster = async (
   options: BootstrapOptions,
 ): Promise<readonly MemberRecord[] | undefined> => {
-  const forming = new Bootstrap(options);
+  const bootstrapping = new Bootstrap(options);
   const { config, identity, material, effects, log } = options;
   const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
   const listener: PeerListener = await openPeerListener({
@@ -68,7 +68,7 @@ export const formCluster = async (
       socket.destroy();
     },
     onIntroduction: (socket, proved) => {
-      respondToIntroduction(socket, proved, (met) => forming.answer(met));
+      respondToIntroduction(socket, proved, (met) => bootstrapping.respond(met));
     },
     onRefused: (address, reason, why) => {
       throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
@@ -76,9 +76,9 @@ export const formCluster = async (
     storeId: identity.store,
   });
   try {
-    return await forming.run();
+    return await bootstrapping.run();
   } finally {
-    forming.end();
+    bootstrapping.end();
     await listener.close();
   }
 };
@@ -141,7 +141,7 @@ class Bootstrap {
   }
 
   /** Responds to an introduction. A commitment is persisted before it is reported. */
-  answer(met: Contact): Introduction {
+  respond(met: Contact): Introduction {
     if (met.introduction.commitRequest !== '') this.#maybeCommit(met);
     return this.#introduction('');
   }

@@ -125,8 +125,8 @@ const existing = ({ self }: View, others: readonly LocatedContact[]): Decision |
 
 const contradiction = (view: View, others: readonly LocatedContact[]): Decision | undefined => {
   const { self, expect } = view;
-  const forming = others.filter(({ introduction }) => introduction.stage === 'forming');
-  const other = forming.find(({ introduction }) => introduction.expect !== expect);
+  const bootstrapping = others.filter(({ introduction }) => introduction.stage === 'forming');
+  const other = bootstrapping.find(({ introduction }) => introduction.expect !== expect);
   if (other !== undefined) {
     return refuse(
       `${other.name} expects ${other.introduction.expect} nodes and ${self.name} expects ${expect}`,

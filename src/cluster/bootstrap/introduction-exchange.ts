@@ -89,7 +89,7 @@ export const exchangeIntroductions = (
 export const respondToIntroduction = (
   socket: IntroductionSocket,
   { name, keyPin }: AuthenticatedNode,
-  answer: (met: Contact) => Introduction,
+  respond: (met: Contact) => Introduction,
 ): void => {
   const overdue = setTimeout(() => socket.destroy(), exchangeTimeoutMs);
   socket.on('error', () => undefined);
@@ -101,7 +101,7 @@ export const respondToIntroduction = (
       if (introduction === undefined) socket.destroy();
       else {
         socket.end(
-          frameOf(introductionFrame, encodeIntroduction(answer({ name, keyPin, introduction }))),
+          frameOf(introductionFrame, encodeIntroduction(respond({ name, keyPin, introduction }))),
         );
       }
     },

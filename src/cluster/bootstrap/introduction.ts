@@ -28,7 +28,7 @@ export interface InitialMember {
 }
 
 /**
- * `forming`: bootstrapping. `joining`: running, but without a cluster record yet. `member`: has a
+ * `bootstrapping`: bootstrapping. `joining`: running, but without a cluster record yet. `member`: has a
  * cluster record.
  */
 export type Stage = 'forming' | 'joining' | 'member';

@@ -16,9 +16,6 @@ import {
   nodeNameFrom,
   storeIdFrom,
 } from '#identity/names.ts';
-import type { Channel } from '#ipc/channel.ts';
-import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import {
   type AdminGrant,
   type AdminGranted,
@@ -26,7 +23,10 @@ import {
   type AdminOfflineJoined,
   type SignedCertificates,
   signCertificates,
-} from '#server/admin/admin-rpc.ts';
+} from '#ipc/admin-rpc.ts';
+import type { Channel } from '#ipc/channel.ts';
+import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
@@ -227,7 +227,7 @@ export class Admission {
   /** Returns the public key of the grant that signed the request for this connection. */
   #proved({ request, keyPin, binding }: JoinAttempt): string {
     if (request.cluster !== this.#context.cluster) {
-      throw new CodedError('permission_denied', 'the token is of another cluster', {
+      throw new CodedError('permission_denied', 'the token belongs to another cluster', {
         hint: 'Use the token of this cluster.',
       });
     }
@@ -235,9 +235,13 @@ export class Admission {
     const { grants } = this.#context.members.latest.record;
     const grant = grants.find(({ publicKey }) => grantSigned(publicKey, proof, request.signature));
     if (grant !== undefined) return grant.publicKey;
-    throw new CodedError('permission_denied', 'no token of this cluster proves this request', {
-      hint: 'Create a new token on the machine with the CA key: stockade admit NAME',
-    });
+    throw new CodedError(
+      'permission_denied',
+      'the request is not signed with a token of this cluster',
+      {
+        hint: 'Create a new token on the machine with the CA key: stockade admit NAME',
+      },
+    );
   }
 
   async #sign(

@@ -120,14 +120,14 @@ const serveApplicant = (
         broken(request.kind === 'broken' ? request.why : `frame kind ${kind}`);
         return false;
       }
-      answer(socket, { request: request.value, keyPin, binding, from }, options);
+      respond(socket, { request: request.value, keyPin, binding, from }, options);
       // One request per connection. Further data is ignored.
       return false;
     },
   });
 };
 
-const answer = (
+const respond = (
   socket: TLSSocket,
   attempt: JoinAttempt,
   { admit, onRefused }: JoinListenerOptions,

@@ -82,14 +82,14 @@ export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
     return request;
   });
 
-export const encodeResponse = (answer: JoinResponse): Buffer =>
-  encodeProto(JoinResponseSchema, { format: formatVersion, ...answer });
+export const encodeResponse = (response: JoinResponse): Buffer =>
+  encodeProto(JoinResponseSchema, { format: formatVersion, ...response });
 
 export const decodeResponse = (payload: Uint8Array): Decoded<JoinResponse> =>
   decoded(() => {
-    const { $typeName, format, ...answer } = decodeProto(JoinResponseSchema, payload);
+    const { $typeName, format, ...response } = decodeProto(JoinResponseSchema, payload);
     checkFormat('join response', format);
-    return answer;
+    return response;
   });
 
 /** A refusal is printed on the operator's terminal, so it holds no control characters. */

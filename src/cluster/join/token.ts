@@ -85,7 +85,7 @@ export const tokenFrom = (text: string): JoinToken => {
     throw notAToken('the token is mistyped or truncated: its checksum is wrong', copyAgain);
   if (bytes[0] !== version) {
     throw notAToken(
-      'the token is of a later version of this program',
+      'the token was created by a later version of Stockade',
       'Install the version that the cluster runs.',
     );
   }

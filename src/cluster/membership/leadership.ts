@@ -51,7 +51,7 @@ export class Leadership {
     let retryAtMs = 0;
     while (raft.softState.role !== 'leader') {
       if (!raft.membership.voters.includes(nodeId(self))) {
-        throw new CodedError('not_leader', `${self} is no voter and cannot change the cluster`, {
+        throw new CodedError('not_leader', `${self} is not a voter and cannot change the cluster`, {
           hint: 'Run the command on a voter.',
         });
       }
@@ -76,9 +76,13 @@ export class Leadership {
   async transfer(to: string): Promise<string> {
     const { raft, self, stepDown, monotonicMs } = this.#context;
     if (raft.membership.learners.includes(nodeId(self))) {
-      throw new CodedError('not_leader', `${self} is no voter and cannot transfer the leadership`, {
-        hint: 'Run the command on a voter.',
-      });
+      throw new CodedError(
+        'not_leader',
+        `${self} is not a voter and cannot transfer the leadership`,
+        {
+          hint: 'Run the command on a voter.',
+        },
+      );
     }
     const before = raft.softState.leader;
     if (to === self) await this.take(monotonicMs() + transferMs);
@@ -125,7 +129,7 @@ export class Leadership {
   }
 
   /** Handles a peer's transfer request. Returns false for other methods. */
-  answer(
+  handleCall(
     from: NodeName,
     method: number,
     payload: Buffer,

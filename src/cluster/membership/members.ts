@@ -91,7 +91,7 @@ export class Members {
     if (denial === undefined) return undefined;
     const what = denial.name === '' ? `certificate ${denial.serial}` : `node ${denial.name}`;
     const why = denial.reason === '' ? '' : ` (${denial.reason})`;
-    return `${deniedPrefix}: ${what} is shut out of this cluster${why}; an operator lifts it with: stockade deny --lift`;
+    return `${deniedPrefix}: ${what} is on the deny-list of this cluster${why}; to allow it again, run: stockade deny --lift`;
   }
 
   /** The record in the log's newest configuration entry. */
@@ -213,7 +213,7 @@ export class Members {
       return `the key of ${name} is not the one the cluster has on record`;
     }
     if (record.storeId !== storeId) {
-      return `${name} has another disk than the cluster has on record; remove it and join again`;
+      return `${name} has a different store ID than in the cluster record; remove it and join again`;
     }
     return undefined;
   }

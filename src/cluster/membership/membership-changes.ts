@@ -130,14 +130,14 @@ export class MembershipChanges {
   }
 
   /** Handles a peer's membership call. Returns false for other methods. */
-  answer(
+  handleCall(
     from: NodeName,
     method: number,
     payload: Buffer,
     reply: (payload: Uint8Array) => void,
   ): boolean {
     if (method === peerCalls.leave) this.#handleLeave(from, reply);
-    else return this.leadership.answer(from, method, payload, reply);
+    else return this.leadership.handleCall(from, method, payload, reply);
     return true;
   }
 

@@ -40,7 +40,7 @@ export const withGrants = (
   );
   const grants = [...kept, ...opened];
   if (grants.length > grantsMax) {
-    throw new CodedError('queue_full', `the cluster remembers at most ${grantsMax} join tokens`, {
+    throw new CodedError('queue_full', `the cluster stores at most ${grantsMax} join tokens`, {
       hint: 'Wait until some are a day old, or admit fewer nodes at a time.',
     });
   }
@@ -120,7 +120,7 @@ export const withMember = (
   );
   if (wasRemoved) {
     throw noPermission(
-      `the disk or the key of ${name} is of a node that was removed`,
+      `the disk or the key of ${name} belongs to a node that was removed`,
       'Join with an empty directory.',
     );
   }
@@ -224,7 +224,7 @@ export const withDenied = (
   if (unknown !== undefined) throw unknownMember(record, unknown.name);
   const denied = [...record.denied, ...fresh.map((what) => ({ ...what, deniedMs: nowMs, reason }))];
   if (denied.length > deniedMax) {
-    throw new CodedError('queue_full', `the cluster remembers at most ${deniedMax} denials`, {
+    throw new CodedError('queue_full', `the cluster stores at most ${deniedMax} denials`, {
       hint: 'Lift those of certificates that have expired, or replace the CA: stockade-certs rotate',
     });
   }

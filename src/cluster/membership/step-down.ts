@@ -55,7 +55,7 @@ const named = (context: HandOver, to: string): NodeId | BackendRefusal => {
   const voter = raft.membership.voters.find((name) => name === to);
   if (voter === undefined || !isNodeName(voter)) {
     const known = raft.membership.learners.some((name) => name === to);
-    return refused('bad_request', known ? `${to} is no voter` : 'node not found in cluster');
+    return refused('bad_request', known ? `${to} is not a voter` : 'node not found in cluster');
   }
   return transport.isUp(voter) ? voter : refused('unreachable', `${to} cannot be reached`);
 };

@@ -42,7 +42,7 @@ export class Introductions {
   }
 
   /** Requests the member list from each connected voter. Rate limited. */
-  ask(): void {
+  refresh(): void {
     const nowMs = this.#context.monotonicMs();
     if (nowMs - this.#requestedMs < requestIntervalMs) return;
     this.#requestedMs = nowMs;
@@ -57,7 +57,7 @@ export class Introductions {
   }
 
   /** Handles a request for the member list. Returns false for other methods. */
-  answer(method: number, reply: (payload: Uint8Array) => void): boolean {
+  handleCall(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.introduce) return false;
     const members = this.#context.members.all.map(this.#withCurrentAddress);
     reply(encodeClusterRecord({ ...noClusterRecord, members }));

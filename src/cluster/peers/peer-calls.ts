@@ -142,16 +142,16 @@ export const probeMembers = async (
   const probed = await Promise.all(
     wanted.map(async ({ name, apiUrl, peerAddress }) => {
       const since = context.now();
-      const answer = await describeNode(context, name, timeoutMs);
+      const response = await describeNode(context, name, timeoutMs);
       return {
         name,
         apiUrl,
         peerAddress,
         voter: voting.has(name),
-        version: answer.description?.version ?? '',
-        reachable: answer.description !== undefined,
+        version: response.description?.version ?? '',
+        reachable: response.description !== undefined,
         seconds: (context.now() - since) / 1000,
-        error: answer.error,
+        error: response.error,
       };
     }),
   );
@@ -215,17 +215,17 @@ interface ForwardHandler {
 }
 
 /** Handles the calls of this module and declines all others. */
-export const answerPeer = (
+export const handlePeerCall = (
   context: PeerCallsContext,
   apiServers: ForwardHandler | undefined,
   method: number,
   payload: Buffer,
-  reply: (answer: CallResponse) => void,
+  reply: (response: CallResponse) => void,
 ): void => {
   if (method === peerCalls.describe) {
     reply(encodeDescription(ownDescription(context.apiUrl)));
   } else if (method === peerCalls.readIndex) {
-    context.rounds.request((answer) => reply(encodeReadIndex(answer)));
+    context.rounds.request((response) => reply(encodeReadIndex(response)));
   } else if (method === peerCalls.forward && apiServers !== undefined) {
     apiServers.serveForwarded(payload, reply);
   } else if (

@@ -39,7 +39,7 @@ export interface PeerGateOptions {
   readonly raft: Pick<Raft, 'softState' | 'lastTerm'>;
   readonly members: Members;
   readonly engines: Engines;
-  readonly introductions: Pick<Introductions, 'ask'>;
+  readonly introductions: Pick<Introductions, 'refresh'>;
   /** Undefined until the peer port is open. */
   readonly transport: () => Pick<Transport, 'isUp' | 'silentMs'> | undefined;
   readonly log: ThrottledLog;
@@ -97,7 +97,7 @@ export class PeerGate implements PeerPolicy {
     if (role !== 'removed' && framesWhileIsolated.includes(frame)) {
       if (this.#mayLeadUnverified(peer)) return true;
       // The peer may have joined or been promoted while this node was down. Raft sends again.
-      this.#options.introductions.ask();
+      this.#options.introductions.refresh();
     }
     return this.#drop(peer, role, frame);
   }

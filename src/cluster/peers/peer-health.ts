@@ -70,7 +70,7 @@ export class PeerHealth {
   }
 
   /** Handles a health request. Returns false for other methods. */
-  answer(method: number, reply: (payload: Uint8Array) => void): boolean {
+  handleCall(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.vitals) return false;
     const { wallMs, stalledMs, disk } = this.#context;
     const payload = Buffer.alloc(replyBytes);

@@ -4,9 +4,6 @@ import type { Admission } from '#cluster/join/admission.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import type { ClusterId, NodeName } from '#identity/names.ts';
-import type { Channel } from '#ipc/channel.ts';
-import type { ViewPush } from '#server/api/node-rpc.ts';
-import { version } from '#version.ts';
 import {
   type AdminDeny,
   type AdminMember,
@@ -18,7 +15,10 @@ import {
   adminSignFor,
   adminStatus,
   adminTransfer,
-} from './admin-rpc.ts';
+} from '#ipc/admin-rpc.ts';
+import type { Channel } from '#ipc/channel.ts';
+import type { ViewPush } from '#server/api/node-rpc.ts';
+import { version } from '#version.ts';
 import type { Audited } from './audited.ts';
 
 /** What the answers come from. */

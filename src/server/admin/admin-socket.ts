@@ -4,10 +4,10 @@ import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { type AdminFailure, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { SocketPool } from '#transport/handshake-queue.ts';
-import { type AdminFailure, adminFrameBytesMax, adminSocketName } from './admin-rpc.ts';
 
 /** Connections before their first request, and after it. Beyond this the oldest is closed. */
 const connectionsMax = 128;

@@ -2,7 +2,7 @@
 
 import type { AuditLog } from '#audit/audit-log.ts';
 import { CodedError } from '#errors.ts';
-import type { AdminReply } from './admin-rpc.ts';
+import type { AdminReply } from '#ipc/admin-rpc.ts';
 import { adminFailure } from './admin-socket.ts';
 
 /** Does what a command asks for and answers it. */

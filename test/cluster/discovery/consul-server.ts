@@ -142,7 +142,8 @@ export class ConsulServer {
     if (wanted.length === 0) response.writeHead(404).end();
     else {
       const rows = wanted.map(([Key, { value }]) => ({
-        Key, Value: Buffer.from(value).toString('base64'),
+        Key,
+        Value: Buffer.from(value).toString('base64'),
       }));
       response.end(JSON.stringify(rows));
     }

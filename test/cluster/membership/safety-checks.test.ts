@@ -57,7 +57,6 @@ test('a denial needs a majority of all voters that is reachable and not denied',
   assert.equal(denialProblem(seen, ['c', 'learner'], ['c']), undefined);
 });
 
-
 const names = ['n1', 'n2', 'n3'];
 const record: ClusterRecord = {
   ...noClusterRecord,

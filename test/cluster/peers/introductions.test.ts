@@ -83,7 +83,9 @@ test('the response updates the addresses of disconnected members only', () => {
     isUp: (name: string) => up.includes(name),
     sweep: () => undefined,
     call: (...[, method, , , done]: Parameters<Transport['call']>) => {
-      called?.handleCall(method, (payload) => done({ kind: 'reply', payload: Buffer.from(payload) }));
+      called?.handleCall(method, (payload) =>
+        done({ kind: 'reply', payload: Buffer.from(payload) }),
+      );
     },
   });
   let reported = 0;

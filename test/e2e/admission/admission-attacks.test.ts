@@ -142,7 +142,10 @@ test('a proof relayed to another connection is rejected', async () => {
   const first = await hostileConnection(token, key, ca);
   const second = await hostileConnection(token, key, ca);
   const request = signed(token, claim, key.keyPin, first.binding);
-  assert.equal(await second.send(request), 'no token of this cluster proves this request');
+  assert.equal(
+    await second.send(request),
+    'the request is not signed with a token of this cluster',
+  );
   // On its original connection the request gets as far as the reachability check.
   assert.match(await first.send(request), /is not reachable at 127.0.0.1:1: ECONNREFUSED/);
 });
@@ -303,7 +306,7 @@ test('if admit dies before the join, a new token for the same name works', async
   assert.equal(dead.code, 4);
   const second = await cluster.admit(0, ['n3'], ['--read-replica']);
   const void_ = await tryToJoin(first.tokens[0] ?? '');
-  assert.match(void_.stderr, /no token of this cluster proves this request/);
+  assert.match(void_.stderr, /the request is not signed with a token of this cluster/);
   const joining = cluster.join(2, second.tokens[0] ?? '');
   await joining.says(/^n3 is a member: .*n3 \(read-replica\)/m);
   assert.equal(await second.run.ended(), 0);
@@ -322,7 +325,7 @@ test('AMNESIA a member that comes back with another disk is refused, leader and 
   await undisturbedBy(async () => {
     const amnesiac = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
     await amnesiac.says(
-      /n3 has another disk than the cluster has on record; remove it and join again/,
+      /n3 has a different store ID than in the cluster record; remove it and join again/,
     );
     await amnesiac.stop();
   });
@@ -344,7 +347,7 @@ const stolenMaterial = (name: string): PeerMaterial => {
   return { certificate: pair.certificate, key: pair.key, ca };
 };
 
-test('a stolen CA key does not grant membership: another key under a member\'s name is refused', async () => {
+test("a stolen CA key does not grant membership: another key under a member's name is refused", async () => {
   const certs = join(cluster.data(2), 'certs');
   const { certificate, key } = stolenMaterial('n3');
   writeFileSync(join(certs, 'peer.crt'), certificate);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { adminStatus } from '#server/admin/admin-rpc.ts';
+import { adminStatus } from '#ipc/admin-rpc.ts';
 import { eventually, stockade, whenReady } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';

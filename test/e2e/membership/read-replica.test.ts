@@ -123,7 +123,7 @@ test('a voter can promote a replica once, after which it votes and can lead', as
   assert.equal(itself.code, 4);
   assert.match(
     itself.stderr,
-    /r1 is no voter and cannot change the cluster\n {2}Run the command on a voter/,
+    /r1 is not a voter and cannot change the cluster\n {2}Run the command on a voter/,
   );
   const unknown = await asked(0, ['promote', 'r9']);
   assert.match(unknown.stderr, /there is no member r9/);

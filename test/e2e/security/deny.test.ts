@@ -9,7 +9,7 @@ import { after, before, type TestContext, test } from 'node:test';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
-import { adminDeny } from '#server/admin/admin-rpc.ts';
+import { adminDeny } from '#ipc/admin-rpc.ts';
 import { Cluster, eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
@@ -275,7 +275,7 @@ test('a denied node is listed, and reconnects when the denial is lifted', async 
   for (const at of [0, 1]) await eventually('n3 is back', () => reachable(at, 'n3'));
 });
 
-test('one member\'s certificate can be denied and restored, but not a second one\'s', async () => {
+test("one member's certificate can be denied and restored, but not a second one's", async () => {
   const peer = (at: number): string => join(dirname(node(at).data), 'certs', 'peer.crt');
   assert.equal((await deny(0, '--certificate', peer(2))).code, 0);
   const { stdout } = await stockade(['nodes', '--data', dirname(node(0).data)]);
@@ -347,7 +347,7 @@ const certified = (at: number) => {
   return { ask, open: () => open, close: () => agent.destroy() };
 };
 
-test('TLS-12 REV-01 REV-02 REV-03 denying a user\'s certificate closes its connections on every node and rejects new ones', async (t) => {
+test("TLS-12 REV-01 REV-02 REV-03 denying a user's certificate closes its connections on every node and rejects new ones", async (t) => {
   const connections = [0, 1, 2].map(certified);
   for (const connection of connections) assert.equal(await connection.ask(), 200);
   const startMs = performance.now();

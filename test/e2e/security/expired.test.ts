@@ -93,7 +93,7 @@ const askBlindly = (at: number, path: string, body?: string): Promise<[number, s
 const takenBy = (at: number, name: string): number =>
   readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
     .split('\n')
-    .filter((line) => line.includes('certificate files changed and are in use'))
+    .filter((line) => line.includes('reloaded the changed certificate files'))
     .filter((line) => line.includes(`"certificate":"${name}"`)).length;
 
 /**

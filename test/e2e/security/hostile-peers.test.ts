@@ -16,8 +16,8 @@ import { type JoinToken, tokenFrom } from '#cluster/join/token.ts';
 import { recoveredMessage } from '#cluster/membership/members.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
+import { adminDeny } from '#ipc/admin-rpc.ts';
 import { term } from '#raft/types.ts';
-import { adminDeny } from '#server/admin/admin-rpc.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import {

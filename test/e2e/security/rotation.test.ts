@@ -13,7 +13,7 @@ import { certsProgram } from '#test/programs.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 
 const three = [0, 1, 2] as const;
-const taken = 'certificate files changed and are in use';
+const taken = 'reloaded the changed certificate files';
 
 let cluster: FormedCluster;
 let pids: readonly number[] = [];

@@ -8,13 +8,13 @@ export const mutationsOfTheTransport: readonly Mutation[] = [
   {
     name: 'transport: a former connection is heard beside the one that took its place',
     file: 'transport/peer-transport.ts',
-    find: "    if (older.boot === connection.boot) older.close('a newer connection took its place');\n    else older",
+    find: "    if (older.boot === connection.boot) older.close('replaced by a newer connection');\n    else older",
     replace: '    if (older.boot !== connection.boot) older',
   },
   {
     name: 'transport: an earlier run of a node is heard beside the present one',
     file: 'transport/peer-transport.ts',
-    find: "    else older.refuse('another run of this node took its place');\n",
+    find: "    else older.refuse('replaced by another process of this node');\n",
     replace: '',
   },
   {

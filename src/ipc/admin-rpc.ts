@@ -1,8 +1,8 @@
 // What a command of this machine and the node say to each other over the node's own socket: who
 // may connect is the owner of the data directory, so there is no other login.
 
-import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
+import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from './channel.ts';
 
 /** Largest frame: an auth file of a mebibyte as JSON, certificates, requests, names. */
 export const adminFrameBytesMax = 4 * 1024 * 1024;

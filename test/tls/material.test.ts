@@ -69,7 +69,7 @@ test('TLS-14 TLS-15 an expired or not yet valid certificate is refused', () => {
 
 test('TLS-16 a certificate from another CA is refused, even if the CA has the same name', () => {
   const authority = createAuthority({ kind: 'peer', cluster });
-  assert.match(peerRefusal(materialOf({ authority })), /does not lead to the authority/);
+  assert.match(peerRefusal(materialOf({ authority })), /does not chain to a trusted CA/);
   assert.match(peerRefusal({ ...materialOf(), ca: clientCa.certificate }), /does not chain/);
 });
 
@@ -131,7 +131,7 @@ test('the HTTPS certificate needs a host name and serverAuth, and must not be a 
   const reasonOf = (changes: Changes): string =>
     refusal(() => checkHttpsMaterial(material(changes), Date.now()));
   checkHttpsMaterial(material({}), Date.now());
-  assert.match(reasonOf({ names: undefined }), /names no host/);
+  assert.match(reasonOf({ names: undefined }), /has no host names/);
   assert.match(reasonOf({ purposes: [oidClientAuth] }), /not a server certificate/);
   assert.match(reasonOf({ isAuthority: true }), /not a server certificate/);
   const mixed = { ...material({}), clientCa: issueHostile().certificate };

@@ -236,7 +236,7 @@ test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
     [
       'snapshot',
       message({ membership: { voters: ['n1'] } }, SnapshotSchema),
-      /snapshot of nothing/,
+      /an empty snapshot/,
     ],
     ['snapshot', message({ index: 1n, indexTerm: 1n }, SnapshotSchema), /without voters/],
     [

@@ -206,7 +206,7 @@ const hostile: Readonly<
     },
   },
   'the snapshot window was exceeded': {
-    reason: /more than the window/,
+    reason: /snapshot window was exceeded/,
     act: (peer) => {
       peer.sendFrame(frameKind.snapshotOffer, offerOf(100 * snapshotWindowBytes));
       for (let at = 0; at < 5; at++) {

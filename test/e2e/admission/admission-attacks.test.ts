@@ -157,7 +157,7 @@ test("a proof with another key than the handshake's is refused", async () => {
   const claim = claimOf(token, other.key, '127.0.0.1:1');
   assert.match(
     await connection.send(signed(token, claim, other.keyPin, connection.binding)),
-    /no token of this cluster proves/,
+    /not signed with a token of this cluster/,
   );
 });
 

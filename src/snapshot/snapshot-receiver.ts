@@ -220,7 +220,7 @@ export class SnapshotReceiver {
 const gone = 'the process that checks the snapshot ended';
 const notStarted = 'the process that checks the snapshot did not start in time';
 
-interface SnapshotIntakeOptions {
+export interface SnapshotIntakeOptions {
   readonly directory: string;
   readonly cluster: string;
   readonly offer: SnapshotOffer;
@@ -230,7 +230,7 @@ interface SnapshotIntakeOptions {
 }
 
 /** Streams one snapshot from the connection to the intake process, with backpressure. */
-class SnapshotIntakeProcess implements SnapshotSink {
+export class SnapshotIntakeProcess implements SnapshotSink {
   readonly ended: Promise<unknown>;
   readonly #options: SnapshotIntakeOptions;
   readonly #process: Job;

@@ -1,4 +1,4 @@
-// The settings of scheduled backups and of a first restore, checked together.
+// Validates the settings for scheduled backups and for the restore at cluster creation.
 
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
@@ -6,28 +6,28 @@ import { CodedError } from '#errors.ts';
 /** Scheduled backups. */
 export interface BackupConfig {
   readonly intervalMs: number;
-  /** Path of the file that says where they go (mode 0600). */
+  /** Path of the store's configuration file (mode 0600). */
   readonly storeFile: string;
   readonly compress: boolean;
   readonly vacuum: boolean;
   readonly readBack: boolean;
-  /** 0: any number; undefined: any age. */
+  /** Retention. A count of 0 and an undefined age mean no limit. */
   readonly keep: { readonly count: number; readonly ageMs: number | undefined };
 }
 
-/** What a new cluster begins with. */
+/** The backup from which a new cluster starts. */
 export interface RestoreConfig {
   readonly from:
     | { readonly kind: 'file'; readonly path: string }
     | { readonly kind: 'store'; readonly storeFile: string; readonly name: string | undefined };
-  /** An empty cluster is better than none. */
+  /** Start with an empty database if the restore fails. */
   readonly continues: boolean;
 }
 
 const invalid = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });
 
-/** Undefined: there are none. @throws CodedError `config_invalid` */
+/** Returns undefined if backups are off. @throws CodedError `config_invalid` */
 export const backupConfigFrom = (text: (key: string) => string): BackupConfig | undefined => {
   const intervalMs = durationMsOf(text('backup.auto.interval'));
   const storeFile = text('backup.auto.store');
@@ -35,7 +35,7 @@ export const backupConfigFrom = (text: (key: string) => string): BackupConfig | 
   if (intervalMs === undefined || storeFile === '') {
     throw invalid(
       'backup.auto.store and backup.auto.interval go together',
-      'Set the file that says where backups go, and how often, as in 1h.',
+      'Set both the store file and the interval, for example 1h.',
     );
   }
   return {
@@ -51,7 +51,7 @@ export const backupConfigFrom = (text: (key: string) => string): BackupConfig | 
   };
 };
 
-/** Undefined: a new cluster begins empty. @throws CodedError `config_invalid` */
+/** Returns undefined if no restore is configured. @throws CodedError `config_invalid` */
 export const restoreConfigFrom = (text: (key: string) => string): RestoreConfig | undefined => {
   const [path, storeFile, name] = [
     text('restore.auto.file'),

@@ -4,15 +4,13 @@ import { type WebhookSettings, webhookFrom, webhookSettings } from '#cdc/webhook
 import { keptEventBytesDefault, keptEventBytesMin } from '#db/changes/limits.ts';
 import type { Setting } from './settings.ts';
 
-/** Change data capture on this node. */
 export interface CdcConfig {
   /** Bytes of events that are kept; the oldest are dropped first. */
   readonly retentionBytes: number;
-  /** Undefined: nothing is posted. */
+  /** Undefined if no webhook is configured. */
   readonly webhook: WebhookSettings | undefined;
 }
 
-/** Their part of the table of settings. */
 export const cdcSettings: readonly Setting[] = [
   {
     key: 'cdc.enabled',
@@ -32,7 +30,7 @@ export const cdcSettings: readonly Setting[] = [
   ...webhookSettings,
 ];
 
-/** Undefined: it is off. @throws CodedError `config_invalid` */
+/** Returns undefined if capture is off. @throws CodedError `config_invalid` */
 export const cdcConfigFrom = (text: (key: string) => string): CdcConfig | undefined => {
   const webhook = webhookFrom(text);
   if (text('cdc.enabled') !== 'true') return undefined;

@@ -1,29 +1,27 @@
-// The settings of how a node finds and belongs to its cluster, checked together.
+// Validates the settings for discovery, bootstrap and membership.
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 import { isWildcardAddress } from './own-addresses.ts';
 
-/** Where addresses of other nodes come from. */
 export interface DiscoveryConfig {
   readonly mode: 'dns' | 'dns-srv' | 'consul' | 'etcd';
   /** A DNS name, or the prefix of keys. */
   readonly name: string;
-  /** Path of a JSON file (mode 0600) with particulars; undefined: none. */
+  /** Path of a JSON file (mode 0600) with further options, if any. */
   readonly file: string | undefined;
 }
 
-/** How a node belongs to its cluster. */
 export interface ClusterConfig {
   /** Addresses of other nodes, host:port. */
   readonly join: readonly string[];
-  /** With how many nodes it forms a new cluster; 0: with none. */
+  /** The number of initial members. 0 disables bootstrap. */
   readonly bootstrapExpect: number;
   readonly discovery: DiscoveryConfig | undefined;
   readonly leaveOnStop: boolean;
   /** Whether this node, as leader, accepts writes that read replicas forward. */
   readonly replicaWrites: boolean;
-  /** After which silence a member is removed; undefined: never. */
+  /** How long a member may be unreachable before it is removed. Undefined means forever. */
   readonly reap: {
     readonly voterMs: number | undefined;
     readonly readReplicaMs: number | undefined;
@@ -36,7 +34,7 @@ const invalid = (message: string, hint: string): CodedError =>
 const isMode = (text: string): text is DiscoveryConfig['mode'] =>
   ['dns', 'dns-srv', 'consul', 'etcd'].includes(text);
 
-/** Prefix of keys in a store, where none is given. */
+/** Default key prefix in Consul and etcd. */
 const standardPrefix = 'stockade';
 
 /** @throws CodedError `config_invalid` when settings contradict each other */
@@ -91,13 +89,13 @@ const discoveryFrom = (text: (key: string) => string): DiscoveryConfig | undefin
   if (isStore && file === '') {
     throw invalid(
       `cluster.discovery.mode is ${mode}, but cluster.discovery.config is not set`,
-      `Name the file that says where ${mode} is.`,
+      `Set it to a file that contains the address of ${mode}.`,
     );
   }
   if (!isStore && name === '') {
     throw invalid(
       `cluster.discovery.mode is ${mode}, but cluster.discovery.name is not set`,
-      'Set the name to ask for.',
+      'Set it to the DNS name to resolve.',
     );
   }
   if (isStore && !/^[A-Za-z0-9._/-]*$/.test(name)) {

@@ -1,5 +1,5 @@
-// A node's configuration: flag beats environment beats file beats default. Unknown keys are errors
-// that name the nearest key.
+// Loads a node's configuration. Precedence: flags, environment, file, defaults. An unknown key is
+// an error that suggests the closest known key.
 
 import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
@@ -25,7 +25,6 @@ import { nearestOf } from './nearest.ts';
 import { nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import { environmentNameOf, type Setting, settings } from './settings.ts';
 
-/** host and port of a listener or of something to be told. */
 export interface Address {
   readonly host: string;
   readonly port: number;
@@ -58,15 +57,13 @@ export interface NodeConfig {
     readonly key: string;
     readonly ca: string;
   };
-  /**
-   * First contact of joining nodes. `advertise` undefined: the peer's host and the listener's port.
-   */
+  /** The join listener. `advertise` defaults to the peer host and the listener's port. */
   readonly join: { readonly listen: Address; readonly advertise: Address | undefined };
   readonly auth: { readonly file: string; readonly replicate: boolean };
   readonly cluster: ClusterConfig;
   readonly audit: {
     readonly file: string;
-    /** Whether what cannot be kept is refused. */
+    /** Refuse actions that cannot be written to the audit log. */
     readonly refuses: boolean;
     readonly fileBytes: number;
     readonly filesMax: number;
@@ -80,7 +77,7 @@ export interface NodeConfig {
   };
   readonly db: {
     readonly foreignKeys: boolean;
-    /** Between two of each kind; undefined: never. */
+    /** Milliseconds between runs. Undefined disables a kind. */
     readonly maintenance: MaintenanceIntervals;
     readonly readers: number;
     readonly statementDeadlineMs: number;
@@ -88,7 +85,7 @@ export interface NodeConfig {
     readonly schemaTimeoutMs: number;
     readonly writeMemoryBytes: number;
     readonly transactionBlockMs: number;
-    /** 0: nothing is slow. */
+    /** 0 disables the slow-request log. */
     readonly slowStatementMs: number;
     readonly rowsMax: number;
     readonly bytesMax: number;
@@ -114,7 +111,7 @@ export interface NodeConfig {
   };
 }
 
-/** Where configuration comes from, strongest first. */
+/** Configuration sources, highest precedence first. */
 export interface ConfigSources {
   /** `--http.listen=...` as key and text. */
   readonly flags: ReadonlyMap<string, string>;
@@ -128,7 +125,7 @@ const byKey = new Map(settings.map((setting) => [setting.key, setting]));
 const invalid = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });
 
-/** @throws CodedError `config_invalid`, with the setting, the reason and what would be right */
+/** @throws CodedError `config_invalid`, naming the setting and its valid values */
 export const configFrom = (sources: ConfigSources): NodeConfig => {
   const values = valuesFrom(sources);
   const base = sources.file === undefined ? process.cwd() : dirname(resolve(sources.file.path));
@@ -338,7 +335,7 @@ const addressFrom = (key: string, text: string): Address => {
   return { host, port };
 };
 
-/** Exactly as browsers send them: a slash at the end or a capital would never match. */
+/** Origins must match what browsers send: no trailing slash, no uppercase letters. */
 const originsFrom = (key: string, text: string): readonly string[] => {
   const origins = listFrom(text);
   for (const origin of origins) {
@@ -351,7 +348,6 @@ const originsFrom = (key: string, text: string): readonly string[] => {
   return origins;
 };
 
-/** Words with commas between. */
 const listFrom = (text: string): readonly string[] =>
   text === '' ? [] : text.split(',').map((word) => word.trim());
 
@@ -369,7 +365,7 @@ const rangesFrom = (key: string, text: string): readonly string[] =>
     throw invalid(`${key}: ${range}`, 'Use IP addresses or CIDR ranges, separated by commas.');
   });
 
-/** Never the administration, and never on a network: only this machine may come without a name. */
+/** Anonymous access is limited to loopback and never includes administration. */
 const anonymousFrom = (text: string, listen: Address): readonly Permission[] => {
   const key = 'insecure.anonymous';
   const names = listFrom(text);
@@ -387,9 +383,7 @@ const anonymousFrom = (text: string, listen: Address): readonly Permission[] => 
 export const addressText = ({ host, port }: Address): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
-// What a joining node must set as its cluster does: read from the record that came with its
-// admission.
 
-/** Whether the cluster of this record enforces foreign keys. */
+/** Reads `db.foreignKeys` from an encoded cluster record. A joining node must match it. */
 export const foreignKeysIn = (clusterRecord: Uint8Array): boolean =>
   settingsIn(clusterRecord)?.foreignKeys ?? false;

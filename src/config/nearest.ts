@@ -1,4 +1,4 @@
-// The nearest of some known names to a mistyped one, for error messages.
+// Spelling suggestions for error messages.
 
 const distance = (a: string, b: string): number => {
   let row = Array.from({ length: b.length + 1 }, (_, at) => at);
@@ -13,7 +13,7 @@ const distance = (a: string, b: string): number => {
   return row[b.length] ?? 0;
 };
 
-/** The known name with the fewest edits from `name` (Levenshtein); the first of equals. */
+/** Returns the known name with the smallest Levenshtein distance. The first wins a tie. */
 export const nearestOf = (name: string, known: readonly string[]): string => {
   let best = known[0] ?? '';
   for (const candidate of known) {

@@ -1,29 +1,28 @@
-// The addresses that one node listens on: each its own, or one of its listeners would be deaf.
-// Asked when a configuration is read, and before a token is spent on it.
+// Checks that a node's listen addresses do not overlap. Runs when the configuration is loaded, and
+// before a join token is spent.
 import { CodedError } from '#errors.ts';
 import type { Address } from './config.ts';
 
-/** What a node listens on. */
 export interface OwnAddresses {
   readonly http: Address;
   readonly peer: Address;
-  /** Of joining nodes; listened on while somebody is admitted. */
+  /** Open only while a node is being admitted. */
   readonly join: Address;
 }
 
-/** Where joining nodes are listened for unless told otherwise: the next port, or any. */
+/** The default join address: the next port, or an ephemeral one. */
 export const nextPort = ({ host, port }: Address): Address => ({
   host,
   port: port === 0 || port === 65_535 ? 0 : port + 1,
 });
 
-/** Whether a host stands for every address of a machine: nobody can dial it from elsewhere. */
+/** Whether the host means "all interfaces", and so cannot be advertised. */
 export const isWildcardAddress = (host: string): boolean => {
   const url = `http://${host.includes(':') ? `[${host}]` : host}`;
   return URL.canParse(url) && everywhere.includes(new URL(url).hostname);
 };
 
-/** As URLs have them, however many zeros they were written with. */
+/** In the canonical form that URL parsing produces. */
 const everywhere: readonly string[] = ['0.0.0.0', '[::]', '[::ffff:0:0]'];
 
 const settingOf = { http: 'http.listen', peer: 'peer.listen', join: 'join.listen' } as const;
@@ -35,7 +34,7 @@ const overlap = (a: Address, b: Address): boolean =>
 
 const plain = (host: string): string => (host === 'localhost' ? '127.0.0.1' : host.toLowerCase());
 
-/** @throws CodedError `config_invalid` when two of them are the same, or one holds the other */
+/** @throws CodedError `config_invalid` if two addresses overlap */
 export const requireDistinctAddresses = (own: OwnAddresses): void => {
   const pairs = [
     ['http', 'peer'],

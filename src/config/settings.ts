@@ -1,5 +1,5 @@
-// The table of settings: the one source of the configuration file's keys, the flags, the names in
-// the environment, the help text and docs/CONFIGURATION.md.
+// The table of settings. Configuration keys, flags, environment variables, the help text and
+// docs/CONFIGURATION.md are all derived from it.
 import { queueStandard } from '#http/queue/write-queue.ts';
 import {
   resultBytesMax,
@@ -9,18 +9,16 @@ import {
 } from '#limits.ts';
 import { cdcSettings } from './cdc-config.ts';
 
-/**
- * What a setting's text is read as. Paths are relative to the directory of the file they stand in.
- */
+/** How a value is parsed. Paths are relative to the directory of the configuration file. */
 export type SettingKind = 'text' | 'path' | 'address' | 'whole' | 'flag' | 'choice' | 'duration';
 
-/** One setting. `standard` undefined: it must be given. */
+/** One setting. `standard` is its default; without one the setting is required. */
 export interface Setting {
   readonly key: string;
   readonly kind: SettingKind;
   readonly standard: string | undefined;
   readonly meaning: string;
-  /** Bounds of a whole number, or of a duration in milliseconds, both included. */
+  /** Inclusive bounds of an integer, or of a duration in milliseconds. */
   readonly min?: number;
   readonly max?: number;
   readonly choices?: readonly string[];
@@ -63,7 +61,7 @@ const flag = (key: string, standard: boolean, meaning: string): Setting => ({
   meaning,
 });
 
-/** Below it a restart would be taken for an end. */
+/** A shorter time would remove nodes that are only restarting. */
 const reapMsMin = 5000;
 const yearMs = 365 * 24 * 3_600_000;
 
@@ -73,7 +71,7 @@ const reapAfter = (key: string, who: string, limit: string): Setting => ({
   standard: 'off',
   min: reapMsMin,
   max: yearMs,
-  meaning: `${who} that the leader has not heard for so long (as in 30m, 24h) is removed for good${limit}; \`off\`: never.`,
+  meaning: `${who} that is unreachable for this long (for example 30m or 24h) is removed permanently${limit}. \`off\` disables removal.`,
 });
 
 const maintainedEvery = (key: string, what: string): Setting => ({
@@ -82,7 +80,7 @@ const maintainedEvery = (key: string, what: string): Setting => ({
   standard: 'off',
   min: 1000,
   max: yearMs,
-  meaning: `Between two ${what}; on all nodes at one entry of the log, up to 256 MiB; \`off\`: never.`,
+  meaning: `Interval between runs of ${what}. Runs on all nodes, for databases of up to 256 MiB. \`off\` disables it.`,
 });
 
 /** All settings, in the order in which the documentation shows them. */
@@ -99,7 +97,7 @@ export const settings: readonly Setting[] = [
     kind: 'choice',
     standard: 'info',
     choices: ['debug', 'info', 'warn', 'error'],
-    meaning: 'The least important log lines that are written.',
+    meaning: 'Minimum level of log messages.',
   },
   {
     key: 'node.log.format',
@@ -125,11 +123,11 @@ export const settings: readonly Setting[] = [
     key: 'http.advertise',
     kind: 'address',
     standard: '',
-    meaning: 'The API address that others are told; empty: as it listens.',
+    meaning: 'API address advertised to clients and other nodes. Defaults to http.listen.',
   },
   path('http.certificate', 'Certificate (PEM, with chain) of the HTTPS API.'),
   path('http.key', 'Key of the HTTPS API (mode 0600).'),
-  path('http.clientCa', 'CA of client certificates; empty: none are asked for.', ''),
+  path('http.clientCa', 'CA for client certificates. If empty, none are requested.', ''),
   whole(
     'http.limits.bodyBytes',
     standardBodyBytesMax,
@@ -139,11 +137,11 @@ export const settings: readonly Setting[] = [
   ),
   text(
     'http.allowOrigins',
-    'Origins whose pages may use the API, as browsers write them, with commas between.',
+    'Comma-separated origins whose web pages may use the API (CORS).',
   ),
   text(
     'http.allowHosts',
-    'Names that a proxy may send as Host, with commas between; those of the certificate need not be here.',
+    'Comma-separated Host header values to accept besides the names in the certificate.',
   ),
   text(
     'http.proxyProtocolFrom',
@@ -159,35 +157,35 @@ export const settings: readonly Setting[] = [
     key: 'peer.advertise',
     kind: 'address',
     standard: '',
-    meaning: 'The peer address that others are told; empty: as it listens.',
+    meaning: 'Peer address advertised to other nodes. Defaults to peer.listen.',
   },
   path('peer.certificate', 'Certificate (PEM) of this node, issued by the peer CA.'),
   path('peer.key', 'Key of that certificate (mode 0600).'),
-  path('peer.ca', 'The peer CA (PEM): whoever it signed is a node of this cluster.'),
+  path('peer.ca', 'The CA (PEM) that issues the node certificates of this cluster.'),
   {
     key: 'join.listen',
     kind: 'address',
     standard: '',
     meaning:
-      'Where joining nodes are let in, while a grant is open; empty: the port behind peer.listen.',
+      'Listen address for joining nodes, open only during a grant. Defaults to the port after peer.listen.',
   },
   {
     key: 'join.advertise',
     kind: 'address',
     standard: '',
     meaning:
-      'The join address that tokens carry; empty: host of peer.advertise, port of join.listen.',
+      'Join address written into tokens. Defaults to the host of peer.advertise and the port of join.listen.',
   },
   text(
     'cluster.join',
-    'Peer addresses of other nodes (host:port, with commas between), to form a cluster with and to find again who moved.',
+    'Comma-separated peer addresses (host:port), used to bootstrap and to find members that moved.',
   ),
   whole(
     'cluster.bootstrapExpect',
     0,
     0,
     9,
-    'Form a new cluster when exactly so many empty nodes have met; 0: do not.',
+    'Bootstrap a cluster when exactly this many empty nodes have met. 0 disables bootstrap.',
   ),
   {
     key: 'cluster.discovery.mode',
@@ -198,11 +196,11 @@ export const settings: readonly Setting[] = [
   },
   text(
     'cluster.discovery.name',
-    'The DNS name to ask for; in Consul and etcd the prefix of keys (`stockade`).',
+    'DNS name to resolve, or key prefix in Consul and etcd (default `stockade`).',
   ),
   path(
     'cluster.discovery.config',
-    'JSON file (mode 0600) with the particulars: docs/FORMING.md.',
+    'JSON file (mode 0600) with discovery options; see docs/FORMING.md.',
     '',
   ),
   {
@@ -210,7 +208,7 @@ export const settings: readonly Setting[] = [
     kind: 'flag',
     standard: 'false',
     meaning:
-      'A node that stops is removed from the cluster for good: for machines that do not come back.',
+      'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
   },
   {
     key: 'cluster.replicaWrites',
@@ -241,17 +239,17 @@ export const settings: readonly Setting[] = [
     standard: 'refuse',
     choices: ['refuse', 'alarm'],
     meaning:
-      '`refuse`: what the audit log cannot hold is not done; `alarm`: it is done and logged.',
+      'If the audit log cannot be written: `refuse` rejects the action; `alarm` performs and logs it.',
   },
   whole(
     'audit.fileBytes',
     64 * 1024 * 1024,
     64 * 1024,
     1024 * 1024 * 1024,
-    'A file of the audit log that has this size is left and a new one begun.',
+    'Size at which the audit log is rotated.',
   ),
   whole('audit.files', 16, 2, 1000, 'How many files of the audit log are kept.'),
-  whole('raft.heartbeatMs', 100, 10, 10_000, 'A leader shows itself this often.'),
+  whole('raft.heartbeatMs', 100, 10, 10_000, 'Interval between leader heartbeats.'),
   whole(
     'raft.electionMs',
     600,
@@ -271,15 +269,15 @@ export const settings: readonly Setting[] = [
     500_000,
     0,
     100_000_000,
-    'Applied entries that stay in the Raft log: a node that missed no more needs no snapshot.',
+    'Applied entries retained in the Raft log. A node that lags further needs a snapshot.',
   ),
   whole(
     'raft.trailingBytes',
     256 * 1024 * 1024,
     1024 * 1024,
     1024 * 1024 * 1024 * 1024,
-    'Most bytes of them, and no more than a quarter of the database or four segments (one on a single node); ' +
-      'four times as many while another node needs them.',
+    'Maximum size of retained entries, also capped at the larger of a quarter of the database and four segments (one segment on a single node); ' +
+      'up to four times this value while another node needs them.',
   ),
   {
     key: 'db.foreignKeys',
@@ -292,7 +290,7 @@ export const settings: readonly Setting[] = [
     4,
     1,
     64,
-    'Most reader processes of an API server; a user holds all but one at most.',
+    'Maximum reader processes per API server. One user may occupy all but one.',
   ),
   whole(
     'db.statementDeadlineMs',
@@ -334,24 +332,24 @@ export const settings: readonly Setting[] = [
     1000,
     0,
     3_600_000,
-    'A request for data that takes longer is written to the log; 0: none is.',
+    'Log data requests that take longer than this. 0 disables the log.',
   ),
-  whole('db.maxRows', rowsMax, 1, 100_000_000, 'Most rows of one result.'),
-  maintainedEvery('db.autoVacuum', 'VACUUM: the file without free pages, rowids as they are'),
-  maintainedEvery('db.autoOptimize', 'ANALYZE: statistics for the plans of queries'),
-  whole('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Most bytes of all results of a read.'),
-  whole('db.quotaBytes', 0, 0, 2 ** 47, 'A leader whose database uses more takes no data; 0: off.'),
+  whole('db.maxRows', rowsMax, 1, 100_000_000, 'Maximum rows in one result.'),
+  maintainedEvery('db.autoVacuum', 'VACUUM, which removes free pages and preserves rowids'),
+  maintainedEvery('db.autoOptimize', 'ANALYZE, which updates query planner statistics'),
+  whole('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one read.'),
+  whole('db.quotaBytes', 0, 0, 2 ** 47, 'Database size above which the leader refuses new data. 0 disables the quota.'),
   whole(
     'consistency.checkHours',
     168,
     0,
     8760,
-    'Hours between checks of all content on all nodes; 0: only when somebody asks (POST /consistency).',
+    'Hours between full consistency checks. With 0 they run only on POST /consistency.',
   ),
   ...cdcSettings,
   path(
     'backup.auto.store',
-    'File that says where scheduled backups go (JSON, mode 0600; docs/BACKUPS.md); empty: there are none.',
+    'JSON file (mode 0600) that describes the store for scheduled backups; see docs/BACKUPS.md.',
     '',
   ),
   {
@@ -360,33 +358,33 @@ export const settings: readonly Setting[] = [
     standard: 'off',
     min: 1000,
     max: yearMs,
-    meaning: 'Between two backups (as in 30m, 24h), taken by the leader when something changed.',
+    meaning: 'Interval between backups, for example 30m or 24h. Skipped if nothing has changed.',
   },
   flag('backup.auto.compress', true, 'Store backups as gzip files.'),
-  flag('backup.auto.vacuum', false, 'Without free pages: smaller, and takes longer.'),
+  flag('backup.auto.vacuum', false, 'Omit free pages. Backups are smaller but take longer.'),
   flag(
     'backup.auto.readBack',
     true,
-    'Fetch each backup from the store again to verify it; else what was to be sent is verified.',
+    'Download each backup to verify it. Otherwise the local copy is verified.',
   ),
-  whole('backup.auto.keep', 0, 0, 100_000, 'Most backups in the store; 0: all.'),
+  whole('backup.auto.keep', 0, 0, 100_000, 'Number of backups to keep. 0 keeps all.'),
   {
     key: 'backup.auto.keepFor',
     kind: 'duration',
     standard: 'off',
     min: 1000,
     max: 100 * yearMs,
-    meaning: 'Older backups are removed, the newest never; `off`: none.',
+    meaning: 'Delete backups older than this, except the newest. `off` disables the age limit.',
   },
   path(
     'restore.auto.store',
-    'File that says in which store the backup is that a new cluster begins with.',
+    'JSON file that describes the store from which a new cluster is restored.',
     '',
   ),
-  text('restore.auto.name', 'Which backup of that store; empty: the newest.'),
+  text('restore.auto.name', 'Name of the backup to restore. Defaults to the newest.'),
   path(
     'restore.auto.file',
-    'A database file, as it is or gzipped, that a new cluster begins with.',
+    'Database file, optionally gzipped, from which a new cluster is restored.',
     '',
   ),
   {
@@ -394,27 +392,27 @@ export const settings: readonly Setting[] = [
     kind: 'choice',
     standard: 'refuse',
     choices: ['refuse', 'continue'],
-    meaning: 'When that backup cannot be had: do not start, or begin empty.',
+    meaning: 'If the backup is unavailable: `refuse` does not start; `continue` starts empty.',
   },
-  whole('queue.depth', queueStandard.depth, 1, 1_000_000, 'Most queued writes of an API server.'),
-  whole('queue.batch', queueStandard.batch, 1, 10_000, 'Most queued writes done together.'),
+  whole('queue.depth', queueStandard.depth, 1, 1_000_000, 'Maximum queued writes per API server.'),
+  whole('queue.batch', queueStandard.batch, 1, 10_000, 'Maximum queued writes in one batch.'),
   whole(
     'queue.timeoutMs',
     queueStandard.timeoutMs,
     1,
     60_000,
-    'How long a queued write waits for others to go with.',
+    'How long a queued write waits for its batch to fill.',
   ),
   {
     key: 'queue.transaction',
     kind: 'flag',
     standard: String(queueStandard.transaction),
-    meaning: 'Write what goes together as a whole or not at all.',
+    meaning: 'Execute each batch as one transaction.',
   },
   flag(
     'compat.statusCodes',
     false,
-    'Answer 401 to everything that is turned away, as rqlite does.',
+    'Respond with 401 to every denied request, as rqlite does.',
   ),
   flag(
     'compat.doubleQuotedStrings',
@@ -424,16 +422,16 @@ export const settings: readonly Setting[] = [
   flag(
     'compat.plaintextPasswords',
     false,
-    'Take passwords of the auth file that are no hash as they are, as rqlite does.',
+    'Accept plaintext passwords in the auth file, as rqlite does.',
   ),
   flag(
     'insecure.cdcEndpoint',
     false,
-    'Let cdc.endpoint be http:// on this machine (loopback), for tries.',
+    'Allow an http:// cdc.endpoint on loopback, for testing.',
   ),
   text(
     'insecure.anonymous',
-    'Permissions, with commas between, that the user `*` may hold besides `ready`; on loopback only.',
+    'Comma-separated permissions that the user `*` may hold besides `ready`. Loopback only.',
   ),
 ];
 

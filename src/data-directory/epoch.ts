@@ -1,10 +1,9 @@
-// Epochs of a cluster, kept in its terms. A recovery from a lost quorum begins a new one: its terms
-// are higher than any of before, so whoever is left of the old cluster never outvotes the new one.
+// Cluster epochs, encoded in Raft terms. Recovery from a lost quorum starts a new epoch whose terms
+// exceed all earlier ones, so the old cluster can never outvote the new one.
 //
-// An epoch has 2^32 terms. The first half is for the entries that recoveries write, one a survivor;
-// they keep the order of the logs that they end, so an election among the survivors finds the best
-// log as it always does, and two of them are the same entry only when the logs before are the same.
-// Elections of the epoch have the second half.
+// An epoch has 2^32 terms. The first half is for the entry that recovery appends on each survivor.
+// These terms preserve the order of the logs, so an election still picks the most recent log, and
+// two such entries are equal only if the preceding logs are. Elections use the second half.
 import { invariant } from '#invariant.ts';
 import { type Term, term } from '#raft/types.ts';
 
@@ -21,7 +20,7 @@ const rankOf = (lastTerm: number): number | undefined => {
   return rank < electedFrom ? rank : undefined;
 };
 
-/** Which epoch a term is of: 0 until the first recovery. */
+/** The epoch of a term: 0 until the first recovery. */
 export const epochOf = (itsTerm: number): number => Math.floor(itsTerm / epochTerms);
 
 /** Whether an entry of this term was written by a recovery, not by a leader. */
@@ -29,14 +28,14 @@ export const isRecoveryTerm = (itsTerm: number): boolean =>
   epochOf(itsTerm) > 0 && itsTerm % epochTerms < electedFrom;
 
 /**
- * The term of the entry that ends a log whose last entry is of `lastTerm`; undefined: the log ends
- * with a recovery that followed another one, and no leader since.
+ * The term of the recovery entry for a log that ends in `lastTerm`. Undefined if the log already
+ * ends with consecutive recoveries and no leader was elected since.
  */
 export const recoveryTermAfter = (lastTerm: Term): Term | undefined => {
   const rank = rankOf(lastTerm);
   if (rank === undefined) return undefined;
   const begin = (epochOf(lastTerm) + 1) * epochTerms;
-  invariant(Number.isSafeInteger(begin + epochTerms), 'an epoch has room for its terms');
+  invariant(Number.isSafeInteger(begin + epochTerms), 'the terms of an epoch are safe integers');
   return term(begin + rank);
 };
 
@@ -44,17 +43,17 @@ export const recoveryTermAfter = (lastTerm: Term): Term | undefined => {
 export const firstTermOf = (recoveryTerm: Term): Term =>
   term(epochOf(recoveryTerm) * epochTerms + electedFrom);
 
-/** Terms of a cold start count the seconds since then: 1 January 2026 UTC. */
+/** Cold-start terms count the seconds since 1 January 2026 UTC. */
 const originMs = Date.UTC(2026, 0, 1);
 
-/** Until 2057. A clock that says later is not believed: elections need the rest of the ranks. */
+/** Lasts until 2057. A later clock is ignored, because elections need the remaining ranks. */
 const clockedTermsMax = ranksOfElected - 2 ** 26;
 
 /**
- * The earliest term in which a node campaigns that starts in `ownTerm` and meets no leader.
- * Directories that were put back from copies would else use the terms again that the cluster has
- * used since, and Raft takes entries of one index and term for the same. Only the clock is not put
- * back. A wrong one costs nothing but this protection.
+ * The lowest term in which a node campaigns if it starts and finds no leader. Data directories
+ * restored from copies would otherwise reuse terms, and Raft treats entries with equal index and
+ * term as identical. The clock is the only state that a restore does not rewind. A wrong clock
+ * loses only this protection.
  */
 export const termFloorAt = (ownTerm: Term, wallMs: number): Term => {
   const seconds = Math.floor((wallMs - originMs) / 1000);

@@ -1,6 +1,5 @@
-// `<data>/identity.json`: whose directory this is. Written once, when the directory is made; read
-// at every start. And `<data>/bootstrap.json`: the first configuration of a new cluster, on its
-// creator only.
+// Formats of `identity.json`, which names the owner of a data directory and is read at every start,
+// and `bootstrap.json`, which holds the initial members on the node that creates a cluster.
 
 import { CodedError } from '#errors.ts';
 import {
@@ -23,12 +22,12 @@ const formatVersion = 2;
 export const identityFileName = 'identity.json';
 export const bootstrapFileName = 'bootstrap.json';
 
-/** Whose directory it is. */
+/** The owner of a data directory. */
 export interface DirectoryIdentity {
   readonly name: NodeName;
   readonly cluster: ClusterId;
   readonly store: StoreId;
-  /** The Raft log of this store was made: if it is gone, the store has forgotten its votes. */
+  /** A Raft log was created. If it is missing now, the node has lost its votes. */
   readonly hasLog: boolean;
 }
 
@@ -79,7 +78,7 @@ export const identityFrom = (path: string, text: string): DirectoryIdentity => {
   };
 };
 
-/** The text of bootstrap.json: the members of a new cluster, voters all. */
+/** The text of bootstrap.json. All initial members are voters. */
 export const bootstrapText = (members: readonly MemberRecord[]): string =>
   `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
 

@@ -1,5 +1,5 @@
-// The files a node reads before it serves: identity, certificates, keys. Whatever is missing, too
-// open or not ours is refused with the name of the file and the way out.
+// Reads the files that a node needs at startup: identity, certificates and keys. A file that is
+// missing or has unsafe permissions or ownership causes an error that names it.
 
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
@@ -24,7 +24,7 @@ const missing = (path: string, cause: unknown): CodedError => {
   const code = systemErrorCode(cause);
   if (code === 'ENOENT') {
     return new CodedError('config_invalid', `there is no ${path}`, {
-      hint: 'Check the path in the configuration; relative paths start at the file they stand in.',
+      hint: 'Check the path in the configuration. Relative paths start at the configuration file.',
     });
   }
   if (code === 'EACCES') {
@@ -47,7 +47,7 @@ const guarded = <T>(path: string, read: () => T): T => {
   }
 };
 
-/** A file that others may read: a certificate. */
+/** Reads a file that may be world-readable, such as a certificate. */
 export const readPublicText = (path: string, files: FileSystem): string =>
   guarded(path, () => {
     const file = openNoLink(path, files);
@@ -59,11 +59,11 @@ export const readPublicText = (path: string, files: FileSystem): string =>
     }
   });
 
-/** A file that only the owner may touch: a key, the auth file. */
+/** Reads a file that must be private to its owner, such as a key or the auth file. */
 export const readPrivateText = (path: string, files: FileSystem): string =>
   guarded(path, () => readPrivateFile(path, fileBytesMax, files).toString('utf8'));
 
-/** Whose data directory this is; refuses a directory that others can enter. */
+/** Reads identity.json. Refuses a directory that other users can access. */
 export const readDirectoryIdentity = (directory: string, files: FileSystem): DirectoryIdentity => {
   const status = files.status(directory);
   if (status?.kind !== 'directory') {
@@ -76,7 +76,7 @@ export const readDirectoryIdentity = (directory: string, files: FileSystem): Dir
   return identityFrom(path, readPrivateText(path, files));
 };
 
-/** The same, for the node of this name only. */
+/** Like `readDirectoryIdentity`, but also checks the node name. */
 export const readIdentity = (
   directory: string,
   name: string,
@@ -87,13 +87,13 @@ export const readIdentity = (
     throw new CodedError(
       'data_directory_foreign',
       `${directory} belongs to node ${identity.name}, but the configuration says ${name}`,
-      { hint: 'A node keeps its name for life; give every node a directory of its own.' },
+      { hint: 'A node cannot be renamed. Give every node its own directory.' },
     );
   }
   return identity;
 };
 
-/** The members of the cluster that this node is to create; undefined when it creates none. */
+/** The initial members, or undefined if this node is not creating a cluster. */
 export const readBootstrap = (
   directory: string,
   files: FileSystem,
@@ -103,7 +103,7 @@ export const readBootstrap = (
   return bootstrapFrom(path, readPrivateText(path, files));
 };
 
-/** This node creates the cluster: from here on a restart goes on with it. */
+/** Records that this node creates the cluster, so that a restart resumes the bootstrap. */
 export const writeBootstrap = (
   directory: string,
   members: readonly MemberRecord[],
@@ -114,8 +114,8 @@ export const writeBootstrap = (
 };
 
 /**
- * The cluster is created: its first entry is in the log. With the file still there, a node that
- * lost its log would create the cluster a second time.
+ * Call once the first entry is in the log. If the file remained, a node that lost its log would
+ * create the cluster again.
  */
 export const removeBootstrap = (directory: string, files: FileSystem): void => {
   const path = join(directory, bootstrapFileName);
@@ -124,9 +124,7 @@ export const removeBootstrap = (directory: string, files: FileSystem): void => {
   files.syncDirectory(directory);
 };
 
-// Where peers.json lies. A file of its own: a node that has none (all but a few, once) starts
-// without loading the engine that a recovery opens the database with.
 
-/** In this data directory; see peers-file.ts. */
+/** Declared apart from peers-file.ts so that a normal start does not load SQLite. */
 export const peersFilePath = (dataDirectory: string): string =>
   join(dataDirectory, 'raft', 'peers.json');

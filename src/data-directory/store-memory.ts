@@ -1,7 +1,6 @@
-// Whether this disk still knows what it promised. A node's votes and acknowledged entries are in
-// its log; one that lost the log under its old store id would vote twice and have its word counted
-// for entries that it does not have. So the identity says, from the first log on, that there is
-// one.
+// Detects a lost Raft log. A node that restarted without its log under the same store id could vote
+// twice and be counted for entries that it lacks. identity.json therefore records that a log
+// exists.
 import { join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
@@ -31,7 +30,7 @@ export const requireLog = (
   );
 };
 
-/** The log is there: from now on it must be. */
+/** Records that the log exists, so that `requireLog` enforces it from now on. */
 export const rememberLog = (
   dataDirectory: string,
   identity: DirectoryIdentity,

@@ -1,5 +1,4 @@
-// Certificates, keys and CAs as files: read and checked at the start, read again when asked, the
-// last good ones kept when the new ones cannot be used.
+// Loads certificates, keys and CAs from files. A failed reload keeps the last valid set.
 
 import type { NodeConfig } from '#config/config.ts';
 import type { NodeEffects } from '#io/effects.ts';

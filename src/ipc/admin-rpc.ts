@@ -1,16 +1,16 @@
-// What a command of this machine and the node say to each other over the node's own socket: who
-// may connect is the owner of the data directory, so there is no other login.
+// RPC between the CLI and a local node over the admin socket. Only the owner of the data directory
+// can connect, so there is no further authentication.
 
 import type { DeniedRecord } from '#protocol/member.ts';
 import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from './channel.ts';
 
-/** Largest frame: an auth file of a mebibyte as JSON, certificates, requests, names. */
+/** Large enough for a 1 MiB auth file encoded as JSON. */
 export const adminFrameBytesMax = 4 * 1024 * 1024;
 
 /** The socket's name in the data directory. */
 export const adminSocketName = 'admin.sock';
 
-/** A refusal on its way to a terminal. */
+/** An error for the CLI to print. */
 export interface AdminFailure {
   readonly kind: 'failed';
   readonly code: string;
@@ -18,7 +18,6 @@ export interface AdminFailure {
   readonly hint: string;
 }
 
-/** An answer, or why there is none. */
 export type AdminReply<Value> = { readonly kind: 'done'; readonly value: Value } | AdminFailure;
 
 /** One member as this node sees it. */
@@ -27,7 +26,7 @@ export interface AdminMember {
   readonly role: 'voter' | 'learner' | 'read-replica';
   /** It is connected to this node, or is this node. */
   readonly up: boolean;
-  /** The cluster shuts it out; absent means no. */
+  /** Present if the member is on the deny list. */
   readonly denied?: boolean;
   readonly keyPin: string;
   /** host:port */
@@ -36,29 +35,27 @@ export interface AdminMember {
   readonly apiUrl: string;
   /** How far its log is behind what is committed; only the leader knows. */
   readonly entriesBehind?: number;
-  /** Since when it is silent; absent when it is up, or was never heard. */
+  /** Time since the last contact. Absent if the member is up or was never seen. */
   readonly silentMs?: number;
 }
 
-/** How the node stands. */
 export interface AdminStatus {
   readonly name: string;
   readonly cluster: string;
   readonly version: string;
   readonly role: 'follower' | 'candidate' | 'leader';
-  /** Its own vote counts. */
   readonly voter: boolean;
   readonly term: number;
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly leader: string;
   readonly ready: boolean;
-  /** What each standing alarm says; a node that is older than this field does not send it. */
+  /** Messages of the active alarms. */
   readonly alarms?: readonly string[];
   readonly members: readonly AdminMember[];
 }
 
-/** What somebody is to be let in by: the public half of a token. */
+/** The public half of a join token. */
 export interface AdminGrant {
   readonly name: string;
   readonly publicKey: string;
@@ -73,10 +70,10 @@ export interface AdminGranted {
   readonly address: string;
 }
 
-/** What a signer is asked: certificates for a joining node whose token was proved. */
+/** A request for the certificates of a joining node whose token was verified. */
 export interface SignRequest {
   readonly name: string;
-  /** PKCS#10, PEM; as the joining node sent them, unjudged. */
+  /** PKCS#10 in PEM, not yet validated. */
   readonly peerRequest: string;
   readonly httpsRequest: string;
   /** The key that the joining node proved; the peer request must be for it. */
@@ -85,11 +82,11 @@ export interface SignRequest {
   readonly peerAddress: string;
   /** https://host:port; an unverified claim. */
   readonly apiUrl: string;
-  /** Where it comes from, for the person at the terminal. */
+  /** The remote address, shown to the operator. */
   readonly from: string;
 }
 
-/** What a signer made; PEM. */
+/** All in PEM. */
 export interface SignedCertificates {
   readonly peerCertificate: string;
   readonly peerCa: string;
@@ -99,37 +96,33 @@ export interface SignedCertificates {
 
 const reply = <Value>(): ChannelCodec<AdminReply<Value>> => jsonCodec<AdminReply<Value>>();
 
-/** How the node stands. */
 export const adminStatus: Method<undefined, AdminReply<AdminStatus>> = {
   kind: 1,
   request: emptyCodec,
   reply: reply(),
 };
 
-/** Removes a member; answered when it is committed. */
+/** Removes a member. Replies after the commit. */
 export const adminRemove: Method<{ readonly name: string }, AdminReply<null>> = {
   kind: 2,
   request: jsonCodec(),
   reply: reply(),
 };
 
-/**
- * Opens grants and makes the asking connection their signer until it ends; answered when the grants
- * are committed.
- */
+/** Opens grants, with this connection as their signer until it closes. Replies after the commit. */
 export const adminGrant: Method<
   { readonly grants: readonly AdminGrant[]; readonly ttlMs: number },
   AdminReply<AdminGranted>
 > = { kind: 3, request: jsonCodec(), reply: reply() };
 
-/** Makes the connection the signer of grants that are open: after the node was restarted. */
+/** Makes this connection the signer of open grants, after the node has restarted. */
 export const adminSignFor: Method<{ readonly names: readonly string[] }, AdminReply<null>> = {
   kind: 4,
   request: jsonCodec(),
   reply: reply(),
 };
 
-/** What is to be shut out, or let in again. */
+/** Additions to and removals from the deny list. */
 export interface AdminDeny {
   /** A certificate with the pin of its key, when the certificate itself is at hand. */
   readonly deny: readonly Pick<DeniedRecord, 'name' | 'serial' | 'issuer' | 'keyPin'>[];
@@ -137,7 +130,7 @@ export interface AdminDeny {
   readonly reason: string;
 }
 
-/** Changes the deny-list and answers with it when that is committed; nothing to do: answers. */
+/** Applies the changes, if any, and replies with the committed deny list. */
 export const adminDeny: Method<AdminDeny, AdminReply<readonly DeniedRecord[]>> = {
   kind: 20,
   request: jsonCodec(),
@@ -162,30 +155,28 @@ export interface AdminOfflineJoined {
   readonly clusterRecord: string;
 }
 
-/**
- * Makes it a member; answered when it is committed, and the same again for the same joining node.
- */
+/** Adds the node as a member. Idempotent. Replies after the commit. */
 export const adminAdmitOffline: Method<AdminOfflineJoin, AdminReply<AdminOfflineJoined>> = {
   kind: 8,
   request: jsonCodec(),
   reply: reply(),
 };
 
-/** Asked of a signer. */
+/** Node to signer. */
 export const signCertificates: Method<SignRequest, AdminReply<SignedCertificates>> = {
   kind: 5,
   request: jsonCodec(),
   reply: reply(),
 };
 
-/** Makes a read replica a voter; answered when it is committed. */
+/** Promotes a read replica to voter. Replies after the commit. */
 export const adminPromote: Method<{ readonly name: string }, AdminReply<null>> = {
   kind: 6,
   request: jsonCodec(),
   reply: reply(),
 };
 
-/** Gives the leadership to a voter (empty: to any); answered with who leads then. */
+/** Transfers leadership to a voter (empty: any). Replies with the new leader. */
 export const adminTransfer: Method<
   { readonly to: string },
   AdminReply<{ readonly leader: string }>

@@ -1,5 +1,5 @@
-// Feeds committed entries to the writer, in order and no faster than it applies, and hands its
-// outcomes to whoever waits. Entries come from the core's memory, older ones from the log.
+// Sends committed entries to the writer in order, with backpressure, and reports their outcomes.
+// Recent entries come from Raft's cache, older ones from the log on disk.
 
 import type { AppliedBatch, CommittedEntry } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
@@ -13,26 +13,24 @@ import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts'
 /** A busy machine hashes, writes and checks a loaded file at about 10 MB/s. */
 const installBytesPerMs = 10_000;
 
-/** Most bytes of entries in one frame to the writer: a batch, not a backlog. */
 const frameEntriesBytesMax = 1024 * 1024;
-/** Most entries in one frame: bounds how long the writer works before it answers. */
+/** Bounds how long the writer works before it replies. */
 const frameEntriesMax = 1024;
 /**
- * A writer that begins gets as many entries one a frame: should one of them never end, what takes
- * so long is known by its index. Those before its frame were committed.
+ * A new writer receives this many entries one per frame, so that an entry that never finishes can
+ * be identified by its index.
  */
 const singleEntries = frameEntriesMax;
 /** Applying an entry may take this many times the leader's CPU time before it counts as late. */
 const slownessFactor = 5;
 
-/** What the feed needs of the node. */
 export interface ApplyFeedEvents {
-  /** `renderBits` for the entry, 0 when nobody here waits for it. */
+  /** `renderBits` for the entry, or 0 if no local client waits for it. */
   readonly renderOf: (entry: Entry) => number;
   readonly onApplied: (batch: AppliedBatch, entries: readonly Entry[]) => void;
-  /** Whether apply stands still behind this entry, until `resume` is called. */
+  /** Whether to pause after this entry until `resume` is called. */
   readonly pausesAfter: (entry: Entry) => boolean;
-  /** The database holds that entry and nothing behind it. */
+  /** The database contains exactly the entries up to `index`. */
   readonly onPaused: (index: LogIndex, resume: () => void) => void;
   readonly onFailed: (error: Error) => void;
 }
@@ -47,11 +45,10 @@ export interface ApplyingWriter {
 export interface StuckEntries {
   readonly from: LogIndex;
   readonly through: LogIndex;
-  /** Those that can take long: all but barriers and configurations. */
+  /** The entries that can be slow: all but barriers and configurations. */
   readonly suspects: readonly LogIndex[];
 }
 
-/** The way from commit to apply. */
 export class ApplyFeed {
   readonly #raft: Raft;
   readonly #log: DurableLog;
@@ -61,20 +58,20 @@ export class ApplyFeed {
   /** The last entry that was sent to the writer. */
   #sentIndex: LogIndex;
   #commitIndex: LogIndex;
-  /** The frames under way, oldest first. */
+  /** Frames in flight, oldest first. */
   #frames: (readonly Entry[])[] = [];
   #bytesInFlight = 0;
   /** Committed entries that the writer holds in its open transaction. */
   #executed: readonly Entry[] | undefined;
   #loading = false;
-  /** Answers of a writer that is gone are not mistaken for the new one's. */
+  /** Distinguishes late replies of a previous writer. */
   #writerNumber = 0;
   /** How many entries this writer was sent. */
   #sentToWriter = 0;
-  /** Nothing behind this entry is sent. */
+  /** No entry after this one is sent. */
   #pausedBehind: LogIndex | undefined;
   readonly #nowMs: () => number;
-  /** When the last entry was applied, or the first one came that is not. */
+  /** When an entry was last applied, or the backlog began. */
   #progressMs: number;
 
   /** `nowMs` is a monotonic clock. */
@@ -110,7 +107,7 @@ export class ApplyFeed {
     return Math.max(0, this.#commitIndex - this.#appliedIndex);
   }
 
-  /** For how long committed entries wait without one of them being applied, milliseconds. */
+  /** Milliseconds for which committed entries have waited without progress. */
   get stalledMs(): number {
     return this.lagEntries === 0 ? 0 : this.#nowMs() - this.#progressMs;
   }
@@ -145,10 +142,7 @@ export class ApplyFeed {
     return bytes / installBytesPerMs;
   }
 
-  /**
-   * The entries that are to be applied next: those of the frame that the writer works on. One of
-   * them it is that takes so long. Undefined: everything is applied.
-   */
+  /** The frame that the writer is applying. Undefined if everything is applied. */
   get stuckAt(): StuckEntries | undefined {
     if (this.lagEntries === 0) return undefined;
     const from = indexAfter(this.#appliedIndex);
@@ -191,7 +185,7 @@ export class ApplyFeed {
     this.#executed = undefined;
   }
 
-  /** Sends what may be sent. */
+  /** Sends entries until the in-flight limits are reached. */
   pump(): void {
     while (
       this.#writer !== undefined &&
@@ -251,7 +245,7 @@ export class ApplyFeed {
     return this.#sentToWriter < singleEntries;
   }
 
-  /** What was read from the log is sent whole, or it would have to be read again. */
+  /** Ignores the in-flight limits, to avoid reading the same entries from disk twice. */
   #sendLoaded(writer: ApplyingWriter, entries: readonly Entry[]): void {
     for (let at = 0; at < entries.length && this.#pausedBehind === undefined; ) {
       const count = this.#sendsSingly ? 1 : entries.length - at;

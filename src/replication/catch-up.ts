@@ -3,7 +3,6 @@
 import { visibleWaitMs } from '#limits.ts';
 import type { ApplyFeed } from './apply-feed.ts';
 
-/** What is looked at; all of it changes. */
 export interface CatchUpContext {
   readonly lastIndex: () => number;
   readonly leadsOrIsAlone: () => boolean;
@@ -12,7 +11,6 @@ export interface CatchUpContext {
   readonly writerIsWell: () => boolean;
 }
 
-/** See the head of this file. */
 export class CatchUp {
   readonly #context: CatchUpContext;
   /** The end of the log at the start, unless a leader has cut it since. */
@@ -23,12 +21,12 @@ export class CatchUp {
     this.#index = context.lastIndex();
   }
 
-  /** Whether the database may lack what this node answered before it started. */
+  /** Whether the database may lack writes that this node acknowledged before it started. */
   get isBehind(): boolean {
     const { lastIndex, leadsOrIsAlone, feed, writerIsWell } = this.#context;
     this.#index = Math.min(this.#index, lastIndex());
     if (feed.appliedIndex >= this.#index || !leadsOrIsAlone()) return false;
-    // An entry that seems never to end must not stop reads for good.
+    // An entry that never finishes must not block reads forever.
     return !(feed.overdueMs > visibleWaitMs / 2 && writerIsWell());
   }
 }

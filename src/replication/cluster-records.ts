@@ -1,7 +1,7 @@
-// The cluster records of the log: the one that is known to be committed and every later one. A
-// node goes by the latest in its log for who counts (dissertation 4.1), and goes back when that
-// entry is truncated; what shuts somebody out goes by the committed one only, for a removal that
-// is truncated must not have cut off the node that truncates it.
+// Tracks the committed cluster record and every later one in the log. Membership follows the latest
+// record (Raft dissertation, 4.1) and reverts if its entry is truncated. Access denial follows only
+// the committed record: an uncommitted removal must not disconnect the leader that will truncate
+// it.
 
 import { invariant } from '#invariant.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -12,7 +12,7 @@ import type { Entry, LogIndex, Term } from '#raft/types.ts';
 /** A record and the entry that brought it. */
 export interface PlacedRecord {
   readonly index: LogIndex;
-  /** Of that entry; undefined for the record of the database, which is committed. */
+  /** The entry's term. Undefined for the record read from the database, which is committed. */
   readonly term: Term | undefined;
   readonly record: ClusterRecord;
 }
@@ -21,7 +21,7 @@ export interface PlacedRecord {
 export class ClusterRecords {
   #records: PlacedRecord[];
 
-  /** Begins with what the database holds at its applied index: an encoded record, or nothing. */
+  /** @param encoded the record in the database at `appliedIndex`; empty if there is none */
   constructor(appliedIndex: LogIndex, encoded: Uint8Array) {
     const record = encoded.length === 0 ? noClusterRecord : decodeClusterRecord(encoded);
     this.#records = [{ index: appliedIndex, term: undefined, record }];
@@ -42,12 +42,12 @@ export class ClusterRecords {
     return this.#records.find((placed) => placed.index === index)?.term;
   }
 
-  /** Entries on their way to the log, in order; true when they change the latest record. */
+  /** Call with entries as they are appended. Returns whether the latest record changed. */
   appended(entries: readonly Entry[]): boolean {
     const [first] = entries;
     if (first === undefined) return false;
     const before = this.latest;
-    // Whatever stood from there on was truncated; the committed one never is.
+    // Drop truncated records. The committed one is never truncated.
     while (this.latest.index >= first.index && this.#records.length > 1) this.#records.pop();
     for (const entry of entries) if (entry.kind === 'configuration') this.#add(entry);
     return this.latest !== before;
@@ -63,7 +63,7 @@ export class ClusterRecords {
 
   #add({ index, term, data }: Entry): void {
     const { context } = decodeConfiguration(data);
-    // An entry that only leaves a joint configuration says nothing of the members.
+    // An entry that only leaves a joint configuration carries no record.
     const record = context.length === 0 ? this.latest.record : decodeClusterRecord(context);
     this.#records.push({ index, term, record });
   }

@@ -1,5 +1,4 @@
-// Consensus as the node runs it: log, core, transport, driver and the way to the writer, opened in
-// the order in which they depend on each other and closed in reverse.
+// Opens the durable log, reconciles it with the database, and creates the Raft core.
 
 import { join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
@@ -23,19 +22,19 @@ import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { ClusterRecords } from './cluster-records.ts';
 import { requireLogOfDatabase, startPlanOf } from './raft-start.ts';
 
-/** How long one tick of the core is; heartbeats and elections are counted in it. */
+/** Heartbeat and election timeouts are counted in ticks. */
 const tickMs = 25;
 
-/** Most bytes of entries in one append message: a batch that a slow link carries in good time. */
+/** Small enough for a slow link to deliver an append promptly. */
 const appendBytesMax = 1024 * 1024;
-/** Appends on their way to one follower. */
+/** Limits per follower. */
 const inFlightMessagesMax = 256;
 const inFlightBytesMax = 8 * 1024 * 1024;
 /** Recent entries kept in memory for followers and for apply. */
 const cachedBytesMax = 32 * 1024 * 1024;
 /**
- * Of these, what a start reads from the disk: who lacks more gets it from there when he asks. Every
- * small entry of it costs a start a microsecond.
+ * How much of the cache is filled at startup, at about 1 µs per small entry. Older entries are read
+ * on demand.
  */
 const recentBytesMax = 512 * 1024;
 
@@ -44,17 +43,16 @@ export interface Consensus {
   readonly log: DurableLog;
   readonly raft: Raft;
   readonly tickMs: number;
-  /** What the cluster knows of its members: from the database's state to the log's newest. */
+  /** Cluster records, from the database's to the newest in the log. */
   readonly records: ClusterRecords;
   /** What the writer found in the database. */
   readonly database: OpenWriter;
 }
 
-/** What consensus is opened with. */
 export interface ConsensusOptions {
   readonly config: NodeConfig;
   readonly identity: DirectoryIdentity;
-  /** The database that belongs to the log which was found. */
+  /** Opens the database that matches the recovered log. */
   readonly database: (log: RecoveredLog) => Promise<OpenWriter>;
   /** The members of a new cluster, on its creator's first start. */
   readonly bootstrap: readonly MemberRecord[] | undefined;
@@ -63,7 +61,7 @@ export interface ConsensusOptions {
   readonly random: Random;
   readonly onDurable: (sequence: number) => void;
   readonly onSynced: (syncMicroseconds: number) => void;
-  /** The disk has no room for the log (true), or has room again (false). */
+  /** The log ran out of disk space (true), or has space again (false). */
   readonly onDiskFull: (full: boolean) => void;
   readonly onFailed: (error: Error) => void;
 }
@@ -99,7 +97,6 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
   );
 };
 
-/** Brings log and database together and opens the core on them. */
 const openCore = async (
   options: ConsensusOptions,
   log: DurableLog,
@@ -145,7 +142,7 @@ const openCore = async (
   return { log, raft, tickMs, records, database };
 };
 
-/** Whether others can have gone on from what this directory holds, had it been a copy. */
+/** Whether other members could have moved on, if this directory is a restored copy. */
 const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =>
   membersOf(membership).length > 1 || configurationEntries.length > 0;
 

@@ -1,11 +1,10 @@
-// How old the data of this node may be, by its own monotonic clock alone: when a leader was last
-// heard, and when one last told of a commit index that is applied here by now. Consensus does not
-// rest on any of it; `freshness` and reads at level `weak` do.
+// Estimates the staleness of this node's data from its own monotonic clock: the time since the last
+// leader contact, and since the leader last reported a commit index that is now applied here.
+// `freshness` and `weak` reads depend on it; consensus does not.
 import { takingLeadershipMs } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 
-/** What is looked at. */
 export interface LeaderContactOptions {
   readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'lastIndex' | 'membership'>;
   readonly nowMs: () => number;
@@ -14,7 +13,7 @@ export interface LeaderContactOptions {
 
 /** The fields of a view that come from here; see NodeView. */
 export interface Ages {
-  /** When they were true. */
+  /** When the ages were measured. */
   readonly atMs: number;
   readonly leaderContactMs: number;
   readonly dataAgeMs: number;
@@ -29,14 +28,13 @@ interface Mark {
 
 const never = Number.NEGATIVE_INFINITY;
 
-/** See the head of this file. */
 export class LeaderContact {
   readonly #options: LeaderContactOptions;
   #lookedMs: number | undefined;
   #deafUntilMs = never;
   #heardMs = never;
   #newest: Mark = { index: 0, atMs: never };
-  /** Held while newer ones come, so that a node which is always a little behind reaches one. */
+  /** Not replaced until reached, so that a node that always lags a little still makes progress. */
   #awaited: Mark = this.#newest;
   #reachedMs = never;
   #leadership: Mark & { readonly term: number } = { term: 0, index: 0, atMs: never };
@@ -45,7 +43,7 @@ export class LeaderContact {
     this.#options = options;
   }
 
-  /** Heartbeats tell the whole commit index too: their own ends where the follower's log does. */
+  /** Adds the leader's commit index to heartbeats. Raft's own field is capped per follower. */
   withCommit(messages: readonly Message[]): readonly Message[] {
     if (!messages.some(({ kind }) => kind === 'heartbeat')) return messages;
     const leaderCommitIndex = this.#options.raft.commitIndex;
@@ -54,7 +52,7 @@ export class LeaderContact {
     );
   }
 
-  /** Messages that the core has taken. */
+  /** Call after the core has processed the messages. */
   heard(messages: readonly Message[]): void {
     const { leader, term } = this.#options.raft.softState;
     for (const message of messages) {
@@ -64,7 +62,7 @@ export class LeaderContact {
     }
   }
 
-  /** The ages now; to be asked many times in an election time-out. */
+  /** The current ages. Must be called several times per election timeout. */
   ages(appliedIndex: number): Ages {
     const { raft } = this.#options;
     const { role, term } = raft.softState;
@@ -89,25 +87,25 @@ export class LeaderContact {
     };
   }
 
-  /** A leader has told how far the cluster is, and since its start this node has not been there. */
+  /** A leader has reported its commit index, and this node has not caught up since it started. */
   get isReturning(): boolean {
     return this.#newest.atMs !== never && this.#reachedMs === never;
   }
 
-  /** Gives the time. Without an index it is a sign of life only: of a leader too old to tell. */
+  /** Records leader contact, and the commit index if there is one. Returns the time. */
   #mark(index: number | undefined): number {
     const atMs = this.#look();
     if (atMs < this.#deafUntilMs && this.#heardMs !== never) return atMs;
     this.#heardMs = atMs;
     if (index === undefined) return atMs;
-    // Heartbeats overtake appends, and a new leader may know of less than the old one told.
+    // Heartbeats overtake appends, and a new leader may report a lower index than the old one.
     this.#newest = { index: Math.max(index, this.#newest.index), atMs };
     return atMs;
   }
 
   /**
-   * Gives the time. Behind a pause of this process what it reads may have waited all that time, and
-   * it may lead in its own eyes only: its check of the quorum tells within two time-outs.
+   * Returns the time and detects process pauses. After a pause, buffered messages may be stale and
+   * this node may wrongly believe that it leads. CheckQuorum settles that within two timeouts.
    */
   #look(): number {
     const { raft, electionMs } = this.#options;

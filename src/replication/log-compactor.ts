@@ -1,53 +1,49 @@
-// Keeps the Raft log bounded: forgets entries that the database holds durably, less a trailing
-// window for nodes that were away for a short time. It never trims beyond what would survive a
-// power cut, and what a live follower or a running snapshot still needs stays, within a bound of
-// its own.
+// Bounds the Raft log by discarding entries that are durable in the database. It retains a trailing
+// window for nodes that were briefly away and, up to a larger limit, the entries that an active
+// follower or a snapshot transfer needs.
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 
-/** What an entry takes on disk besides its data, about: the frame, the record, the padding. */
+/** Approximate size of an entry's framing and padding on disk. */
 const entryOverheadBytes = 64;
 
-/** While somebody needs them this many times `trailingBytes` stay: then the disk counts more. */
+/** Entries that are still needed are retained up to this multiple of `trailingBytes`. */
 const neededBytesFactor = 4;
 
 /**
- * Of a small database less stays, or a start would check more log than there is data. Whoever has
- * missed a quarter as many bytes as a snapshot has is served by that as soon.
+ * A small database gets a smaller window, or startup would verify more log than data. Beyond this
+ * share, a snapshot is as fast as replaying the log.
  */
 const databaseShare = 1 / 4;
 
-/** However small the database is, so many segments stay: a few hundred thousand small writes. */
+/** The minimum window: a few hundred thousand small writes. */
 const segmentsMin = 4;
 
-/**
- * A byte count is noted this often per `trailingBytes`: a few hundred numbers, whatever the log.
- */
+/** Byte offsets sampled per `trailingBytes`. Bounds memory to a few hundred samples. */
 const notesPerWindow = 64;
 
-/** The database is asked for its durable index at least this rarely: each time costs a sync. */
+/** Minimum entries between compactions, each of which costs a database sync. */
 const stepEntriesMin = 1000;
 
-/** What the compactor works with. */
 export interface LogCompactorOptions {
   readonly raft: Pick<Raft, 'applied' | 'compacted' | 'followers'>;
   readonly log: Pick<DurableLog, 'compact'>;
-  /** Entries that stay although they are applied and durable. */
+  /** Applied, durable entries to retain. */
   readonly trailingEntries: number;
-  /** Most bytes of them. */
+  /** Maximum size of those entries. */
   readonly trailingBytes: number;
-  /** The log lets go of whole segments only. */
+  /** The log deletes only whole segments. */
   readonly segmentBytes: number;
-  /** What a snapshot would have to carry. When it throws, the size does not count this time. */
+  /** The size of a snapshot. If it throws, the size is ignored this time. */
   readonly databaseBytes: () => number;
   /** The cluster has no other member. */
   readonly isAlone: () => boolean;
   /** The highest applied index that survives a power cut; rejects when there is no writer now. */
   readonly durableIndex: () => Promise<number>;
-  /** Entries behind this one are needed by a snapshot under way; undefined when there is none. */
+  /** A snapshot in progress needs the entries after this index. Undefined if there is none. */
   readonly heldIndex: () => number | undefined;
-  /** Entries up to this one may not be the cluster's; 0: all are. */
+  /** Entries up to this index may differ from the cluster's. 0 if none do. */
   readonly doubtedIndex: () => number;
 }
 
@@ -57,10 +53,9 @@ interface Note {
   readonly bytes: number;
 }
 
-/** Trims the log of one node; told of every applied batch. */
 export class LogCompactor {
   readonly #options: LogCompactorOptions;
-  /** Ascending; the first one is where counting began or the log was trimmed. */
+  /** In ascending order, from startup or the last compaction. */
   #notes: Note[];
   #appliedIndex: number;
   #appliedBytes = 0;
@@ -68,7 +63,7 @@ export class LogCompactor {
   #sinceEntries = 0;
   #sinceBytes = 0;
   #asking = false;
-  /** Commands applied since the last snapshot that somebody asked for, or the start. */
+  /** Commands applied since startup or the last requested snapshot. */
   #commands = 0;
 
   /** Entries up to `appliedIndex` are applied; those before the start are not counted in bytes. */
@@ -79,16 +74,15 @@ export class LogCompactor {
     this.#notes = [{ index: appliedIndex, bytes: 0 }];
   }
 
-  /** Up to here entries are forgotten, as far as this start knows. */
+  /** The last discarded entry. */
   get compactedIndex(): number {
     return this.#compactedIndex;
   }
 
-  /** These entries were applied. */
   applied(entries: readonly Entry[]): void {
     const { trailingEntries, trailingBytes, segmentBytes } = this.#options;
     for (const { index, data, kind } of entries) {
-      // After a restart of the writer some come a second time.
+      // A restarted writer reports some entries again.
       if (index <= this.#appliedIndex) continue;
       this.#appliedIndex = index;
       this.#appliedBytes += data.length + entryOverheadBytes;
@@ -106,8 +100,9 @@ export class LogCompactor {
   }
 
   /**
-   * The core gives doubted entries to nobody: who lacks them gets a snapshot. The disk keeps them
-   * until the next trim. Entries up to `appliedIndex` are in the database, and durable in the log.
+   * Stops the core from replicating suspect entries; a follower that lacks them gets a snapshot.
+   * They stay on disk until the next compaction. Entries up to `appliedIndex` must be applied, and
+   * durable in the log.
    */
   forgetDoubted(appliedIndex: number): void {
     const index = logIndex(this.#options.doubtedIndex());
@@ -117,7 +112,7 @@ export class LogCompactor {
     this.#options.raft.compacted(index);
   }
 
-  /** The log begins again behind `index`: a snapshot was adopted. */
+  /** A snapshot was installed: the log restarts after `index`. */
   restarted(index: LogIndex): void {
     this.#compactedIndex = index;
     this.#appliedIndex = index;
@@ -125,8 +120,8 @@ export class LogCompactor {
   }
 
   /**
-   * Makes what is applied durable and trims the log now; `trailing`: how many entries stay, 0 for
-   * as many as always. Gives whether there was anything new. Rejects while there is no writer.
+   * Syncs the database and compacts the log now, retaining `trailing` entries (0: the configured
+   * number). Returns whether any command was applied since the last call. Rejects without a writer.
    */
   async snapshot(trailing: number): Promise<boolean> {
     const { trailingEntries, durableIndex } = this.#options;
@@ -151,12 +146,12 @@ export class LogCompactor {
     if (index <= this.#compactedIndex) return;
     this.#compactedIndex = index;
     this.#notes = this.#notes.filter((note) => note.index >= index);
-    // The core first: it must not ask for what is about to go.
+    // Tell the core first, so that it does not request entries that are being deleted.
     this.#options.raft.compacted(logIndex(index));
     this.#options.log.compact(logIndex(index));
   }
 
-  /** The last entry that nobody needs any more, or that must go all the same. */
+  /** The highest index that is no longer needed, or exceeds the hard limit. */
   #mayGo(trailingEntries: number): number {
     const { raft, trailingBytes, heldIndex } = this.#options;
     const outside = Math.max(
@@ -173,10 +168,10 @@ export class LogCompactor {
     );
   }
 
-  /** Most bytes of entries that stay although nobody needs them now. */
+  /** The size limit of the trailing window. */
   #windowBytes(): number {
     const { trailingBytes, segmentBytes, databaseBytes, isAlone } = this.#options;
-    // Nobody can have missed anything, and nobody serves while this node checks its log at a start.
+    // A single node has no followers, and is unavailable while it verifies its log at startup.
     if (isAlone()) return Math.min(trailingBytes, segmentBytes);
     try {
       const share = Math.max(databaseShare * databaseBytes(), segmentsMin * segmentBytes);
@@ -186,7 +181,7 @@ export class LogCompactor {
     }
   }
 
-  /** The last noted entry behind which at least `bytes` are; 0 when there are fewer. */
+  /** The last sampled index that is followed by at least `bytes`, or 0. */
   #beforeNewest(bytes: number): number {
     return this.#notes.findLast((note) => this.#appliedBytes - note.bytes >= bytes)?.index ?? 0;
   }

@@ -1,5 +1,5 @@
-// Joins the consensus core to disk and network: takes each Ready, persists, sends and reports back,
-// as ready.ts demands. It decides nothing; what it must never do is send what waits for the disk.
+// Connects the Raft core to the disk and the network, following the contract of Ready. It makes no
+// decisions. It must never send a message before the state that the message depends on is durable.
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -7,12 +7,11 @@ import type { Alarm, ReadState, Ready, SnapshotRequest, SoftState } from '#raft/
 import type { Entry, LogIndex, Term } from '#raft/types.ts';
 import type { Transport } from '#transport/transport.ts';
 
-/** What the driver tells the rest of the node. */
 export interface DriverEvents {
   readonly onCommit: (index: LogIndex) => void;
   readonly onSoftState: (state: SoftState) => void;
   readonly onReadStates: (states: readonly ReadState[]) => void;
-  /** Something that no correct node does; consensus goes on, somebody should look. */
+  /** A protocol violation that needs an operator's attention. Consensus continues. */
   readonly onAlarm: (alarm: Alarm) => void;
   /** Entries on their way to this node's disk, before they are durable. */
   readonly onAppend: (entries: readonly Entry[]) => void;
@@ -21,7 +20,7 @@ export interface DriverEvents {
   readonly onSnapshot: (snapshot: { readonly index: LogIndex; readonly term: Term }) => void;
   /** That record is durable. */
   readonly onSnapshotDurable: () => void;
-  /** Entries that were asked for are in memory: whoever waits for them may look again. */
+  /** Requested entries were loaded into the core's cache. */
   readonly onLoaded: () => void;
   /** The disk or an invariant failed: the process must end. */
   readonly onFailed: (error: Error) => void;
@@ -32,7 +31,6 @@ interface Held {
   readonly messages: Message[];
 }
 
-/** Drives one core. */
 export class RaftDriver {
   readonly #raft: Raft;
   readonly #log: DurableLog;
@@ -62,14 +60,14 @@ export class RaftDriver {
     this.#softState = raft.softState;
   }
 
-  /** Works off what the core has to say at the end of this turn of the event loop. */
+  /** Drains the core at the end of this event-loop turn. */
   schedule(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;
     setImmediate(() => this.drain());
   }
 
-  /** Works it off now: at the end of a batch of input. */
+  /** Processes all pending output of the core. Call after a batch of input. */
   drain(): void {
     this.#scheduled = false;
     if (this.#stopped) return;
@@ -80,7 +78,7 @@ export class RaftDriver {
     }
   }
 
-  /** A tick of the clock; one that the core does not hear of (`heard` false) is a turn, too. */
+  /** Handles one timer tick. The core's clock advances only if `shouldTick` is set. */
   turn(heard: boolean): void {
     if (heard) this.#raft.tick();
     this.drain();
@@ -92,7 +90,7 @@ export class RaftDriver {
     return this.#held[0]?.sequence;
   }
 
-  /** How often {@link turn} came to its end. */
+  /** The number of completed calls of {@link turn}. */
   get turns(): number {
     return this.#turns;
   }
@@ -129,7 +127,7 @@ export class RaftDriver {
     this.drain();
   }
 
-  /** Nothing is taken from the core any more. */
+  /** Ignores all further input and output. */
   stop(): void {
     this.#stopped = true;
   }
@@ -167,7 +165,7 @@ export class RaftDriver {
     });
   }
 
-  /** What needs no sync of its own may still rest on one that is under way. */
+  /** A message that needs no sync of its own may still depend on one in progress. */
   #sendAfterSync(messages: readonly Message[]): void {
     if (messages.length === 0) return;
     const last = this.#held.at(-1);

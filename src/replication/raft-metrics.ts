@@ -1,12 +1,11 @@
-// What a node counts of consensus: elections, syncs of the log, and how long a write waits for a
-// majority. Told of what happens anyway; it keeps one number for each batch that is under way.
+// Metrics for elections, log syncs and commit latency.
 
 import type { Role, SoftState } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 
-/** Batches whose commit is waited for; beyond it the newest are not timed. */
+/** Uncommitted batches beyond this number are not timed. */
 const timedMax = 1024;
 
 interface Timed {
@@ -14,7 +13,6 @@ interface Timed {
   readonly atMs: number;
 }
 
-/** See the head of this file. */
 export class RaftMetrics {
   readonly #nowMs: () => number;
   readonly #syncs = new Histogram();
@@ -32,17 +30,15 @@ export class RaftMetrics {
     this.#nowMs = nowMs;
   }
 
-  /** The log took so long to sync a batch. */
   synced(microseconds: number): void {
     this.#lastSyncSeconds = microseconds / 1e6;
     this.#syncs.observe(this.#lastSyncSeconds);
   }
 
-  /** Role, term or leader changed. */
   roleChanged({ role, leader }: SoftState): void {
     if (role === 'leader' && this.#role !== 'leader') this.#won += 1;
     const asks = role === 'candidate' || role === 'pre-candidate';
-    // A candidate whose rehearsal went well is in the same campaign.
+    // A successful PreVote and the election that follows count as one campaign.
     if (asks && this.#role !== 'candidate' && this.#role !== 'pre-candidate') this.#campaigns += 1;
     if (leader !== undefined && leader !== this.#leader) {
       this.#leaderChanges += 1;
@@ -52,14 +48,12 @@ export class RaftMetrics {
     this.#role = role;
   }
 
-  /** Entries are on their way to this node's disk. */
   appended(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (this.#role !== 'leader' || last === undefined || this.#timed.length >= timedMax) return;
     this.#timed.push({ lastIndex: last.index, atMs: this.#nowMs() });
   }
 
-  /** Everything up to `index` is committed. */
   committed(index: LogIndex): void {
     while (this.#timed[0] !== undefined && this.#timed[0].lastIndex <= index) {
       const timed = this.#timed.shift();
@@ -67,7 +61,6 @@ export class RaftMetrics {
     }
   }
 
-  /** The numbers now. */
   samples(): readonly Sample[] {
     const counted = {
       stockade_raft_campaigns_total: this.#campaigns,

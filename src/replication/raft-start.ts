@@ -1,5 +1,5 @@
-// Brings log and database together at a start: which state the consensus core begins with, what the
-// log must be told first, and when a directory is refused because the two cannot belong together.
+// Reconciles the log with the database at startup. Computes the core's initial state, and refuses a
+// data directory in which the two do not match.
 
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { snapshotGeneration } from '#db/storage/generations.ts';
@@ -11,7 +11,7 @@ import type { RaftStart } from '#raft/raft.ts';
 import { logIndex, type Term, term } from '#raft/types.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 
-/** How a node starts: the core's state, and an append that must be durable before. */
+/** The core's initial state, and an append that must be durable before the core starts. */
 export interface StartPlan {
   readonly start: RaftStart;
   readonly append: LogAppend | undefined;
@@ -24,10 +24,7 @@ const termAt = (log: RecoveredLog, index: number): Term | undefined => {
   return log.terms.findLast(({ from }) => from <= index)?.term;
 };
 
-/**
- * @throws CodedError `log_damaged` when the log begins behind what the database holds: entries
- *   between the two are missing
- */
+/** @throws CodedError `log_damaged` if entries are missing between the database and the log */
 export const startPlanOf = (
   log: RecoveredLog,
   database: Pick<OpenWriter, 'appliedIndex' | 'appliedTerm' | 'membership'>,
@@ -37,7 +34,7 @@ export const startPlanOf = (
   if (log.compactedIndex > appliedIndex) {
     throw new CodedError(
       'log_damaged',
-      `the log begins behind entry ${log.compactedIndex}, but the database ends at ${appliedIndex}`,
+      `the log begins after entry ${log.compactedIndex}, but the database ends at ${appliedIndex}`,
       { hint: rejoinAdvice },
     );
   }
@@ -62,8 +59,8 @@ export const startPlanOf = (
       },
     };
   }
-  // The database is ahead of the log, or the log holds another history there (an adopted snapshot):
-  // the log starts again behind what is applied, votes are kept.
+  // After a snapshot, the database is ahead of the log or has a different history. Restart the log
+  // after the applied index and keep the vote.
   const appliedTerm = term(database.appliedTerm);
   const hardState = { ...log.hardState, commitIndex: appliedIndex };
   return {
@@ -88,8 +85,9 @@ export const startPlanOf = (
 };
 
 /**
- * Only what is durable in the log is applied. So a database that is ahead of it, and is no snapshot
- * as it came, proves that the log has lost its end; the only voter has promised nobody anything.
+ * Only durable entries are applied. A database that is ahead of the log, other than a newly
+ * installed snapshot, therefore proves that the log lost its tail. That is harmless only for a
+ * single voter.
  *
  * @throws CodedError `log_damaged`
  */

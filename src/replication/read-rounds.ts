@@ -1,5 +1,5 @@
-// Linearizable reads (dissertation 6.4): all that ask in one turn of the event loop share one round
-// of confirmation by a quorum. A round started before a request arrived never answers it.
+// ReadIndex for linearizable reads (Raft dissertation, 6.4). Requests of one event-loop turn share
+// a round of quorum confirmation. A request never uses a round that started before it arrived.
 import type { ReadIndexReply } from '#protocol/backend.ts';
 import { backendRefusalOf, refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -7,7 +7,6 @@ import type { ReadState } from '#raft/ready.ts';
 
 type Done = (reply: ReadIndexReply) => void;
 
-/** The reads that wait for a quorum's word. */
 export class ReadRounds {
   readonly #raft: Raft;
   #collecting: Done[] = [];
@@ -22,13 +21,13 @@ export class ReadRounds {
     this.#afterRound = afterRound;
   }
 
-  /** Asks from which index on a read is linearizable. */
+  /** Obtains the index that must be applied before a read is linearizable. */
   request(done: Done): void {
     this.#collecting.push(done);
     this.#schedule();
   }
 
-  /** Rounds that ended. */
+  /** Completes the requests of finished rounds. */
   ended(states: readonly ReadState[]): void {
     for (const { context, index, refused: broken } of states) {
       const waiting = this.#rounds.get(context);
@@ -45,7 +44,7 @@ export class ReadRounds {
     if (this.#collecting.length > 0) this.#schedule();
   }
 
-  /** This node does not lead any more: nothing that waits can be confirmed here. */
+  /** Fails all waiting requests after leadership is lost. */
   deposed(): void {
     const waiting = [...this.#rounds.values()].flat().concat(this.#collecting);
     this.#rounds.clear();

@@ -1,5 +1,5 @@
-// Variables that would weaken the process: code injected at start, other trust, keys written to a
-// file, a debugger on a port. A node refuses to start with one.
+// A node refuses to start with environment variables that can inject code, change TLS trust, log
+// session keys or open a debugger port.
 import { CodedError } from '#errors.ts';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
 
@@ -11,7 +11,7 @@ const weakening = [
   'SSLKEYLOGFILE',
 ];
 
-/** What the supervisor of `stockade up` gives, beside the program. */
+/** The values that `stockade up` sets itself. */
 const allowed: Readonly<Record<string, string>> = codeCacheEnvironment;
 
 /** @throws CodedError `config_invalid` with the variable */

@@ -1,4 +1,6 @@
-// How periodic maintenance is held in; docs/LIMITS.md has the numbers too.
+// Periodic VACUUM and ANALYZE. The leader proposes an entry when one is due, and every node runs it
+// at that index. The time of the last run is stored in the database, so a new leader keeps the
+// schedule.
 import type { ProposeReply } from '#protocol/backend.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
@@ -9,32 +11,24 @@ import { maintainedMetric, vacuumsSkippedIn } from '#workers/writer/writer-metri
 
 const mib = 1024 * 1024;
 
-/**
- * A larger database is left alone: all nodes stand still while they copy or read all of it, about a
- * second for a hundred megabytes.
- */
+/** Larger databases are skipped: maintenance blocks all nodes for about a second per 100 MB. */
 export const maintainedBytesMax = 256 * mib;
-/** Whether it is time is looked at this often, by the leader. */
 export const lookEveryMs = 1000;
-/** Behind one that was refused or lost. */
+/** Delay before a failed attempt is retried. */
 export const againMs = 60_000;
 
-// Periodic VACUUM and ANALYZE: the leader puts an entry into the log when it is time, and every
-// node does it there. When it was done last stands in the database, so a new leader goes on in
-// step.
 
-/** Between two of a kind, milliseconds; undefined: never. */
+/** Milliseconds between runs. Undefined disables a kind. */
 export type MaintenanceIntervals = Readonly<Record<MaintenanceKind, number | undefined>>;
 
-/** What it needs of the node. */
 export interface MaintenanceOptions {
   readonly intervals: MaintenanceIntervals;
   readonly log: Pick<Logger, 'info' | 'warn'>;
   /** This node leads, and neither sends nor takes a copy of the database. */
   readonly mayRun: () => boolean;
-  /** What the writer counts: among it when maintenance was done last. */
+  /** The writer's metrics, which include the time of the last run. */
   readonly samples: () => Promise<readonly Sample[]>;
-  /** Size of the database file; on a disk that is short of room, less its free pages. */
+  /** Size of the database file, less its free pages if disk space is low. */
   readonly databaseBytes: () => number;
   readonly propose: (proposal: SubmittedWrite, done: (reply: ProposeReply) => void) => void;
   readonly wallMs: () => number;
@@ -42,14 +36,13 @@ export interface MaintenanceOptions {
 }
 
 const noRoom =
-  'maintenance was skipped here: the disk has no room for a second copy of the database';
+  'maintenance was skipped here: the disk has no space for a second copy of the database';
 
-/** See the head of this file. */
 export class Maintenance {
   readonly #options: MaintenanceOptions;
   readonly #timer: NodeJS.Timeout | undefined;
   readonly #lastSeconds = new Map<MaintenanceKind, number>();
-  /** When it was done here: a writer that is replaced says its old numbers for a moment. */
+  /** Completion times. The writer's metrics are briefly stale while it is being replaced. */
   readonly #doneMs = new Map<MaintenanceKind, number>();
   #isBusy = false;
   #notBeforeMs = 0;
@@ -74,7 +67,7 @@ export class Maintenance {
     clearInterval(this.#timer);
   }
 
-  /** Does what is due; the timer calls it. */
+  /** Runs the maintenance that is due, if any. */
   async look(): Promise<void> {
     const { mayRun, monotonicMs, samples, databaseBytes, wallMs, intervals, log } = this.#options;
     if (this.#isBusy || monotonicMs() < this.#notBeforeMs || !mayRun()) return;
@@ -91,7 +84,7 @@ export class Maintenance {
       }
       await this.#run(kind, vacuumsSkippedIn(before));
     } catch (error) {
-      // A writer that is replaced meanwhile gives no numbers, for instance.
+      // For example, the writer is being replaced.
       this.#notBeforeMs = monotonicMs() + againMs;
       log.warn({ err: error }, 'maintenance was not begun; trying again later');
     } finally {
@@ -116,7 +109,7 @@ export class Maintenance {
     if (problem === undefined) {
       this.#lastSeconds.set(kind, tookMs / 1000);
       this.#doneMs.set(kind, this.#options.wallMs());
-      // The outcome is the same on all nodes; only the writer's numbers tell of this disk.
+      // The outcome is the same on all nodes. Only the writer's metrics show a local skip.
       const skipped = await this.#options.samples().then(vacuumsSkippedIn, () => 0);
       if (skipped > skippedBefore) log.warn({ kind }, noRoom);
       else log.info({ kind, tookMs }, 'maintenance is done');
@@ -126,7 +119,6 @@ export class Maintenance {
     log.warn({ kind, reason: problem }, 'maintenance was not done; trying again later');
   }
 
-  /** The first kind whose time has come. */
   #dueKind(
     intervals: MaintenanceIntervals,
     samples: readonly Sample[],

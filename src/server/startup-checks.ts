@@ -1,5 +1,4 @@
-// Whether the key of a CA lies where a server can read it: whoever takes over the server could make
-// nodes and users with it.
+// Security checks that must pass before a node serves.
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { dirname, join } from 'node:path';
@@ -15,7 +14,7 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { type Probe, type ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
 
 const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean => {
-  // The certificate tool's own form for a key under a passphrase: only CA keys have it.
+  // The certificate tool uses this passphrase-protected format only for CA keys.
   if (text.includes('-----BEGIN STOCKADE SEALED KEY-----')) return true;
   try {
     const key = createPrivateKey(text);
@@ -25,7 +24,7 @@ const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean
   }
 };
 
-/** What this user cannot read, the server cannot lose. */
+/** A directory that this user cannot read is no risk. */
 const namesIn = (directory: string, files: FileSystem): readonly string[] => {
   try {
     return files.list(directory);
@@ -45,7 +44,8 @@ const textIn = (path: string, files: FileSystem): string => {
 };
 
 /**
- * Looks into the directories of this node's certificates.
+ * Refuses a CA key next to this node's certificates. An attacker who took over the server could use
+ * it to issue node and user certificates.
  *
  * @throws CodedError `file_permissions` with the key's path
  */
@@ -72,8 +72,6 @@ export const refuseAuthorityKeys = (
   }
 };
 
-// A node that starts knocks at its own peer port as a stranger would: whoever gets in stops the
-// start. Must run before anything is served.
 
 const described: Readonly<Record<Probe, string>> = {
   'plain-tcp': 'plain TCP',
@@ -82,7 +80,11 @@ const described: Readonly<Record<Probe, string>> = {
   'tls-1.2': 'TLS 1.2',
 };
 
-/** @throws CodedError `internal` when the port lets a stranger in or cannot be reached */
+/**
+ * Connects to this node's own peer port without valid credentials.
+ *
+ * @throws CodedError `internal` if the port accepts such a connection or is unreachable
+ */
 export const verifyPeerPort = async (
   {
     config,
@@ -111,11 +113,11 @@ export const verifyPeerPort = async (
   const wrong = probed.filter(({ outcome }) => outcome !== 'refused');
   if (wrong.length === 0) {
     const refused = probed.map(({ probe }) => described[probe]).join(', ');
-    log.info({ refused }, 'posture proved: the peer port refused this node as a stranger');
+    log.info({ refused }, 'TLS self-test passed: the peer port refuses unauthenticated clients');
     return;
   }
   const what = wrong.map(({ probe, outcome }) => `${probe} ${outcome}`).join(', ');
-  throw new CodedError('internal', `the peer port does not refuse strangers: ${what}`, {
+  throw new CodedError('internal', `the peer port does not refuse unauthenticated clients: ${what}`, {
     hint: 'This node must not serve like this; report it as a security fault.',
   });
 };

@@ -1,8 +1,7 @@
-// What is wrong with this node or its cluster at the moment, for the log, `/status` and `/metrics`.
-// An alarm is raised once and told once; it stays until what raised it says that it is over.
+// The active alarms of a node, shown in the log, `/status` and `/metrics`. An alarm is logged when
+// it is raised or changes, and stays active until it is cleared.
 import type { Logger } from './logger.ts';
 
-/** What there are alarms for. */
 export const alarmNames = [
   'apply_stalled',
   'log_stalled',
@@ -23,10 +22,8 @@ export const alarmNames = [
   'auth_file_ignored',
 ] as const;
 
-/** One of them. */
 export type AlarmName = (typeof alarmNames)[number];
 
-/** A standing alarm. */
 export interface Alarm {
   readonly name: AlarmName;
   /** What happened and what to do. */
@@ -35,7 +32,6 @@ export interface Alarm {
   readonly sinceMs: number;
 }
 
-/** All alarms of a node. */
 export class Alarms {
   readonly #standing = new Map<AlarmName, Alarm>();
   readonly #log: Logger;
@@ -46,12 +42,12 @@ export class Alarms {
     this.#nowMs = nowMs;
   }
 
-  /** Standing ones, oldest first. */
+  /** Active alarms, oldest first. */
   get standing(): readonly Alarm[] {
     return [...this.#standing.values()];
   }
 
-  /** Raises an alarm, or corrects what it says. */
+  /** Raises an alarm or updates its message. */
   raise(name: AlarmName, message: string): void {
     const known = this.#standing.get(name);
     if (known?.message === message) return;
@@ -59,7 +55,7 @@ export class Alarms {
     this.#log.error({ alarm: name }, message);
   }
 
-  /** It is over; nothing to do when it was not. */
+  /** Does nothing if the alarm is not active. */
   clear(name: AlarmName): void {
     if (this.#standing.delete(name)) this.#log.info({ alarm: name }, 'an alarm is over');
   }

@@ -7,7 +7,7 @@ export interface Sample {
   readonly value: number;
 }
 
-/** What a name means. */
+/** The type and help text of a metric. */
 export interface Family {
   readonly type: 'counter' | 'gauge' | 'histogram';
   readonly help: string;
@@ -29,13 +29,13 @@ const labelsOf = ({ labels }: Sample): string => {
 
 const lineOf = (sample: Sample): string => `${sample.name}${labelsOf(sample)} ${sample.value}\n`;
 
-/** Names under which a family's samples stand. */
+/** The sample names that belong to a family. */
 const namesOf = (name: string, { type }: Family): readonly string[] =>
   type === 'histogram' ? [`${name}_bucket`, `${name}_sum`, `${name}_count`] : [name];
 
 /**
- * The text; every family is named even without samples, samples of no family are left out. Samples
- * of a histogram stay in their order, which is that of their bounds; others are sorted.
+ * Renders all families, including empty ones, and drops samples without a family. Histogram samples
+ * keep their bucket order; others are sorted.
  */
 export const exposition = (
   families: Readonly<Record<string, Family>>,
@@ -52,7 +52,7 @@ export const exposition = (
     .join('');
 };
 
-/** Adds up what several API servers counted under the same name and labels. */
+/** Sums the samples that have the same name and labels. */
 export const summed = (parts: readonly (readonly Sample[])[]): readonly Sample[] => {
   const sums = new Map<string, Sample>();
   for (const sample of parts.flat()) {

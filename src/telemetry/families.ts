@@ -1,42 +1,39 @@
-// The names of /metrics and what they mean.
+// The metrics of `/metrics`, with their help texts.
 import type { Family } from './exposition.ts';
 
 const counter = (help: string): Family => ({ type: 'counter', help });
 const gauge = (help: string): Family => ({ type: 'gauge', help });
 const histogram = (help: string): Family => ({ type: 'histogram', help });
 
-/**
- * Every family, in the order of the answer. What several API servers count is their sum; what a
- * process counts begins again with it.
- */
+/** In output order. Values are summed over API servers. Counters reset with their process. */
 export const families: Readonly<Record<string, Family>> = {
   stockade_build_info: gauge('The version that runs; always 1.'),
   stockade_node_ready: gauge('1 when this node serves.'),
-  stockade_alarm: gauge('1 while this alarm stands; absent otherwise.'),
+  stockade_alarm: gauge('1 while this alarm is active; absent otherwise.'),
 
-  stockade_http_requests_total: counter('Requests answered, by route and status.'),
-  stockade_http_refusals_total: counter('Requests answered with an error, by its code.'),
-  stockade_http_requests_in_flight: gauge('Requests that have arrived and are not answered.'),
+  stockade_http_requests_total: counter('Completed requests, by route and status.'),
+  stockade_http_refusals_total: counter('Error responses, by code.'),
+  stockade_http_requests_in_flight: gauge('Requests in progress.'),
   stockade_http_request_duration_seconds: histogram(
-    'From the head of a request to its answer, by route.',
+    'Time from the request headers to the response, by route.',
   ),
-  stockade_authorization_cache_hits_total: counter('Requests whose statements were all known.'),
-  stockade_authorization_cache_misses_total: counter('Requests that a reader had to judge.'),
+  stockade_authorization_cache_hits_total: counter('Requests authorized from the cache.'),
+  stockade_authorization_cache_misses_total: counter('Requests authorized by a reader.'),
   stockade_slow_requests_total: counter(
     'Requests for data that took db.slowStatementMs or longer.',
   ),
-  stockade_requests_killed_total: counter('Requests for data that somebody ended.'),
+  stockade_requests_killed_total: counter('Data requests that were killed.'),
   stockade_queue_waiting: gauge('Queued writes that are not done.'),
-  stockade_queue_failures_total: counter('Queued writes that failed, or a statement of which has.'),
+  stockade_queue_failures_total: counter('Queued writes that failed in whole or in part.'),
 
   stockade_changes_stored_index: gauge('The last entry whose changes are captured.'),
   stockade_changes_kept_bytes: gauge('Bytes of captured changes that are kept.'),
-  stockade_changes_gaps_total: counter('Holes in the stream of changes.'),
-  stockade_cdc_high_water_index: gauge('Changes up to this entry were posted, and taken.'),
+  stockade_changes_gaps_total: counter('Gaps in the change stream.'),
+  stockade_cdc_high_water_index: gauge('The last entry acknowledged by the webhook receiver.'),
   stockade_cdc_lag_entries: gauge('On the leader: entries whose changes are not posted.'),
-  stockade_cdc_requests_total: counter('Requests with changes that the receiver took.'),
-  stockade_cdc_events_total: counter('Changes in them.'),
-  stockade_cdc_failures_total: counter('Requests with changes that the receiver did not take.'),
+  stockade_cdc_requests_total: counter('Successful webhook requests.'),
+  stockade_cdc_events_total: counter('Changes delivered to the webhook.'),
+  stockade_cdc_failures_total: counter('Failed webhook requests.'),
   stockade_change_streams: gauge('Open streams of changes.'),
   stockade_change_stream_events_total: counter('Events sent to streams of changes.'),
 
@@ -47,9 +44,9 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_raft_commit_index: gauge('The last index known to be committed.'),
   stockade_raft_applied_index: gauge('The last index that the database holds.'),
   stockade_raft_lag_entries: gauge('Entries that are committed and not applied.'),
-  stockade_raft_leader_contact_seconds: gauge('Since the leader was heard; 0 on the leader.'),
-  stockade_raft_proposals_in_flight: gauge('Writes that are proposed and not answered.'),
-  stockade_raft_campaigns_total: counter('Times this node asked for votes, rehearsals counted.'),
+  stockade_raft_leader_contact_seconds: gauge('Time since the last leader contact; 0 on the leader.'),
+  stockade_raft_proposals_in_flight: gauge('Writes that await their outcome.'),
+  stockade_raft_campaigns_total: counter('Election campaigns of this node, including PreVote.'),
   stockade_raft_elections_won_total: counter('Times this node became the leader.'),
   stockade_raft_leader_changes_total: counter('Times this node learnt of another leader.'),
   stockade_raft_commit_duration_seconds: histogram(
@@ -63,7 +60,7 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_log_sync_duration_seconds: histogram('How long syncs of the log took.'),
   stockade_log_last_sync_seconds: gauge('How long the last sync of the log took.'),
   stockade_log_entries: gauge('Entries that the log holds.'),
-  stockade_log_bytes: gauge('Bytes of the files of the log, spare ones counted.'),
+  stockade_log_bytes: gauge('Size of the Raft log files, including spares.'),
 
   stockade_writer_batch_duration_seconds: histogram(
     'How long the writer took for a batch of entries: one transaction each.',
@@ -71,14 +68,14 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_writer_entries_total: counter('Entries that the writer applied.'),
   stockade_wal_bytes: gauge("Bytes of SQLite's write-ahead log."),
   stockade_wal_checkpoint_duration_seconds: histogram(
-    'How long write-backs of a large write-ahead log took.',
+    'Duration of WAL checkpoints.',
   ),
   stockade_database_bytes: gauge('Bytes of the database file.'),
   stockade_readers: gauge('Reader processes that run.'),
   stockade_readers_killed_total: counter('Readers killed because a read passed its deadline.'),
   stockade_writes_stopped_total: counter('Running writes that were stopped, by error code.'),
   stockade_digest_mismatches_total: counter(
-    'Entries with another outcome here than on their leader.',
+    'Entries whose outcome here differed from that on the leader.',
   ),
   stockade_transactions_open: gauge('Interactive transactions that this leader holds.'),
   stockade_transactions_total: counter('Interactive transactions that ended here, and how.'),
@@ -86,42 +83,42 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_audit_failing: gauge('1 while the audit log cannot be written.'),
   stockade_audit_lines_total: counter('Lines of the audit log, over all its files.'),
   stockade_audit_lost_total: counter('Events that the audit log could not keep, since the start.'),
-  stockade_disk_free_bytes: gauge('What may still be written to the disk of the data directory.'),
+  stockade_disk_free_bytes: gauge('Available space on the disk of the data directory.'),
   stockade_disk_total_bytes: gauge('Size of the disk of the data directory.'),
 
   stockade_certificate_left_seconds: gauge(
-    'Until the first certificate of a file ends; negative behind its end.',
+    'Time until the first certificate in a file expires; negative after expiry.',
   ),
   stockade_connections_refused_total: counter(
-    'Connections and, on the API port, requests that were refused: in the handshake, for their certificate, or because there were too many; `displaced`: closed to make room for another.',
+    'Connections and API requests refused for their handshake, certificate or number; `displaced`: closed to admit another.',
   ),
 
   stockade_backup_runs_total: counter(
-    'Scheduled backups that this node tried, by what came of them.',
+    'Scheduled backup attempts, by result.',
   ),
   stockade_backup_running: gauge('1 while a scheduled backup is under way here.'),
   stockade_backup_newest_timestamp_seconds: gauge(
     'When the newest backup in the store was taken, as this node knows.',
   ),
   stockade_backup_last_bytes: gauge('Bytes of the last backup that this node stored.'),
-  stockade_backup_last_duration_seconds: gauge('How long that took.'),
+  stockade_backup_last_duration_seconds: gauge('Duration of the last backup.'),
 
   stockade_maintenance_last_timestamp_seconds: gauge(
     'When VACUUM or ANALYZE was done last, by kind.',
   ),
   stockade_maintenance_last_duration_seconds: gauge(
-    'How long that took, on the leader that asked for it.',
+    'Duration of the last VACUUM or ANALYZE, on the leader that proposed it.',
   ),
   stockade_maintenance_skipped_total: counter(
-    'How often this node had no room on its disk for a VACUUM, and left its file as it is.',
+    'VACUUM runs skipped for lack of disk space.',
   ),
 
   stockade_process_restarts_total: counter('Processes of this node that ended and were replaced.'),
-  stockade_process_start_time_seconds: gauge('When the node began, seconds since 1970.'),
+  stockade_process_start_time_seconds: gauge('Unix time at which the node started.'),
   stockade_process_resident_memory_bytes: gauge('Memory of the processes of this kind.'),
   stockade_process_cpu_seconds_total: counter('CPU time of the processes of this kind.'),
   stockade_process_open_fds: gauge('Open file descriptors; Linux only.'),
   stockade_process_loop_delay_seconds: histogram(
-    'How late a timer of 100 ms came: what a process was held up by its own work or by others.',
+    'Event loop delay, measured with a 100 ms timer.',
   ),
 };

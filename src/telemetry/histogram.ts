@@ -1,16 +1,14 @@
-// A histogram as Prometheus knows it: how often something took up to so long. One is made once and
-// counts in place; nothing is made for what it counts.
+// A Prometheus histogram. Observing a value allocates nothing.
 import type { Sample } from './exposition.ts';
 
-/** Upper bounds of what takes milliseconds on a good day and seconds on a bad one, in seconds. */
+/** Default bucket bounds, in seconds. */
 export const durationBounds: readonly number[] = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ];
 
-/** Counts values by size. */
 export class Histogram {
   readonly #bounds: readonly number[];
-  /** One more than bounds: what is larger than all of them. */
+  /** One count per bound, plus the +Inf bucket. */
   readonly #counts: number[];
   #sum = 0;
 
@@ -20,7 +18,7 @@ export class Histogram {
     this.#counts = Array.from({ length: bounds.length + 1 }, () => 0);
   }
 
-  /** Counts a value; one that is below zero (a clock that was set) as zero. */
+  /** A negative value, caused by a clock change, counts as zero. */
   observe(value: number): void {
     const bounds = this.#bounds;
     let at = 0;
@@ -29,7 +27,7 @@ export class Histogram {
     this.#sum += Math.max(0, value);
   }
 
-  /** The numbers now: each bucket holds what the ones before it hold, too. */
+  /** Cumulative buckets, sum and count. */
   samples(name: string, labels: Readonly<Record<string, string>> = {}): readonly Sample[] {
     let count = 0;
     const buckets = this.#counts.map((more, at) => {

@@ -1,14 +1,13 @@
-// The log of one process: JSON lines for machines, one readable line each on a terminal. No secret,
-// no SQL text and no parameter ever goes in here.
+// Logging: JSON lines, or readable lines on a terminal. Never log secrets, SQL text or parameters.
 import { type DestinationStream, type Logger as PinoLogger, pino } from 'pino';
 
 /** Writes log lines; `log.info({ field }, 'sentence')`. */
 export type Logger = PinoLogger;
 
-/** What every line says of its origin. */
+/** Fields added to every line. */
 export interface LogOrigin {
   readonly node: string;
-  /** `node`, `apiServer`, `writer` or `reader`. */
+  /** `node`, `api`, `writer` or `reader`. */
   readonly part: string;
 }
 
@@ -23,7 +22,7 @@ const levels: Readonly<Record<number, string>> = {
 
 const origin = new Set(['level', 'time', 'node', 'part', 'msg', 'pid', 'hostname']);
 
-/** One JSON line as a line for a person. */
+/** Formats a JSON log line for a terminal. */
 export const prettyLine = (line: string): string => {
   const fields = JSON.parse(line) as Record<string, unknown>;
   const rest = Object.entries(fields)

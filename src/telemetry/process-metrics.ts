@@ -1,26 +1,25 @@
-// What a process of a node counts of itself: memory, CPU, descriptors, and how late its timers
-// come. It asks for nothing while nobody asks for it, but for one timer.
+// Per-process metrics: memory, CPU, file descriptors and event loop delay. All but the delay are
+// measured on demand.
 
 import type { FileSystem } from '#io/file-system.ts';
 import { procText } from '#io/proc.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
-/** What a process is for. */
+/** The value of the `process` label. */
 export type ProcessKind = 'node' | 'writer' | 'api' | 'reader';
 
-/** Often enough to see what holds a process up, too seldom to cost anything. */
+/** Frequent enough to detect stalls, at negligible cost. */
 const timerMs = 100;
 
 const kib = 1024;
 
-/** See the head of this file. */
 export class ProcessMetrics {
   readonly #kind: ProcessKind;
   readonly #files: FileSystem;
   readonly #delays = new Histogram();
   #lastMs: number;
-  /** To list ten thousand takes 25 ms, so it is done once a second at most. */
+  /** Cached for a second, because listing 10,000 descriptors takes 25 ms. */
   #descriptors = { atMs: Number.NEGATIVE_INFINITY, numbers: {} };
 
   /** @param nowMs a monotonic clock, milliseconds */
@@ -35,7 +34,6 @@ export class ProcessMetrics {
     }, timerMs).unref();
   }
 
-  /** The numbers now. */
   samples(): readonly Sample[] {
     const labels = { process: this.#kind };
     const { user, system } = process.cpuUsage();
@@ -54,7 +52,7 @@ export class ProcessMetrics {
   }
 }
 
-/** Empty where the system has no such list. */
+/** Empty on systems without /proc. */
 const descriptorsOf = (files: FileSystem): { readonly stockade_process_open_fds?: number } => {
   try {
     return { stockade_process_open_fds: files.list('/proc/self/fd').length };
@@ -63,7 +61,7 @@ const descriptorsOf = (files: FileSystem): { readonly stockade_process_open_fds?
   }
 };
 
-/** Memory of other processes that this one started, together; empty where nobody knows. */
+/** Total resident memory of the given processes. Empty if unknown. */
 export const residentSamples = (
   kind: ProcessKind,
   pids: readonly number[],
@@ -75,6 +73,6 @@ export const residentSamples = (
   return [{ name: 'stockade_process_resident_memory_bytes', labels: { process: kind }, value }];
 };
 
-/** 0 when the process is gone, or the system does not tell. */
+/** 0 if the process has exited or the system has no /proc. */
 export const residentBytesOf = (pid: number, files: FileSystem): number =>
   Number(/^VmRSS:\s+(\d+) kB$/m.exec(procText(`/proc/${pid}/status`, files))?.[1] ?? 0) * kib;

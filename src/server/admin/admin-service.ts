@@ -1,4 +1,4 @@
-// Answers what commands of this machine ask over the node's own socket.
+// The node's side of the admin socket methods (see admin-rpc.ts).
 
 import type { Admission } from '#cluster/join/admission.ts';
 import type { Members } from '#cluster/membership/members.ts';
@@ -21,7 +21,6 @@ import type { ViewPush } from '#server/api/node-rpc.ts';
 import { version } from '#version.ts';
 import type { Audited } from './audited.ts';
 
-/** What the answers come from. */
 export interface AdminContext {
   readonly self: NodeName;
   readonly cluster: ClusterId;
@@ -30,11 +29,11 @@ export interface AdminContext {
   readonly admission: Admission;
   readonly audited: Audited;
   readonly view: () => ViewPush;
-  /** What each standing alarm says. */
+  /** Messages of the active alarms. */
   readonly alarms: () => readonly string[];
 }
 
-/** Gives one connection its methods. */
+/** Registers the methods on one connection. */
 export const serveAdmin = (channel: Channel, context: AdminContext): void => {
   const { membership, admission, audited } = context;
   channel.serve(adminStatus, (_request, reply) => {
@@ -51,7 +50,7 @@ export const serveAdmin = (channel: Channel, context: AdminContext): void => {
         commitIndex,
         appliedIndex,
         leader: leader?.name ?? '',
-        // As /readyz has it: who knows no leader serves nobody.
+        // As in /readyz, a node without a leader is not ready.
         ready: ready && (leader !== undefined || role === 'leader'),
         alarms: context.alarms(),
         members: membersSeen(context),
@@ -101,7 +100,7 @@ const changeDenied = async (
 const membersSeen = ({ self, members, membership }: AdminContext): readonly AdminMember[] =>
   members.all.map(({ name, readReplica, keyPin, peerAddress, apiUrl }) => {
     const up = name === self || membership.isUp(name);
-    // Whoever shows a new certificate came back although an old one of the same key is denied.
+    // A connected member has a new certificate, even if an old one with the same key is denied.
     const denied = members.committed.denied.some(
       (denial) => denial.name === name || (!up && denial.keyPin === keyPin),
     );

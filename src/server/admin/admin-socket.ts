@@ -1,5 +1,5 @@
-// The node's own socket, `<data>/admin.sock`: a Unix socket in a directory that only its owner
-// enters, itself 0600. Commands of this machine ask here what no network may ask.
+// `<data>/admin.sock`: a Unix socket with mode 0600 in the private data directory. It carries the
+// administrative operations that are not offered over the network.
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
@@ -15,15 +15,14 @@ const connectionsMax = 128;
 /** Longest path that a Unix socket can have on Linux (sockaddr_un, 108 with the final zero). */
 const pathBytesMax = 107;
 
-/** What the socket's mode 0600 leaves out. */
+/** The umask that yields mode 0600. */
 const othersAndExecute = 0o177;
 
-/** An open socket. */
 export interface AdminSocket {
   close(): Promise<void>;
 }
 
-/** An error as a command prints it. */
+/** Converts an error for the CLI. */
 export const adminFailure = (error: unknown): AdminFailure => ({
   kind: 'failed',
   code: error instanceof CodedError ? error.code : 'internal',
@@ -31,7 +30,7 @@ export const adminFailure = (error: unknown): AdminFailure => ({
   hint: error instanceof CodedError ? (error.details.hint ?? '') : '',
 });
 
-/** Opens it; `serve` gives each connection its methods and hears when it ends. */
+/** Calls `serve` for each connection. Returns undefined if the path is too long for a socket. */
 export const openAdminSocket = async (
   dataDirectory: string,
   files: FileSystem,
@@ -43,7 +42,7 @@ export const openAdminSocket = async (
     log.warn({ path }, 'the path is too long for a socket: admit and remove cannot be used here');
     return undefined;
   }
-  // What an earlier run left behind; the data directory is locked by now, so nobody listens on it.
+  // Remove a stale socket. The data directory is locked, so no other node is listening.
   if (files.status(path) !== undefined) files.remove(path);
   const silent = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const active = new SocketPool(connectionsMax, (socket) => socket.destroy());

@@ -1,18 +1,18 @@
-// Commands of this machine, with a line in the audit log before they are done and one after.
+// Writes an audit record before and after each admin socket command.
 
 import type { AuditLog } from '#audit/audit-log.ts';
 import { CodedError } from '#errors.ts';
 import type { AdminReply } from '#ipc/admin-rpc.ts';
 import { adminFailure } from './admin-socket.ts';
 
-/** Does what a command asks for and answers it. */
+/** Runs a command and replies with its result or error. */
 export type Audited = <Value>(
   action: string,
   reply: (value: AdminReply<Value>) => void,
   work: () => Promise<Value>,
 ) => void;
 
-/** @param refuses `audit.onFailure` is `refuse`: what cannot be kept is not done */
+/** @param refuses reject commands that cannot be audited (`audit.onFailure: refuse`) */
 export const auditedBy =
   (audit: AuditLog, refuses: boolean): Audited =>
   (action, reply, work) => {
@@ -37,5 +37,5 @@ export const auditedBy =
   };
 
 const notKept = new CodedError('audit_failed', 'the audit log cannot be written', {
-  hint: 'Make room on its disk; audit.onFailure alarm lets commands through all the same.',
+  hint: 'Free space on its disk, or set audit.onFailure to alarm to allow unaudited commands.',
 });

@@ -1,4 +1,4 @@
-// Opens what commands of this machine talk to: the node's own socket, and behind it admission.
+// Opens the admin socket and the admission of joining nodes.
 
 import type { AuditLog } from '#audit/audit-log.ts';
 import { Admission } from '#cluster/join/admission.ts';
@@ -9,7 +9,6 @@ import { serveAdmin } from './admin-service.ts';
 import { openAdminSocket } from './admin-socket.ts';
 import { auditedBy } from './audited.ts';
 
-/** Open until closed. */
 export interface OpenAdmin {
   close(): Promise<void>;
 }

@@ -56,13 +56,13 @@ import {
   startApiServer,
 } from './node-rpc.ts';
 
-/** How often connections are cut whose certificate has ended, and reads whose client has gone. */
+/** Interval for closing connections with expired certificates and cancelling abandoned reads. */
 const sweepMs = 1000;
 
 /** How long running requests may take to finish when the API server stops. */
 const drainMs = 5000;
 
-/** On so few cores the processes of a node take turns: nothing is gained by overlapping them. */
+/** With this few cores, a node's processes do not run in parallel, so larger batches are better. */
 const crowdedCoresMax = 2;
 
 /**
@@ -71,7 +71,7 @@ const crowdedCoresMax = 2;
  */
 const connectionsPerCollection = 128;
 
-// While the node opens its database.
+// Spawned early, so that its startup overlaps with this server's.
 const firstReader = spawnReader();
 
 interface OpenApiServer {
@@ -153,7 +153,7 @@ const openApiServer = async (
       },
     },
     onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
-    onFault: (requestId, error) => log.error({ requestId, err: error }, 'a fault of this program'),
+    onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
   });
   let connections = 0;
   apiServer.server.on('connection', () => {
@@ -168,7 +168,7 @@ const openApiServer = async (
     log,
     onReloaded: (before, now) => {
       apiServer.server.setSecureContext(httpsServerOptions(now));
-      // What a dropped authority signed names nobody any more: whoever has one proves it again.
+      // The client CA changed: clients must present their certificates again.
       if (before.clientCa !== now.clientCa) apiServer.sweepCertificates(true);
     },
   });
@@ -225,11 +225,11 @@ const failureOf = (error: unknown): ApiServerStarted => {
   };
 };
 
-// The handle is the first message: whoever asks for it later would miss it.
+// The handle is the first message, so a later listener would miss it.
 const listeningHandle = handleFromParent();
 
 let open: OpenApiServer | undefined;
-/** Both told before the API server is started, so that it never serves without. */
+/** Both are pushed before `startApiServer`, so they are set before the first request. */
 let nodeEnds: readonly CertificateExpiry[] = [];
 let denied: readonly DeniedRecord[] = [];
 
@@ -240,7 +240,7 @@ const channel = new Channel(pipeToParent(), {
   onClose: () => exitNow(0),
 });
 
-// Readers end when their pipe closes; one that is stuck in SQLite does not see that it does.
+// Readers exit when their pipe closes, but one that is busy in SQLite would not notice.
 process.on('exit', () => open?.readers.close());
 
 channel.hear(pushDenied, (list) => {

@@ -1,5 +1,4 @@
-// An API server as a child process, seen from the node: started with settings and a listening
-// handle, told how the node stands, answered when it asks, replaced when it ends.
+// The node's handle on one API server process.
 
 import { fileURLToPath } from 'node:url';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
@@ -25,42 +24,40 @@ import {
 } from './node-rpc.ts';
 
 /**
- * Seconds without an answer: no turn of an API server takes one, and a leader's API server serves
- * for all.
+ * Seconds without a ping reply before the process is killed. A hung API server on the leader blocks
+ * forwarded requests too.
  */
 const silentLooksMax = 15;
 
-/** What the node hears of an API server. */
 export interface ApiServerProcessEvents {
   /** Attach the node's methods before the API server is told to start. */
   readonly onChannel: (channel: Channel) => void;
-  /** Everything one chunk held was handed over. */
+  /** All messages of one read from the pipe were dispatched. */
   readonly onBatchEnd: () => void;
-  /** It has not answered for long, and is killed; `onLost` follows. */
+  /** The process is unresponsive and is being killed. `onLost` follows. */
   readonly onSilent: () => void;
-  /** The API server ended without being asked to. */
+  /** The process exited unexpectedly. */
   readonly onLost: () => void;
 }
 
-/** What an API server is told before it starts. */
+/** State that is pushed to an API server before it starts. */
 export interface ApiServerState {
   readonly view: () => ViewPush;
-  /** Whom the cluster shuts out. */
+  /** The cluster's deny list. */
   readonly denied: () => readonly DeniedRecord[];
-  /** When the node's own certificates end. */
+  /** Expiry times of the peer certificates. */
   readonly certificates: () => readonly CertificateExpiry[];
 }
 
-/** One API server process. */
 export interface ApiServerProcess {
   readonly pid: number;
   readonly channel: Channel;
   push(view: ViewPush): void;
-  /** Reads certificates again; says what changed. */
+  /** Reloads certificates and describes what changed. */
   reload(): Promise<string>;
-  /** Takes the users of this text, or keeps those it has. */
+  /** Replaces the users. An invalid auth file leaves them unchanged. */
   replaceUsers(text: string): Promise<UsersReply>;
-  /** Running requests finish, new ones are refused; then the process ends, at last by force. */
+  /** Drains running requests, then ends the process. Kills it after `graceMs`. */
   stop(graceMs: number): Promise<void>;
 }
 
@@ -94,7 +91,7 @@ export const startApiServerProcess = async (
   const answered = channel.ask(startApiServer, start).catch((cause: unknown) => {
     throw new CodedError('internal', 'the API server process ended while it started', {
       cause,
-      hint: 'Its own message stands above in the log.',
+      hint: 'See its error earlier in the log.',
     });
   });
   const listens = handle.then((open) => child.process.send('listen', open.forChild()));

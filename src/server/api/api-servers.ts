@@ -1,6 +1,5 @@
-// The node's API servers: as many as the cores ask for, started with the same settings, told how
-// the node stands, replaced when one ends. What they ask is answered by the handlers the node
-// gives.
+// Supervises a node's API server processes: starts them, broadcasts state, and restarts any that
+// exit.
 
 import { cpus } from 'node:os';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
@@ -35,12 +34,11 @@ const restartPauseMs = 200;
 const apiServerCount = (cores: number): number =>
   Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
 
-/** How API servers are run. */
 export interface ApiServersOptions extends ApiServerState {
   readonly start: Omit<ApiServerStart, 'authText'>;
   /** The text of the auth file that is in force. */
   readonly authText: () => string;
-  /** What they listen on, when they may. */
+  /** Resolves to the bound socket when the servers may listen. */
   readonly handle: Promise<ListeningHandle>;
   readonly log: Logger;
   /** Attaches the node's methods to a new API server's IPC channel. */
@@ -48,17 +46,14 @@ export interface ApiServersOptions extends ApiServerState {
   readonly onBatchEnd: () => void;
 }
 
-/** All API servers of a node. */
 export class ApiServers {
   readonly #options: ApiServersOptions;
   readonly #running: (ApiServerProcess | undefined)[];
-  /**
-   * By slot, also of an API server that is starting: it must miss nothing that is told meanwhile.
-   */
+  /** By slot. Includes servers that are still starting, which must not miss a broadcast. */
   readonly #channels = new Map<number, Channel>();
   #next = 0;
   #stopped = false;
-  /** How often an API server was lost since the start. */
+  /** Unexpected exits since startup. */
   restarts = 0;
 
   private constructor(options: ApiServersOptions) {
@@ -88,17 +83,16 @@ export class ApiServers {
     return this.#running.flatMap((apiServer) => (apiServer === undefined ? [] : [apiServer.pid]));
   }
 
-  /** Tells all API servers how the node stands. */
   push(view: ViewPush): void {
     for (const apiServer of this.#running) apiServer?.push(view);
   }
 
-  /** Tells all API servers something of what they were told before they started. */
+  /** Sends an event to all servers, including those that are starting. */
   tell<Value>(event: ChannelEvent<Value>, value: Value): void {
     for (const channel of this.#channels.values()) channel.notify(event, value);
   }
 
-  /** Answers what a follower forwarded, through one of the API servers. */
+  /** Passes a follower's forwarded request to an API server, round robin. */
   serveForwarded(request: Uint8Array, done: (answer: CallResponse) => void): void {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     const apiServer = running[this.#next % Math.max(1, running.length)];
@@ -125,16 +119,16 @@ export class ApiServers {
     return { ...reply, cutOff: cut.reduce((sum, count) => sum + count, 0) };
   }
 
-  /** Reads certificates again in every API server; what each reports. */
+  /** Reloads certificates in every server and returns their reports. */
   async reload(): Promise<readonly string[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    // One that ends meanwhile, also because the node stops, reads its files when it starts again.
+    // A server that exits meanwhile reads the files when it restarts.
     return Promise.all(
       running.map((apiServer) => apiServer.reload().catch(() => 'this API server has ended')),
     );
   }
 
-  /** What each running API server has counted; one that ends meanwhile is left out. */
+  /** The metrics of each server. One that exits meanwhile is omitted. */
   async samples(): Promise<readonly (readonly Sample[])[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     const asked = running.map(({ channel }) =>
@@ -143,7 +137,7 @@ export class ApiServers {
     return Promise.all(asked);
   }
 
-  /** What all running API servers have under way; one that ends meanwhile is left out. */
+  /** The running requests of all servers. */
   async queries(): Promise<readonly RunningQuery[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     const asked = running.map(({ channel }) =>
@@ -152,7 +146,7 @@ export class ApiServers {
     return (await Promise.all(asked)).flat();
   }
 
-  /** Ends a request, whichever API server has it; what each said. */
+  /** Asks every server to kill the request, and returns their results. */
   async kill(id: string): Promise<readonly KillResult[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     return Promise.all(
@@ -194,8 +188,7 @@ export class ApiServers {
       child,
     );
     this.#running[slot] = apiServer;
-    // A reload while it started went past it.
-    // If it ends over that, `onLost` starts the next one.
+    // The server missed a reload while it was starting. If it exits now, `onLost` replaces it.
     if (authText() !== text) await apiServer.replaceUsers(authText()).catch(() => undefined);
   }
 

@@ -1,6 +1,5 @@
-// The API's port as a handle that is bound here and listened on by the API servers: a new API
-// server takes over without the port ever being closed. Once an API server listens nobody else can;
-// who comes between the two makes the API server's own listening fail, and with it the start.
+// The node binds the API port and passes the handle to its API servers, so the port stays open when
+// one is replaced. If another program takes the port between bind and listen, startup fails.
 import net from 'node:net';
 import { getSystemErrorName } from 'node:util';
 import { type Address, addressText } from '#config/config.ts';
@@ -8,7 +7,7 @@ import { CodedError } from '#errors.ts';
 
 interface BoundHandle {
   close(): void;
-  /** 0, or the error that binding had: libuv keeps that a port is taken until it is asked. */
+  /** Returns 0 or the bind error. libuv defers EADDRINUSE until this call. */
   getsockname(into: object): number;
 }
 
@@ -61,7 +60,7 @@ export const bindAddress = (address: Address): ListeningHandle => {
     throw failureAt(address, late);
   }
   return {
-    // A child takes such a handle like a server's; the types know servers only.
+    // `send` accepts a raw handle, although its type declares only servers and sockets.
     forChild: () => handle as unknown as net.Server,
     close: () => handle.close(),
   };

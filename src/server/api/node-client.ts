@@ -1,5 +1,4 @@
-// The API server's view of its node: implements the interface that `http` declares, over the IPC
-// channel to the node and the pool of readers.
+// Implements `Backend` in an API server, using the IPC channel to the node and the reader pool.
 
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
@@ -75,7 +74,6 @@ interface IndexWaiter {
   readonly done: (applied: boolean) => void;
 }
 
-/** A backend over the pipe to the node. */
 export class ApiServerBackend implements Backend {
   view: NodeView;
   readonly electionMs: number;
@@ -85,7 +83,7 @@ export class ApiServerBackend implements Backend {
   readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
-  /** When the view was said, by this API server's clock. */
+  /** When the view was produced, by this process's clock. */
   #saidMs: number;
   readonly #directory: string;
   readonly #captures: boolean;
@@ -127,10 +125,10 @@ export class ApiServerBackend implements Backend {
     };
   }
 
-  /** The node says how it stands; `machineNowMs` is of the clock of `push.atMs`. */
+  /** Takes a new view. `machineNowMs` uses the same clock as `push.atMs`. */
   update(push: ViewPush, machineNowMs: number): void {
     const { catchingUp, atMs, ...view } = push;
-    // First the readers: who is told below that an entry is applied reads it in the new database.
+    // Replace the readers first, so that the waiters released below read the new database.
     if (view.generation !== this.view.generation) this.#readers.renew();
     this.view = { name: this.view.name, ...view };
     this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
@@ -228,7 +226,7 @@ export class ApiServerBackend implements Backend {
       done(encoded);
       return;
     }
-    // Whether a `request` only reads is the leader's to judge.
+    // Only the leader determines whether a `request` is read-only.
     const applied = request.kind === 'query' ? 'no' : 'unknown';
     this.#within<ForwardedReply>(timeoutMs, late(applied), done, (answered) => {
       this.#channel.call(forward, { deadlineMs: timeoutMs, request: encoded }, (answer) => {
@@ -240,7 +238,7 @@ export class ApiServerBackend implements Backend {
   };
 
   backup: Backend['backup'] = (request, mayBeStale) =>
-    this.#permitted('backup', 'This node makes as many backups as it may; try later', async () => {
+    this.#permitted('backup', 'This node is running the maximum number of backups; try again later', async () => {
       const refusal = await new Promise<BackendRefusal | undefined>((resolve) => {
         this.#gate.pass({ requestId: '', mayBeStale }, resolve);
       });
@@ -285,7 +283,7 @@ export class ApiServerBackend implements Backend {
 
   status: Backend['status'] = oneAtATime(() => this.#channel.ask(nodeStatus, undefined));
 
-  /** Opens something of which a node has few at once; it counts until its process has ended. */
+  /** Runs `open` under a node-wide permit, which is held until the job's process exits. */
   async #permitted<Opened extends { readonly ended: Promise<unknown> }>(
     kind: WorkKind,
     full: string,
@@ -328,7 +326,7 @@ export class ApiServerBackend implements Backend {
     });
   }
 
-  /** Calls `done` with what `start` answers, or with `otherwise` when the time is over first. */
+  /** Calls `done` with the reply from `start`, or with `otherwise` after `ms`. */
   #within<Reply>(
     ms: number,
     otherwise: Reply,
@@ -350,12 +348,12 @@ export class ApiServerBackend implements Backend {
   }
 }
 
-/** Another node's bytes may be anything: what cannot be read says nothing of what was done. */
+/** If the leader's reply is malformed, the outcome of the request is unknown. */
 const forwardedFrom = (bytes: Buffer): ForwardedReply => {
   try {
     return { kind: 'reply', ...decodeForwardReply(bytes) };
   } catch {
-    const message = 'the leader gave an answer that cannot be read';
+    const message = 'the leader sent a response that cannot be read';
     return { kind: 'refused', code: 'internal', message, applied: 'unknown' };
   }
 };

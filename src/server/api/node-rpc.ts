@@ -1,4 +1,4 @@
-// What the node and its API servers say to each other.
+// The IPC messages between a node and its API servers. Each `kind` must be unique in this file.
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type { Permission } from '#auth/principal.ts';
@@ -37,7 +37,7 @@ import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 
-/** One writer for all: the link copies what it is lent, and no encoding calls another one. */
+/** Shared by all encoders: the channel copies the bytes, and encoders do not nest. */
 const scratch = new WireWriter();
 
 /** What an API server needs to serve. It reads certificates and keys by itself. */
@@ -71,7 +71,7 @@ export interface ApiServerStart extends UsersStart {
   readonly logFormat: string;
 }
 
-/** Whether an API server serves; an empty `code` means it does. */
+/** The result of startup. An empty `code` means success. */
 export interface ApiServerStarted {
   readonly code: ErrorCode | '';
   readonly message: string;
@@ -84,12 +84,12 @@ export interface ApiServerForward {
   readonly request: Uint8Array;
 }
 
-/** What came back from the leader: an encoded ForwardReply, or why not. */
+/** The leader's encoded ForwardReply, or a refusal. */
 export type ApiServerForwarded =
   | { readonly kind: 'reply'; readonly bytes: Buffer }
   | BackendRefusal;
 
-/** Writes a refusal as fields 1 to 3, with which every reply begins that may be one. */
+/** Fields 1 to 3 of a reply are reserved for a refusal. */
 const refusalFields = (out: WireWriter, refusal: BackendRefusal): void => {
   out.stringField(1, refusal.code);
   out.stringField(2, refusal.message);
@@ -112,13 +112,11 @@ const readRefusal = (input: WireReader, tag: number, draft: RefusalDraft): boole
   return true;
 };
 
-/** None so far. */
 const emptyRefusal = (): RefusalDraft => ({ code: '', message: '', applied: '' });
 
-/** The refusal that was read. */
 const refusalFrom = (draft: RefusalDraft): BackendRefusal => ({
   kind: 'refused',
-  // Both ends are of one version: what the node encoded is of these types.
+  // The casts are safe because both processes run the same build.
   code: draft.code as ErrorCode,
   message: draft.message,
   applied: draft.applied as Applied,
@@ -179,7 +177,7 @@ const proposeReplyCodec: ChannelCodec<ProposeReply> = {
       const tag = input.tag();
       if (readRefusal(input, tag, draft)) continue;
       if (tag === 32 + wireType.varint) index = input.varint();
-      // Not a copy: the answer is made of it at once.
+      // No copy: the response is built from it immediately.
       else if (tag === 40 + wireType.bytes) outcome = input.bytes();
       else input.skip(tag);
     }
@@ -255,9 +253,9 @@ const roles: readonly NodeView['role'][] = ['follower', 'candidate', 'leader'];
 /** The part of the view that changes with every batch. */
 export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
   readonly leader: LeaderView | undefined;
-  /** When it was true, by `machineMs`: it may have lain in the pipe through a pause. */
+  /** When the view was produced, by `machineMs`. It may have been delayed in the pipe. */
   readonly atMs: number;
-  /** Reads wait; see visibility/catch-up.ts. */
+  /** Reads must wait; see replication/catch-up.ts. */
   readonly catchingUp: boolean;
 }
 
@@ -321,9 +319,7 @@ const viewCodec: ChannelCodec<ViewPush> = {
   },
 };
 
-/**
- * Node to API server: settings; the answer comes when the API server can take the listening handle.
- */
+/** Node to API server: start with these settings. Replies once it listens, or has failed. */
 export const startApiServer: Method<ApiServerStart, ApiServerStarted> = {
   kind: 1,
   request: jsonCodec(),
@@ -333,46 +329,44 @@ export const startApiServer: Method<ApiServerStart, ApiServerStarted> = {
 /** Node to API server: the state of the node, with every batch and every 20 ms. */
 export const pushView: ChannelEvent<ViewPush> = { kind: 2, value: viewCodec };
 
-/** Node to API server: whom the cluster shuts out; at the start and whenever it changes. */
+/** Node to API server: the deny list, at startup and on every change. */
 export const pushDenied: ChannelEvent<readonly DeniedRecord[]> = { kind: 7, value: jsonCodec() };
 
-/** Node to API server: when the node's own certificates end; at the start and after a reload. */
+/** Node to API server: peer certificate expiry times, at startup and after a reload. */
 export const pushCertificates: ChannelEvent<readonly CertificateExpiry[]> = {
   kind: 8,
   value: jsonCodec(),
 };
 
-/**
- * Node to API server: a follower's request to answer; an encoded ForwardRequest and ForwardReply.
- */
+/** Node to API server: serve a follower's encoded ForwardRequest; returns a ForwardReply. */
 export const serveForwarded: Method<Uint8Array, Uint8Array> = {
   kind: 3,
   request: bytesCodec,
   reply: bytesCodec,
 };
 
-/** Node to API server: answer, if you can. */
+/** Node to API server: liveness check. */
 export const pingApiServer: Method<undefined, undefined> = {
   kind: 23,
   request: emptyCodec,
   reply: emptyCodec,
 };
 
-/** Node to API server: take no new requests, finish the running ones, then answer. */
+/** Node to API server: refuse new requests, finish running ones, then reply. */
 export const drainApiServer: Method<undefined, undefined> = {
   kind: 4,
   request: emptyCodec,
   reply: emptyCodec,
 };
 
-/** Node to API server: read certificates again; the answer says what changed. */
+/** Node to API server: reload certificates and report what changed. */
 export const reloadApiServer: Method<undefined, { readonly report: string }> = {
   kind: 5,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** Node to API server: what the API server has counted. */
+/** Node to API server: collect its metrics. */
 export const sampleApiServer: Method<undefined, readonly Sample[]> = {
   kind: 6,
   request: emptyCodec,
@@ -393,7 +387,7 @@ export const transact: Method<TransactionStep, TransactionReply> = {
   reply: cloneCodec(),
 };
 
-/** API server to node: from which index on a read is allowed. */
+/** API server to node: the index that must be applied before a read. */
 export const readIndex: Method<{ readonly kind: 'linearizable' | 'strong' }, ReadIndexReply> = {
   kind: 11,
   request: {
@@ -410,9 +404,7 @@ export const forward: Method<ApiServerForward, ApiServerForwarded> = {
   reply: forwardedCodec,
 };
 
-// What API servers ask their node now and then: how the cluster is, administration, and leave for
-// work of which a node does little at once. Kinds of messages are shared with
-// api-server-channel.ts: 13 to 18 and from 21 on are here.
+// Cluster status and administration.
 
 /** API server to node: probe all members. */
 export const probeNodes: Method<
@@ -427,7 +419,7 @@ export const nodeStatus: Method<undefined, Record<string, unknown>> = {
   reply: jsonCodec(),
 };
 
-/** A wish for another leader: a node's name, empty for any, and how long to wait for it. */
+/** The new leader's name (empty: any voter), and how long to wait for the transfer. */
 export interface StepDownRequest {
   readonly to: string;
   readonly waitMs: number;
@@ -440,20 +432,20 @@ export const stepDown: Method<StepDownRequest, DoneReply> = {
   reply: jsonCodec(),
 };
 
-/** Work of which a node does little at once. */
+/** Jobs whose concurrency is limited per node. */
 export type WorkKind = 'backup' | 'load';
 
-/** API server to node: may one more begin? */
+/** API server to node: acquire a permit. */
 export const beginWork: Method<{ readonly kind: WorkKind }, { readonly granted: boolean }> = {
   kind: 17,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** API server to node: one that was granted is over. */
+/** API server to node: release a permit. */
 export const endWork: ChannelEvent<{ readonly kind: WorkKind }> = { kind: 18, value: jsonCodec() };
 
-/** API server to node: make what is applied durable, trim the log. */
+/** API server to node: sync the database and compact the log. */
 export const takeSnapshot: Method<{ readonly trailing: number }, SnapshotReply> = {
   kind: 19,
   request: jsonCodec(),
@@ -467,32 +459,29 @@ export const removeMember: Method<{ readonly name: string }, DoneReply> = {
   reply: jsonCodec(),
 };
 
-/** API server to node: tidy up the disk. */
+/** API server to node: delete unused files. */
 export const reapDisk: Method<undefined, ReapReply> = {
   kind: 22,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** API server to node: what the node and all its API servers have counted. */
+/** API server to node: collect the metrics of all processes. */
 export const nodeMetrics: Method<undefined, NodeNumbers> = {
   kind: 16,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/**
- * API server to node: how replicas compare; `check` asks for a content check, waited for so long.
- */
+/** API server to node: compare replicas. `check` starts a content check and waits `waitMs`. */
 export const consistencyReport: Method<
   { readonly check: boolean; readonly waitMs: number },
   ReportReply
 > = { kind: 30, request: jsonCodec(), reply: jsonCodec() };
 
-// What node and API servers say to each other about requests that are under way. Goes over the same
-// pipe as the rest: its numbers start at 50.
+// Running requests.
 
-/** API server to node: what all API servers have under way. */
+/** API server to node: list the requests of all API servers. */
 export const listQueries: Method<undefined, readonly RunningQuery[]> = {
   kind: 50,
   request: emptyCodec,
@@ -506,7 +495,7 @@ export const killQuery: Method<{ readonly id: string }, DoneReply> = {
   reply: jsonCodec(),
 };
 
-/** Node to API server: what it has under way. */
+/** Node to API server: list its requests. */
 export const apiServerQueries: Method<undefined, readonly RunningQuery[]> = {
   kind: 52,
   request: emptyCodec,
@@ -520,13 +509,12 @@ export const killInApiServer: Method<{ readonly id: string }, KillResult> = {
   reply: jsonCodec(),
 };
 
-/** API server to node: nobody waits for this query, which the leader has. */
+/** API server to node: the client of a forwarded query has disconnected. */
 export const abandonQuery: ChannelEvent<{ readonly id: string }> = { kind: 54, value: jsonCodec() };
 
-// What the node and its API servers say to each other about users and what they did. Goes over the
-// same pipe as the rest: its numbers start at 40.
+// Users and auditing.
 
-/** What an API server needs to know users by. */
+/** The authentication settings of an API server. */
 export interface UsersStart {
   /** The text of the auth file. */
   readonly authText: string;
@@ -538,14 +526,14 @@ export interface UsersStart {
   readonly auditRefuses: boolean;
 }
 
-/** Node to API server: the text of the auth file, to be taken as a whole or not at all. */
+/** Node to API server: replace all users atomically with those of this auth file. */
 export const replaceUsers: Method<{ readonly text: string }, UsersReply> = {
   kind: 40,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** API server to node: keep something in the audit log; the answer comes when it is durable. */
+/** API server to node: write an audit record. Replies when it is durable. */
 export const recordAudit: Method<AuditEvent, { readonly durable: boolean }> = {
   kind: 42,
   request: jsonCodec(),

@@ -1,3 +1,5 @@
+// The node's side of the RPC methods that API servers call (see node-rpc.ts).
+
 import {
   abandonAtLeader,
   forwardToLeader,
@@ -96,7 +98,6 @@ export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permit
   channel.serve(nodeStatus, (_request, reply) => reply(statusOf(node)));
 };
 
-/** For the rejection of a promise. */
 const replyWithError =
   (reply: (refusal: BackendRefusal) => void) =>
   (error: unknown): void => {
@@ -112,10 +113,9 @@ const replyWithError =
 
 const killedWrite: BackendRefusal = refused(
   'killed',
-  'somebody who may (permission kill) ended this write before it was in the log',
+  'this write was killed by an operator before it was in the log',
 );
 
-/** What all API servers have under way. */
 const runningQueries = async ({
   apiServers,
   writes: { sequencer },
@@ -127,7 +127,7 @@ const runningQueries = async ({
   );
 };
 
-/** Ends a request of this node. */
+/** A request can be killed in its API server or in the sequencer, but not once it is logged. */
 const killRunningQuery = async (id: string, node: RaftNode): Promise<DoneReply> => {
   const states = (await node.apiServers?.kill(id)) ?? [];
   if (states.includes('killed')) return { kind: 'done' };
@@ -140,8 +140,8 @@ const killRunningQuery = async (id: string, node: RaftNode): Promise<DoneReply> 
     const there = url ? ` (${url})` : '';
     return refused('not_killable', `The leader${there} runs this request: end it there, by its id`);
   }
-  return refused('not_found', 'No request of this id is under way at this node');
+  return refused('not_found', 'No request with this id is running on this node');
 };
 
 const inTheLog =
-  'The write is in the log: it is applied as soon as it is committed, and its client hears of it';
+  'The write is in the log and cannot be killed; it is applied as soon as it is committed';

@@ -1,16 +1,16 @@
-// How much costly work (backups, loads) a node does at once, whichever of its API servers was
-// asked: each takes a process, a copy of the database on the disk and a share of its speed.
+// Limits concurrent backups and loads across all API servers of a node. Each needs a process, disk
+// space for a copy of the database, and disk bandwidth.
 import type { Channel } from '#ipc/channel.ts';
 import type { WorkKind } from './node-rpc.ts';
 
-/** At once, by kind. Two backups: one by the clock and one by hand. */
+/** Allows one scheduled and one manual backup at a time. */
 export const permitsMax: Readonly<Record<WorkKind, number>> = { backup: 2, load: 1 };
 
-/** Counts what is under way; work of an API server that is gone is over. */
+/** The permits of an API server are released when its channel closes. */
 export class Permits {
   readonly #held: { readonly channel: Channel; readonly kind: WorkKind }[] = [];
 
-  /** Whether one more may begin; `giveBack` ends it. */
+  /** Returns false if no permit is free. */
   take(channel: Channel, kind: WorkKind): boolean {
     const gone = this.#held.filter((held) => held.channel.closed);
     for (const held of gone) this.#held.splice(this.#held.indexOf(held), 1);
@@ -19,7 +19,6 @@ export class Permits {
     return true;
   }
 
-  /** One of this API server's is over. */
   giveBack(channel: Channel, kind: WorkKind): void {
     const at = this.#held.findIndex((held) => held.channel === channel && held.kind === kind);
     if (at >= 0) this.#held.splice(at, 1);

@@ -1,5 +1,5 @@
-// What a node does about a disk that fills up or does not answer: says it loudly, refuses writes,
-// holds its log, gives up leadership, frees the reserve; and takes everything back when it is over.
+// Reacts to a full or unresponsive disk: raises alarms, refuses writes, suspends the log, gives up
+// leadership and frees the reserve file. Each measure is undone when the disk recovers.
 
 import { join } from 'node:path';
 import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
@@ -23,7 +23,6 @@ import {
   stalledChecks,
 } from './disk-space.ts';
 
-/** What the guard works with. */
 export interface DiskMonitorOptions {
   readonly files: FileSystem;
   readonly directory: string;
@@ -31,59 +30,58 @@ export interface DiskMonitorOptions {
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
   readonly quota: Pick<Quota, 'look' | 'closed'>;
-  /** By so much the Raft log grows at a time. */
+  /** The Raft log grows in steps of this size. */
   readonly segmentBytes: number;
-  /** Of the database's free pages. Undefined, or rejected, while there is no writer. */
+  /** Size of the database's free pages. Undefined, or rejected, without a writer. */
   readonly reusableBytes: () => Promise<number> | undefined;
   /** The oldest append to the log that is not durable yet; undefined: all are. */
   readonly waitsFor: () => number | undefined;
-  /** Calls back when the file system takes changes. */
+  /** Calls back once the file system accepts writes. */
   readonly whenWritable: (done: () => void) => void;
   /** Asks another node to lead, if this one does. */
   readonly giveUpLeadership: () => void;
 }
 
 const words: Readonly<Record<DiskState['level'], string>> = {
-  ample: 'the disk has room again: writes are taken',
+  ample: 'the disk has free space again: writes are accepted',
   low: 'the disk is nearly full: new writes are refused, unless the free pages of the database make up for it',
-  critical: 'the disk is full but for a rest: this node appends nothing and does not lead',
+  critical: 'the disk is full to a critical level: this node appends nothing and does not lead',
 };
 
 const stalled =
-  'the Raft log cannot be written for seconds: this node takes no writes and another one is asked to lead; it goes on by itself when the disk does. ';
+  'the Raft log cannot be written for seconds: this node refuses writes and gives up leadership until the disk recovers. ';
 const stalledBecause = {
-  full: 'The disk has no room for this node: make some, or look at its quota',
-  silent: 'The disk does not answer: look into the kernel log and at its health',
+  full: 'The disk has no space for this node: free some, or check its quota',
+  silent: 'The disk does not respond: check the kernel log and the health of the disk',
 } as const;
 
-const tooLittle = 'the disk of the leader has too little room left';
+const tooLittle = 'the disk of the leader has too little space left';
 
 const noQuorum = (names: string): string =>
-  `the disks of ${names} are full or do not answer, and without them no write is committed`;
+  `the disks of ${names} are full or do not respond, and without them no write is committed`;
 
-/** Watches the disk of one node. */
 export class DiskMonitor {
   readonly #options: DiskMonitorOptions;
   readonly #watch: DiskWatch;
   readonly #reserve: ReserveFile;
   readonly #stall: LogStall;
-  /** Where readers hang in a frozen file system no write gets as far as the log. */
+  /** Probed separately: on a frozen file system readers hang, so no write reaches the log. */
   readonly #frozen = new LogStall(() => (this.#isProbing ? this.#probes : undefined));
   #probes = 0;
-  /** Known only while the disk is short of room. */
+  /** Measured only while space is low. */
   #reusableBytes = 0;
   #isCounting = false;
-  /** This node leads, and without these voters, whose logs take nothing, it has no quorum. */
+  /** On the leader: the voters that cannot append, if there is no quorum without them. */
   #fullVoters = '';
   #isProbing = false;
-  /** The log was refused room, whatever the file system says that there is. */
+  /** A log write failed for lack of space, whatever the file system reports as free. */
   #isLogFull = false;
   #timer: NodeJS.Timeout | undefined;
   #filler: NodeJS.Immediate | undefined;
-  /** Looks since a hand-over was tried last. */
+  /** Polls since the last attempt to transfer leadership. */
   #looksSinceHandOver = 0;
 
-  /** Looks once; what is to be done about it is done by `start`. */
+  /** Measures free space, but takes no action before `start`. */
   constructor(options: DiskMonitorOptions) {
     this.#options = options;
     this.#watch = new DiskWatch(options.files, options.directory);
@@ -91,37 +89,35 @@ export class DiskMonitor {
     this.#stall = new LogStall(options.waitsFor);
   }
 
-  /** What the last look saw. */
   get state(): DiskState {
     return this.#watch.state;
   }
 
-  /** Bytes of the reserve. */
   get reserveBytes(): number {
     return this.#reserve.bytes;
   }
 
-  /** Bytes of the database's free pages; 0 while the disk has room. */
+  /** Size of the database's free pages. 0 unless space is low. */
   get reusableBytes(): number {
     return this.#reusableBytes;
   }
 
-  /** Whether the log does not get to the disk. */
+  /** Whether disk writes have stopped completing. */
   get isStalled(): boolean {
     return this.#stall.isStalled || this.#frozen.isStalled;
   }
 
-  /** Whether what is new gets into the log here. */
+  /** Whether this node can append to its log. */
   get appends(): boolean {
     return !this.isStalled && this.#watch.state.level !== 'critical';
   }
 
-  /** Whether appends wait for the disk and nobody knows how long. */
+  /** Whether appends are blocked indefinitely. */
   get holdsUp(): boolean {
     return this.#isLogFull || this.isStalled;
   }
 
-  /** Why no proposal is taken, of those that only make room (`frees`) or any other. */
+  /** Why a write is refused, if it is. `frees`: the write can only free space. */
   closed(frees: boolean): BackendRefusal | undefined {
     const { level } = this.#watch.state;
     if (this.#isLogFull || level === 'critical') return refused('disk_full', tooLittle);
@@ -130,35 +126,33 @@ export class DiskMonitor {
       return refused('disk_full', `${tooLittle}; DELETE and DROP are still accepted`);
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.closed;
-    return refused('not_ready', 'the disk of the leader does not answer; try again later');
+    return refused('not_ready', 'the disk of the leader does not respond; try again later');
   }
 
-  /** The disk has no room for the log, or has room again; reads go on in between. */
+  /** The log ran out of space, or has space again. Reads continue meanwhile. */
   logIsFull(full: boolean): void {
     this.#isLogFull = full;
-    const what = full ? 'the disk is full: writes wait, new ones are refused' : 'the disk has room';
+    const what = full ? 'the disk is full: writes wait, new ones are refused' : 'the disk has free space';
     this.#options.log.warn(what);
     if (full) this.#handOver();
   }
 
-  /** The voters whose logs take nothing, where that leaves this leader no quorum; else none. */
+  /** Reports the voters that cannot append. Empty if the leader has a quorum without them. */
   votersAreFull(names: readonly string[]): void {
     if (names.join(', ') === this.#fullVoters) return;
     this.#fullVoters = names.join(', ');
     this.#alarm();
   }
 
-  /** Begins to look; what the first look saw is acted on at once. */
   start(): void {
     this.#act();
     void this.#options.quota.look();
     this.#timer = setInterval(() => this.look(), lookEveryMs);
   }
 
-  /** Looks now. */
   look(): void {
     void this.#options.quota.look();
-    if (this.#tried(() => this.#watch.look(), 'the room on the disk cannot be looked at'))
+    if (this.#tried(() => this.#watch.look(), 'free disk space cannot be determined'))
       this.#act();
     void this.#countReusable();
     const isCritical = this.#watch.state.level === 'critical';
@@ -169,7 +163,6 @@ export class DiskMonitor {
     if (this.#looksSinceHandOver * lookEveryMs >= handOverEveryMs) this.#handOver();
   }
 
-  /** Looks no more. */
   stop(): void {
     clearInterval(this.#timer);
     clearImmediate(this.#filler);
@@ -182,7 +175,7 @@ export class DiskMonitor {
     const { log, raftLog } = this.#options;
     if (level === 'ample') {
       if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, words.ample);
-    } else log.error({ freeBytes, totalBytes, room: level }, words[level]);
+    } else log.error({ freeBytes, totalBytes, space: level }, words[level]);
     this.#alarm();
     raftLog.hold(level === 'critical');
     if (level === 'critical') this.#handOver();
@@ -201,8 +194,8 @@ export class DiskMonitor {
   }
 
   /**
-   * A database that has filled its disk gives nothing back when its rows are deleted. Its free
-   * pages are no room for the logs: at critical all nodes would stop together, for good.
+   * Deleting rows does not shrink the file, so free pages count as space. The logs cannot use them,
+   * however, and at the critical level all nodes would stop together, permanently.
    */
   #hasRoomWithin(): boolean {
     const { freeBytes, totalBytes } = this.#watch.state;
@@ -251,7 +244,7 @@ export class DiskMonitor {
     const { freeBytes } = this.#watch.state;
     if (freeBytes >= reserveBytesOf(this.#watch.state) || !this.#release()) return;
     this.#options.log.error(
-      'the reserve on the disk was freed; it is made again when there is room',
+      'the reserve on the disk was freed; it is recreated when there is space',
     );
   }
 
@@ -259,7 +252,7 @@ export class DiskMonitor {
     return this.#tried(() => this.#reserve.release(), 'the reserve on the disk cannot be freed');
   }
 
-  /** A node does not end because its disk cannot be looked at; the log will say if it is broken. */
+  /** A failed check is not fatal. If the disk is broken, the Raft log reports it. */
   #tried(step: () => boolean, otherwise: string): boolean {
     try {
       return step();
@@ -269,7 +262,7 @@ export class DiskMonitor {
     }
   }
 
-  /** Makes the reserve, each chunk when the one before is on the disk. */
+  /** Writes the reserve file, syncing each chunk before the next. */
   #fill(): void {
     clearImmediate(this.#filler);
     const filler = setImmediate(() => {
@@ -288,22 +281,23 @@ export class DiskMonitor {
   }
 }
 
-/** Before anything is opened: on a disk without any room the reserve is what a start lives on. */
+/** Deletes the reserve file if the disk is too full to start. Returns whether it did. */
 export const freeReserveForStart = (files: FileSystem, directory: string): boolean => {
   const space = files.space(directory);
   if (space.freeBytes >= reserveBytesOf(space)) return false;
   return new ReserveFile(files, directory).release();
 };
 
-// An append to the Raft log that is not on the disk for seconds: the disk does not answer, or has
-// no room for this user although it has some. Nothing fails then, and heartbeats need no disk: a
-// leader would keep its leadership, and no write of the cluster would end.
 
-/** Looks at the log of one node, whenever the disk is looked at. */
+/**
+ * Detects an append that stays pending for seconds, because the disk hangs or a quota is exhausted.
+ * Nothing fails in that case and heartbeats need no disk, so a leader would otherwise keep leading
+ * while no write completes.
+ */
 export class LogStall {
   readonly #waitsFor: () => number | undefined;
   #oldest: number | undefined;
-  /** Looks in a row that found the same append: after a machine has stood still there was one. */
+  /** Consecutive polls that saw the same append. Unlike elapsed time, a pause counts only once. */
   #looks = 0;
 
   /** `waitsFor`: the number of the oldest append that is not durable, undefined when all are. */
@@ -311,12 +305,11 @@ export class LogStall {
     this.#waitsFor = waitsFor;
   }
 
-  /** Whether the last looks found an append that waits for too long. */
   get isStalled(): boolean {
     return this.#looks > stalledChecks;
   }
 
-  /** Looks; what is held back on purpose (`held`) waits for nobody. */
+  /** @param held the log is suspended on purpose, which is not a stall */
   look(held: boolean): void {
     const oldest = held ? undefined : this.#waitsFor();
     this.#looks = oldest === undefined ? 0 : oldest === this.#oldest ? this.#looks + 1 : 1;
@@ -324,13 +317,12 @@ export class LogStall {
   }
 }
 
-// What lies on the disk of a node, looked at when somebody asks.
 
-/** Bytes of all files right in a directory; 0 for one that is gone meanwhile. */
+/** Total size of the files directly in a directory. */
 const bytesIn = (directory: string, files: FileSystem): number =>
   files.list(directory).reduce((sum, name) => sum + fileBytes(join(directory, name), files), 0);
 
-/** A directory that cannot be looked at (a snapshot takes the database's place) is left out. */
+/** Returns no values if the files cannot be read, as during snapshot installation. */
 export const looked = (
   look: () => Readonly<Record<string, number>>,
 ): Readonly<Record<string, number>> => {
@@ -341,7 +333,7 @@ export const looked = (
   }
 };
 
-/** @param dataDirectory the node's data directory */
+/** Disk usage metrics, measured on demand. */
 export const diskSamples = (
   dataDirectory: string,
   { freeBytes, totalBytes }: FileSystemSpace,

@@ -1,5 +1,5 @@
-// Bounds of how a node treats a disk that fills up. Each is the smaller of a share of the disk and
-// a number of bytes: a small disk is not taken whole, a large one not kept empty.
+// Free-space levels, the reserve file and the database quota. Each threshold is the smaller of a
+// share of the disk and a fixed size, so that it suits both small and large disks.
 
 import { join } from 'node:path';
 import { syncPath } from '#io/file-streams.ts';
@@ -10,7 +10,7 @@ import type { Logger } from '#telemetry/logger.ts';
 
 const mib = 1024 * 1024;
 
-/** Below it new writes are refused, except those that only make room. */
+/** Below this, only writes that free space are accepted. */
 export const lowBytesMax = 1024 * mib;
 export const lowShare = 0.1;
 
@@ -18,40 +18,34 @@ export const lowShare = 0.1;
 export const criticalBytesMax = 256 * mib;
 export const criticalShare = 0.025;
 
-/** Room for so many segments above critical: the next, its spare, SQLite's log, one second more. */
+/** Segments of headroom above critical: the next, its spare, the WAL and one more second. */
 export const segmentsAhead = 4;
 
-/** A level is left only with this much more room than where it begins: it does not flutter. */
+/** Leaving a level takes this much more space than entering it, to prevent flapping. */
 export const hysteresisShare = 0.05;
 
-/** The room is looked at this often; between two looks a node writes far less than a level. */
+/** A node writes far less in this interval than the distance between two levels. */
 export const lookEveryMs = 1000;
 
-/** An append that so many looks behind the first still find on its way to the disk is an alarm. */
+/** An append that is still pending after this many further polls raises an alarm. */
 export const stalledChecks = 5;
 
-/**
- * While the disk is critical, full or does not answer, a leader looks this often for somebody who
- * takes over.
- */
+/** How often a leader with a full or unresponsive disk retries a leadership transfer. */
 export const handOverEveryMs = 5000;
 
-/** The reserve: room for a start and a checkpoint when everything else on the disk is taken. */
+/** The reserve is enough for a start and a checkpoint on an otherwise full disk. */
 export const reserveBytesMax = 64 * mib;
 export const reserveShare = 0.01;
 
-/** Written at a time, so that making the reserve holds up nothing. */
+/** Small enough not to block the event loop. */
 export const reserveChunkBytes = 1 * mib;
 
-// How much room the disk of the data directory has, in levels. It only looks and tells; what a
-// level means for writes and for leadership is the node's business.
 
 /**
  * `ample`: all is well. `low`: no new writes. `critical`: nothing is appended, no leadership.
  */
 export type DiskLevel = 'ample' | 'low' | 'critical';
 
-/** What was seen last. */
 export interface DiskState extends FileSystemSpace {
   readonly level: DiskLevel;
 }
@@ -59,7 +53,7 @@ export interface DiskState extends FileSystemSpace {
 const below = (free: number, total: number, share: number, bytes: number, kept: boolean): boolean =>
   free < Math.min(bytes, total * share) * (kept ? 1 + hysteresisShare : 1);
 
-/** The level of a disk that had `before` until now. */
+/** The level for this much free space, given the previous level. */
 export const levelOf = (
   { freeBytes, totalBytes }: FileSystemSpace,
   before: DiskLevel,
@@ -70,13 +64,12 @@ export const levelOf = (
   return below(freeBytes, totalBytes, lowShare, lowBytesMax, before !== 'ample') ? 'low' : 'ample';
 };
 
-/** Looks at one disk. */
+/** Tracks the free-space level of a directory's file system. */
 export class DiskWatch {
   readonly #files: Pick<FileSystem, 'space'>;
   readonly #directory: string;
   #state: DiskState;
 
-  /** Looks once. `directory` exists. */
   constructor(files: Pick<FileSystem, 'space'>, directory: string) {
     this.#files = files;
     this.#directory = directory;
@@ -84,12 +77,11 @@ export class DiskWatch {
     this.#state = { ...space, level: levelOf(space, 'ample') };
   }
 
-  /** What the last look saw. */
   get state(): DiskState {
     return this.#state;
   }
 
-  /** Looks again; true when the level is another one than before. */
+  /** Measures again. Returns whether the level changed. */
   look(): boolean {
     const before = this.#state.level;
     const space = this.#files.space(this.#directory);
@@ -98,18 +90,16 @@ export class DiskWatch {
   }
 }
 
-// A file of zeros that is there to be removed: when the disk has no room at all, its bytes let the
-// node start, recover and write back its database. Written in pieces, because it is made while the
-// node serves.
 
-/** Its name in the data directory. */
 export const reserveFileName = 'reserve';
 
-/** How large the reserve of a disk is. */
 export const reserveBytesOf = ({ totalBytes }: Pick<FileSystemSpace, 'totalBytes'>): number =>
   Math.floor(Math.min(reserveBytesMax, totalBytes * reserveShare));
 
-/** The reserve of one data directory. */
+/**
+ * A file of zeros that is deleted when the disk is full, so that the node can still start, recover
+ * and checkpoint. It is written in chunks while the node serves.
+ */
 export class ReserveFile {
   readonly #files: FileSystem;
   readonly #path: string;
@@ -120,14 +110,11 @@ export class ReserveFile {
     this.#path = join(dataDirectory, reserveFileName);
   }
 
-  /** Bytes that are kept now. */
   get bytes(): number {
     return this.#files.status(this.#path)?.bytes ?? 0;
   }
 
-  /**
-   * Writes one piece of it; false when it is whole. Throws what the file system does.
-   */
+  /** Writes one chunk. Returns false once the file is complete. Throws file system errors. */
   fillChunk(space: FileSystemSpace): boolean {
     const wanted = reserveBytesOf(space);
     const filling = this.#filling ?? this.#open(wanted);
@@ -141,14 +128,14 @@ export class ReserveFile {
   }
 
   /**
-   * Resolves when the pieces so far are on the disk, or cannot be. Left to the kernel, all of them
-   * would be written at once, in front of some sync of the log.
+   * Syncs the chunks written so far; never rejects. Otherwise the kernel would flush them all at
+   * once and delay a sync of the log.
    */
   written(): Promise<void> {
     return syncPath(this.#path).catch(() => undefined);
   }
 
-  /** Gives the bytes back to the disk; true when there were any. */
+  /** Deletes the file. Returns whether it existed. */
   release(): boolean {
     this.#close();
     if (this.#files.status(this.#path) === undefined) return false;
@@ -161,7 +148,7 @@ export class ReserveFile {
     this.#close();
   }
 
-  /** Where filling goes on; undefined when the file is whole. */
+  /** Opens the file to continue filling it. Undefined if it is complete. */
   #open(wanted: number): { readonly file: OpenFile; bytes: number } | undefined {
     const status = this.#files.status(this.#path);
     if (status !== undefined && status.kind === 'file' && status.bytes >= wanted) return undefined;
@@ -177,20 +164,19 @@ export class ReserveFile {
   }
 }
 
-// The most that the database may hold. It is the leader that refuses, before the log: how many
-// pages the same rows take differs between replicas (one may have had no room for a VACUUM), so
-// `max_page_count` would fail an entry on some of them only.
 
-/** What a quota works with. */
 export interface QuotaOptions {
-  /** 0: there is none. */
+  /** 0 disables the quota. */
   readonly bytesMax: number;
   /** Undefined, or rejected, while there is no writer. */
   readonly usedBytes: () => Promise<number> | undefined;
   readonly log: Pick<Logger, 'warn'>;
 }
 
-/** The quota of one node. */
+/**
+ * Enforces `db.quotaBytes` on the leader, before a write is logged. `max_page_count` would fail an
+ * entry on only some replicas, because page counts differ (one may have skipped a VACUUM).
+ */
 export class Quota {
   readonly #options: QuotaOptions;
   #isExceeded = false;
@@ -200,7 +186,7 @@ export class Quota {
     this.#options = options;
   }
 
-  /** Asks the writer, unless it owes an answer; called once a second. */
+  /** Requests the size from the writer, unless a request is pending. Called once a second. */
   async look(): Promise<void> {
     const { bytesMax, usedBytes, log } = this.#options;
     if (bytesMax === 0 || this.#isAsking) return;
@@ -213,7 +199,7 @@ export class Quota {
     log.warn({ usedBytes: used, quotaBytes: bytesMax }, `the database is ${what}`);
   }
 
-  /** Why no proposal is taken that does not only make room. */
+  /** The refusal for writes that may add data, while the quota is exceeded. */
   get closed(): BackendRefusal | undefined {
     if (!this.#isExceeded) return undefined;
     return refused(

@@ -14,7 +14,7 @@ import { recordedError } from '#sql/statement-text.ts';
 import { rewriteLog } from './rewrite-log.ts';
 import type { StoppedNode } from './stopped-node.ts';
 
-/** An entry as it stands in one node's log. */
+/** An entry in one node's log. */
 export interface FoundEntry {
   readonly node: StoppedNode;
   readonly entry: Entry;
@@ -26,11 +26,11 @@ export interface FoundEntry {
 export interface NeutralizePlan {
   readonly index: number;
   readonly term: number;
-  /** Of the entry as it was. */
+  /** Digest of the original entry. */
   readonly digest: string;
   readonly found: readonly FoundEntry[];
   readonly voters: readonly string[];
-  /** The directories at hand are of a majority of the voters. */
+  /** Whether the given directories cover a majority of the voters. */
   readonly isMajority: boolean;
 }
 
@@ -95,7 +95,7 @@ export const planNeutralize = async (
   };
 };
 
-/** Does it, in every directory of the plan. */
+/** Rewrites the log in every directory of the plan. */
 export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promise<void> => {
   for (const { node } of plan.found.filter((one) => !one.isNeutral)) {
     await rewriteLog(
@@ -108,7 +108,6 @@ export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promi
   }
 };
 
-// What takes the place of an entry that no writer can finish: same place, time, seed and user.
 
 const nothing = recordedError('an operator neutralized this entry: nothing of it was applied');
 
@@ -123,14 +122,14 @@ const onlyAnError = (of: Pick<Command, 'schemaIndex' | 'user' | 'requestId'>): B
 const neutralOf = (bytes: Uint8Array): Uint8Array => {
   if (isMaintenance(bytes)) return onlyAnError({ schemaIndex: 0, user: '', requestId: '' });
   if (isLoadStep(bytes)) {
-    // Its pieces go with it.
+    // Abandoning the load also discards its chunks.
     const { load, user, requestId } = decodeLoadStep(bytes);
     return encodeLoadStep({ kind: 'abandon', load, user, requestId });
   }
   return onlyAnError(decodeCommand(bytes));
 };
 
-/** The neutral form of an entry of the kind `command`. */
+/** The replacement for a command entry. It keeps the index, term, time, seed and user. */
 export const neutralEntry = (entry: Entry): Entry => {
   const { timeMs, seed, command } = decodeProposal(entry.data);
   return { ...entry, data: encodeProposal({ timeMs, seed, command: neutralOf(command) }) };

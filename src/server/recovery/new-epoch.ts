@@ -1,7 +1,7 @@
-// A cluster that lost its quorum for good goes on with those who are left: a new configuration, in
-// a new epoch, at the end of every survivor's log. Nothing is committed by this: the survivors
-// elect a leader as always, the best log of a majority wins, and what it has is what the cluster
-// has. What was not committed before may be committed then; what only the lost nodes had is lost.
+// Recovers from a permanent loss of quorum by appending a new configuration, in a new epoch, to
+// every survivor's log. This commits nothing: the survivors hold a normal election, and the
+// winner's log prevails. Previously uncommitted entries may then commit. Entries that only the lost
+// nodes had are lost.
 
 import { withoutMember } from '#cluster/membership/membership-records.ts';
 import { epochOf, firstTermOf, recoveryTermAfter } from '#data-directory/epoch.ts';
@@ -17,17 +17,17 @@ import type { StoppedLog, StoppedNode } from './stopped-node.ts';
 export interface Survivor {
   readonly name: string;
   readonly voter: boolean;
-  /** host:port of its peer port, when it is another one than on record. */
+  /** The peer address (host:port), if it has changed. */
   readonly peerAddress?: string;
 }
 
-/** What a node's log is ended with. */
+/** The recovery entry for one node, and its effects. */
 export interface EpochPlan {
   readonly epoch: number;
   readonly entry: Entry;
-  /** Who is never heard again. */
+  /** Members that are excluded permanently. */
   readonly fenced: readonly string[];
-  /** Denials of the voters, which would keep them apart: the names or serial numbers in them. */
+  /** Names or serial numbers removed from the deny list, so that the voters can connect. */
   readonly lifted: readonly string[];
   /** Denials that stay. */
   readonly denied: readonly DeniedRecord[];
@@ -38,7 +38,7 @@ export interface EpochPlan {
 const guard = (what: string, hint: string): CodedError =>
   new CodedError('recovery_refused', what, { hint });
 
-/** The record of those who are left; the disks and keys of the others are buried. */
+/** The cluster record without the lost members, whose stores and keys can never return. */
 const recordOf = (record: ClusterRecord, survivors: readonly Survivor[]): ClusterRecord => {
   const byName = new Map(survivors.map((survivor) => [survivor.name, survivor]));
   const lost = record.members.filter(({ name }) => !byName.has(name));
@@ -52,11 +52,11 @@ const recordOf = (record: ClusterRecord, survivors: readonly Survivor[]): Cluste
   });
   const voters = members.filter(({ name }) => byName.get(name)?.voter === true);
   const denied = left.denied.filter((denial) => !isOfOne(voters, denial));
-  // A grant is the right to join the cluster as it was.
+  // Grants for the old cluster are void.
   return { ...left, members, grants: [], denied };
 };
 
-/** Decided by what is on record alone, so that it comes out the same on every survivor. */
+/** Uses only the record, so that every survivor gets the same result. */
 const isOfOne = (
   members: readonly MemberRecord[],
   { name, keyPin }: Pick<DeniedRecord, 'name' | 'keyPin'>,
@@ -64,9 +64,9 @@ const isOfOne = (
   members.some((member) => (name === '' ? member.keyPin === keyPin : member.name === name));
 
 /**
- * What ends the log of one survivor.
+ * Plans the recovery of one survivor.
  *
- * @throws CodedError `recovery_refused` for survivors that are no members, or none
+ * @throws CodedError `recovery_refused` if a survivor is not a member, or none is a voter
  */
 export const planEpoch = (
   node: Pick<StoppedNode, 'lastIndex' | 'lastTerm' | 'membership' | 'record'>,
@@ -104,7 +104,7 @@ export const planEpoch = (
   const itsTerm = isDone ? lastTerm : recoveryTermAfter(lastTerm);
   if (itsTerm === undefined) {
     throw guard(
-      'the log ends with a recovery after which nobody led',
+      'the log ends with a recovery after which no leader was elected',
       'Start the survivors of that one first.',
     );
   }
@@ -125,7 +125,7 @@ export const planEpoch = (
   };
 };
 
-/** Ends a log so; durable when it resolves. */
+/** Appends the recovery entry. It is durable when the promise resolves. */
 export const beginEpoch = async (
   log: StoppedLog,
   { hardState }: RecoveredLog,

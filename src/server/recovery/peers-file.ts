@@ -1,6 +1,6 @@
-// rqlite's way out of a lost quorum: `<data>/raft/peers.json` on every survivor, all of them
-// stopped, names who is left: [{"id", "address", "non_voter"}]. It is taken at the start and
-// renamed to peers.info; what it does is what `stockade recover` does.
+// rqlite-compatible quorum recovery. `<data>/raft/peers.json` on each stopped survivor lists the
+// remaining members as [{"id", "address", "non_voter"}]. At startup it is applied like `stockade
+// recover`, then renamed to peers.info.
 import { join } from 'node:path';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { peersFilePath } from '#data-directory/node-files.ts';
@@ -39,7 +39,7 @@ export const survivorsFrom = (path: string, text: string): readonly Survivor[] =
   } catch {
     throw invalid(path, 'it is not JSON');
   }
-  if (!Array.isArray(value) || value.length === 0) throw invalid(path, 'it names nobody');
+  if (!Array.isArray(value) || value.length === 0) throw invalid(path, 'it must be a non-empty list of nodes');
   const survivors = value.map((item: unknown) => survivorFrom(path, item));
   if (new Set(survivors.map(({ name }) => name)).size < survivors.length) {
     throw invalid(path, 'it names a node twice');
@@ -48,9 +48,9 @@ export const survivorsFrom = (path: string, text: string): readonly Survivor[] =
 };
 
 /**
- * Begins the epoch that a peers.json asks for, which is there.
+ * Applies an existing peers.json.
  *
- * @throws CodedError `config_invalid`, `recovery_refused`, or what the log says of itself
+ * @throws CodedError `config_invalid`, `recovery_refused`, or an error from the log
  */
 export const takePeersFile = async (
   directory: string,

@@ -1,6 +1,6 @@
-// Replaces entries of a stopped node's log: the whole log is written again beside the old one, and
-// takes its place when it is durable. The old one stays, under a name of its own, until a person
-// removes it. A crash leaves the old log, or a `raft.ready` that the next run puts in its place.
+// Replaces entries in a stopped node's log by writing a new log and renaming it into place. The old
+// log is kept until an operator deletes it. A crash leaves either the old log or a `raft.ready`
+// directory, which the next run installs.
 
 import { join } from 'node:path';
 import { clearDirectory } from '#db/storage/generations.ts';
@@ -42,7 +42,7 @@ const copyLog = async (
   }
 };
 
-/** Puts a log that is ready in its place, if a crash left one. */
+/** Completes a rewrite that a crash interrupted between its renames. */
 export const finishRewrite = (dataDirectory: string, files: FileSystem): void => {
   const place = logDirectory(dataDirectory);
   const ready = join(dataDirectory, 'raft.ready');

@@ -1,6 +1,5 @@
-// The data directory of a node that does not run, opened to be looked at and repaired: identity,
-// log and database, with the lock that a running node holds. Opening does what every start does and
-// changes nothing else.
+// Opens the data directory of a stopped node for inspection and repair, holding the node lock.
+// Opening changes no more than a normal start does.
 
 import { join } from 'node:path';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
@@ -21,29 +20,29 @@ import { type Entry, type LogIndex, logIndex, type Term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 
-/** Size of a segment that a repair writes; the node goes on with its own setting. */
+/** Segment size during a repair. The node uses its own setting afterwards. */
 const segmentBytes = 16 * 1024 * 1024;
-/** Entries of one read. */
+/** Maximum size of one read from the log. */
 export const readBytesMax = 4 * 1024 * 1024;
 
-/** An open log that can be waited for. */
+/** The durable log with a promise-based interface. */
 export interface StoppedLog {
   readonly log: DurableLog;
   /**
-   * Makes one append durable. Rejects with CodedError `disk_full`, where a node that runs would
-   * wait for room, or with what the disk reports; nothing can be appended then.
+   * Appends durably. Rejects with `disk_full` (a running node would wait) or the disk's error; all
+   * later appends then fail too.
    */
   append(append: LogAppend): Promise<void>;
-  /** Harmless when it was closed before. */
+  /** Idempotent. */
   close(): Promise<void>;
 }
 
 const noRoom = (directory: string): CodedError =>
-  new CodedError('disk_full', `the disk has no room for what is to be written to ${directory}`, {
-    hint: 'Make room, then run the same command again: what it has begun counts for nothing.',
+  new CodedError('disk_full', `the disk has no space for writing to ${directory}`, {
+    hint: 'Free some space, then run the same command again. Its partial work is discarded.',
   });
 
-/** Opens the log in this directory. @throws CodedError what the log says of itself */
+/** @throws CodedError if the log cannot be opened */
 export const openStoppedLog = async (directory: string): Promise<StoppedLog> => {
   let settle: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
   let failure: Error | undefined;
@@ -68,7 +67,7 @@ export const openStoppedLog = async (directory: string): Promise<StoppedLog> => 
     append: (append) =>
       new Promise((resolve, reject) => {
         settle = { resolve, reject };
-        // The disk may have failed between two appends: the log then drops all without a word.
+        // After a failure between two appends, the log would drop this one silently.
         if (failure !== undefined) {
           reject(failure);
           return;
@@ -83,7 +82,6 @@ export const openStoppedLog = async (directory: string): Promise<StoppedLog> => 
   };
 };
 
-/** A stopped node. */
 export interface StoppedNode {
   readonly directory: string;
   readonly identity: DirectoryIdentity;
@@ -97,13 +95,11 @@ export interface StoppedNode {
   close(): Promise<void>;
 }
 
-/** Where the log of a data directory lies. */
 export const logDirectory = (dataDirectory: string): string => join(dataDirectory, 'raft');
 
-/** What a database knows of the cluster's members. */
 type DatabaseConfiguration = Pick<OpenWriter, 'appliedIndex' | 'membership' | 'clusterRecord'>;
 
-/** The newest configuration of a log behind what the database holds. */
+/** The newest configuration, from the unapplied entries or else from the database. */
 export const newestConfiguration = (
   { appliedIndex, membership, clusterRecord }: DatabaseConfiguration,
   entries: readonly Entry[],

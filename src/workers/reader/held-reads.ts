@@ -1,36 +1,34 @@
-// Reads that wait while the write-ahead log gets its gap (wal-watch.ts). They are told by their
-// texts: an application is mostly one user, whose reads by key must not wait for its reports.
+// Delays slow reads so that the WAL can be reset (see wal-watch.ts). Reads are classified by SQL
+// text: an application is usually one user, whose key lookups must not wait because of its reports.
 
 import { type Holding, longReadMs } from '#workers/writer/wal-watch.ts';
 import { textCharactersMax, textsMax } from './quick-texts.ts';
 import { type Job, waitingMax } from './reader-jobs.ts';
 import { aheadMsMax } from './reader-scheduler.ts';
 
-/** In a row: once any text is, on a busy machine. */
+/** Consecutive slow runs. On a busy machine any statement is slow once. */
 const slowRunsMin = 2;
 
-/** A long read waits as long as it takes itself, but no longer than this. */
+/** A long read waits for as long as it last ran, up to this limit. */
 const heldMsMax = 10_000;
 
-/** Which of a request's texts took long nobody knows, and one user's values are not another's. */
+/** Timing is known only per request, and parameters differ between users. */
 const nameOf = ({ user, texts }: Job): string => [user, ...texts].join('\0');
 
-/** See the head of this file. */
 export class HeldReads {
   /** How often in a row each text was slow. */
   readonly #slowRuns = new Map<string, number>();
-  /** How long requests took whose last run was long, by `nameOf`. */
+  /** Durations of requests whose last run was long, by `nameOf`. */
   readonly #longMs = new Map<string, number>();
-  /** With when each began to wait. */
+  /** Waiting jobs, and when each began to wait. */
   readonly #held = new Map<Job, number>();
   #holding: Holding = 'none';
 
-  /** Those that wait. */
   get jobs(): Iterable<Job> {
     return this.#held.keys();
   }
 
-  /** A job took so long. */
+  /** Records the duration of a job. */
   ran(job: Job, ms: number): void {
     for (const text of job.texts) {
       if (ms <= aheadMsMax || text.length > textCharactersMax) this.#slowRuns.delete(text);
@@ -44,7 +42,7 @@ export class HeldReads {
     if (this.#longMs.size > textsMax) this.#longMs.clear();
   }
 
-  /** Keeps a job if it has to wait; reads of its user take `expectedMs` of late. */
+  /** Holds the job if it must wait. `expectedMs` is its user's recent average. */
   keeps(job: Job, expectedMs: number, now: number): boolean {
     const holding = this.#holding;
     if (holding === 'none' || this.#held.size >= waitingMax) return false;
@@ -60,8 +58,8 @@ export class HeldReads {
   }
 
   /**
-   * Which jobs wait from now on. Gives back, in order, all when that changes, else the long ones
-   * that have waited enough; what they have waited counts against no deadline.
+   * Sets the policy and returns the released jobs in order: all if the policy changed, otherwise
+   * long reads that have waited enough. The wait does not count against deadlines.
    */
   hold(holding: Holding, now: number): readonly Job[] {
     const isSame = holding === this.#holding;
@@ -76,7 +74,7 @@ export class HeldReads {
     });
   }
 
-  /** 0 for one that was not long. */
+  /** 0 unless the last run was long. */
   #patienceMs(job: Job): number {
     return Math.min(this.#longMs.get(nameOf(job)) ?? 0, heldMsMax);
   }

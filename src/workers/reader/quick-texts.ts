@@ -1,21 +1,20 @@
-// Which statements a reader knows to be quick: their answers may wait for each other. Only a guess:
-// the same text may take longer with other parameters.
+// Tracks which statements are fast, so that their replies can be batched. This is a heuristic: the
+// same text may be slow with other parameters.
 
-/** Texts that are remembered; when there are more, all are forgotten. */
+/** The table is cleared when it reaches this size. */
 export const textsMax = 1000;
-/** A longer text is a one-off. */
+/** Longer texts are unlikely to repeat. */
 export const textCharactersMax = 4096;
-/** What takes longer is not quick, however often it was before. */
+/** One run of this length makes a text slow. */
 const quickMs = 2;
 /**
- * It is again behind so many quick runs for each millisecond that it took: on a busy machine every
- * text is kept from its processor for a moment, sooner or later.
+ * Fast runs needed, per millisecond of a slow run, to count as fast again. On a busy machine every
+ * statement is preempted sooner or later.
  */
 const runsOwedPerMs = 4;
 
-/** Texts by how long they ran. */
 export class QuickTexts {
-  /** Quick runs that a text still has to show. */
+  /** Fast runs that each text still needs. */
   readonly #owed = new Map<string, number>();
 
   /** Whether every one of the texts is known to be quick. */
@@ -23,7 +22,7 @@ export class QuickTexts {
     return texts.every((text) => this.#owed.get(text) === 0);
   }
 
-  /** Texts ran together, for so long. */
+  /** Records the total duration of texts that ran together. */
   ran(texts: readonly string[], ms: number): void {
     const more = ms < quickMs ? 0 : Math.ceil(ms * runsOwedPerMs);
     for (const text of texts) {

@@ -1,47 +1,45 @@
-// What a pool of readers keeps of its work: requests, and which reader is at which.
+// The jobs of the reader pool, their queues and their time limits.
 
 import type { Channel, Method } from '#ipc/channel.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
-/** Whose work it is: a user's, for one of its requests. */
+/** The user and request that a job belongs to. */
 export interface Asker {
   readonly user: string;
   readonly requestId: string;
-  /** What is read, where rows are. */
+  /** The SQL texts, if the job is a read. */
   readonly texts?: readonly string[];
 }
 
-/** What a reader says of a job beside its result. */
+/** Metadata that accompanies a result. */
 export interface Report {
   /** False: the reader is to be replaced. */
   readonly intact: boolean;
-  /** How long it was at it. */
+  /** Execution time. */
   readonly microseconds?: number;
 }
 
-/** What a reader is asked. */
 export interface ReaderCall<Request, Reply> {
   readonly method: Method<Request, Reply>;
   readonly request: Request;
-  /** Left out where the answer says nothing of the reader. */
+  /** Omitted if the reply carries no report. */
   readonly reportOf?: (reply: Reply) => Report;
 }
 
-/** One request. */
 export interface Job extends Asker {
-  /** Of a read; none of any other job. */
+  /** Empty unless the job is a read. */
   readonly texts: readonly string[];
   readonly deadlineMs: number;
-  /** How long it may run once it is a reader's turn to do it. */
+  /** Limit on execution time, excluding time in queues. */
   readonly runMs: number;
-  /** From when its deadline counts. */
+  /** The time from which the deadline counts. */
   since: number;
-  /** How long it has waited for the sake of the write-ahead log. */
+  /** Time spent waiting for a WAL reset. */
   heldMs: number;
   readonly send: (channel: Channel, answered: (report: Report) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
-  /** Set when it was answered or refused; later answers are dropped. */
+  /** Set on completion or refusal. Later replies are dropped. */
   over: boolean;
 }
 
@@ -79,37 +77,36 @@ export const jobOf = <Request, Reply>(
   return job;
 };
 
-/** A job under way to one reader. */
+/** A job that was sent to a reader. */
 export interface Flight {
   readonly job: Job;
-  /** It waits for another reader as well, because this one is held up. */
+  /** The job was also queued for another reader, because this one is slow. */
   moved: boolean;
 }
 
-/** A reader and what it is at. */
 export interface PooledReader {
   readonly process: ReaderProcess;
-  /** Under way, oldest first; the reader answers in this order. */
+  /** Oldest first, which is the order of the replies. */
   readonly flights: Flight[];
-  /** What `flights` will take together, as far as one can tell. */
+  /** Estimated total duration of `flights`. */
   aheadMs: number;
-  /** When the first of `flights` became the first. */
+  /** When the first of `flights` started to run. */
   headSince: number;
   ready: boolean;
 }
 
 /**
- * How long texts may be judged: 50 µs each is usual, and a new schema is read first. This keeps
- * a text that takes for ever to prepare (views upon views) from occupying a reader.
+ * Time limit for authorization, which typically takes 50 µs per text plus any schema reload. It
+ * keeps a statement that is very slow to prepare (nested views) from occupying a reader.
  */
 const authorizeRunMs = 2000;
 const authorizeRunMsPerText = 5;
 /** DDL runs on the schema-only database, and SQLite may parse the whole schema for each. */
 const authorizeRunMsPerDdl = 250;
-/** Of text: a thousand rows in one INSERT are a program of ten thousand instructions. */
+/** An INSERT of 1,000 rows compiles to 10,000 instructions. */
 const authorizeRunMsPerKiB = 10;
 
-/** For how long a reader may be at judging these texts. */
+/** The time limit for authorizing these texts. */
 export const authorizeRunMsFor = (texts: readonly string[]): number => {
   const length = texts.reduce((sum, text) => sum + text.length, 0);
   const ddl = texts.flatMap((text) => text.match(/\b(?:alter|create|drop|rollback)\s/gi) ?? []);
@@ -121,7 +118,7 @@ export const authorizeRunMsFor = (texts: readonly string[]): number => {
   );
 };
 
-/** A reader that was only begun. */
+/** The state of a reader that is still starting. */
 export const pooled = (process: ReaderProcess): PooledReader => ({
   process,
   flights: [],
@@ -130,7 +127,7 @@ export const pooled = (process: ReaderProcess): PooledReader => ({
   ready: false,
 });
 
-/** A refusal of what was not begun, or is a read. */
+/** Readers change nothing, so `applied` is always "no". */
 export const refusal = (code: BackendRefusal['code'], message: string): BackendRefusal => ({
   kind: 'refused',
   code,
@@ -141,12 +138,11 @@ export const refusal = (code: BackendRefusal['code'], message: string): BackendR
 /** Requests waiting for a reader, all users together. */
 export const waitingMax = 10_000;
 
-/** Said to whoever finds no room, or has to give it to others. */
 export const tooManyWait = refusal('queue_full', 'too many reads wait for a reader; try again');
 
 /**
- * In a full pool: whoever has most waiting loses the newest of it to `user`, who has less. False:
- * nobody has more than this user.
+ * Rejects the newest job of the longest queue in favour of `user`. Returns false if no queue is
+ * longer than this user's would be.
  */
 export const makeRoom = (queues: ReadonlyMap<string, Job[]>, user: string): boolean => {
   let most: Job[] = [];
@@ -156,7 +152,7 @@ export const makeRoom = (queues: ReadonlyMap<string, Job[]>, user: string): bool
   return true;
 };
 
-/** Refuses what has waited beyond its deadline; how many jobs left the queues, ended ones too. */
+/** Fails jobs past their deadline. Returns the number removed, including finished ones. */
 export const failOverdue = (queues: Map<string, Job[]>, now: number): number => {
   let gone = 0;
   for (const [user, queue] of queues) {

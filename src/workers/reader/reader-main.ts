@@ -1,5 +1,5 @@
-// The main program of a reader process: judges statements and runs reads for one API server. It
-// holds no state worth keeping: whoever waits too long for it kills it and starts another.
+// A reader process authorizes statements and runs reads for one API server. It holds no durable
+// state, so the pool can kill and replace it at any time.
 
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import type { Reader } from '#db/reader/reader.ts';
@@ -34,7 +34,7 @@ let directory = '';
 let doubleQuotedStrings = false;
 const quick = new QuickTexts();
 
-/** Whose read was done last: its answer may not have left. */
+/** The user of the previous read, whose reply may still be buffered. */
 let lastUser: string | undefined;
 
 const together = (work: () => void): void => {
@@ -47,7 +47,7 @@ const together = (work: () => void): void => {
     channel.flush();
     throw error;
   }
-  // Answers first: nobody waits for the collector.
+  // Send the replies before garbage collection.
   channel.flush();
   reader?.tidy();
 };
@@ -59,7 +59,7 @@ const channel: Channel = new Channel(pipeToParent(), {
 });
 const turns = new ReaderTurns(channel, together);
 
-/** For all but reads: nobody's answer waits for it, and its own waits for nobody. */
+/** Jobs other than reads are never batched with their neighbours. */
 const alone = (): boolean => {
   lastUser = undefined;
   return false;
@@ -82,7 +82,7 @@ channel.serve(startReader, (start, reply) => {
 });
 
 channel.serve(authorizeTexts, (request, reply) => {
-  // New texts all of them: how long each takes nobody knows.
+  // These texts are new, so their cost is unknown.
   turns.take(alone, () => {
     if (reader !== undefined) reply(reader.authorize({ doubleQuotedStrings, ...request }));
   });
@@ -93,8 +93,8 @@ channel.serve(runRead, (request, reply) => {
   const { render, rowsMax, bytesMax } = request;
   const read = { texts, statements, transaction, render, rowsMax, bytesMax };
   turns.take(
-    // A text that was quick may be endless with other values, and whose answer is kept back by it
-    // would be killed in its place: that is never somebody else.
+    // A fast text may never finish with other parameters, and the request whose reply it delays
+    // would be killed in its place. So batch only the reads of one user.
     () => user === lastUser && quick.all(texts),
     () => {
       if (reader === undefined) return;
@@ -123,7 +123,7 @@ channel.serve(readChanges, (wanted, reply) => {
 channel.serve(hashContent, (_request, reply) => {
   try {
     const content = reader?.contentHash((appliedIndex) => {
-      // The node lets the writer go on: that must not wait for the hash.
+      // The node can resume the writer now, without waiting for the hash.
       channel.notify(snapshotOpen, { appliedIndex });
       channel.flush();
     });

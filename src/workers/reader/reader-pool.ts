@@ -1,12 +1,10 @@
-// An API server's readers: started on demand, killed when a read passes its deadline, replaced.
-// Requests wait FIFO per user, served round robin between users; a user never holds the last reader
-// of a pool.
+// The reader processes of an API server: started on demand, killed when a read exceeds its
+// deadline, and replaced. Jobs wait in one FIFO queue per user, served round robin. One user never
+// occupies the whole pool.
 //
-// Several requests are under way to a reader at once: batches make a hop cheap. The price is that
-// one may stand behind a slow one; so when the first of a reader takes long, those behind it are
-// sent to another reader as well, and what this one says of them later is dropped (a read can run
-// twice). A flood of slow ones would be done many times each; so only that much is under way to a
-// reader as will not take long, going by what reads of each user took before.
+// Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
+// also sent to another reader and the later reply is dropped, so a read can run twice. To bound
+// that duplicate work, a pipeline is limited by the expected duration of its jobs.
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
 import type { Child } from '#ipc/child.ts';
@@ -39,10 +37,9 @@ import {
 } from './reader-rpc.ts';
 import { endOf, isSlow, longestBusy, ReaderScheduler, slowMs } from './reader-scheduler.ts';
 
-/** How exact deadlines are. */
+/** Resolution of deadlines. */
 const turnMs = 10;
 
-/** Settings of a pool. */
 export interface ReaderPoolOptions {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
@@ -50,12 +47,11 @@ export interface ReaderPoolOptions {
   readonly readersMax: number;
   /** A monotonic clock, milliseconds. */
   readonly now: () => number;
-  /** Memory that a process holds; 0 where nobody knows. */
+  /** Resident memory of a process, or 0 if unknown. */
   readonly residentBytes: (pid: number) => number;
   readonly log: Logger;
 }
 
-/** The readers of one API server. */
 export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #readers = new Set<PooledReader>();
@@ -73,17 +69,17 @@ export class ReaderPool {
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
     this.#scheduler = new ReaderScheduler(this.#readers, options.readersMax);
-    // Behind what readers have said: after a pause of the machine that waits to be read.
+    // setImmediate lets pending replies be read first, which matters after a machine pause.
     this.#timer = setInterval(() => setImmediate(this.#turn), turnMs);
     this.#timer.unref();
   }
 
-  /** Starts the first reader, in a process that is there already: no request waits for it. */
+  /** Starts the first reader ahead of any request, in `spawned` if given. */
   warm(spawned?: Child): void {
     if (this.#readers.size === 0) this.#start(spawned);
   }
 
-  /** Judges texts; `done` is called once. */
+  /** Authorizes SQL texts; `done` is called once. */
   authorize(
     asker: Asker,
     request: AuthorizeRequest,
@@ -121,33 +117,33 @@ export class ReaderPool {
     this.#submit(asker, bounds, { method: runRead, request, reportOf: (rows) => rows }, done);
   }
 
-  /** The database was replaced: every reader is replaced, what was under way runs again. */
+  /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
   renew(): void {
     for (const reader of [...this.#readers]) this.#replace(reader);
     this.warm();
   }
 
-  /** Whether a reader is at something that is slow, or will be. */
+  /** Whether any reader has work that is slow or expected to be. */
   hasSlow(): boolean {
     const now = this.#options.now();
     return [...this.#readers].some((reader) => isSlow(reader, now));
   }
 
-  /** For how long the read runs that began first; 0 without one. */
+  /** Age of the oldest running read, or 0. */
   oldestMs(): number {
     const now = this.#options.now();
     return now - (longestBusy(this.#readers)?.headSince ?? now);
   }
 
-  /** Which reads are not begun from now on. */
+  /** Sets which reads are delayed. */
   hold(holding: Holding): void {
     for (const job of this.#held.hold(holding, this.#options.now())) this.#enqueue(job);
     this.#dispatch();
   }
 
   /**
-   * Ends the read that runs longest, if it does so for `ranMs` at least: its snapshot keeps the
-   * write-ahead log from beginning again. False when there is none.
+   * Kills the oldest read if it has run for at least `ranMs`, because its snapshot prevents a WAL
+   * reset. Returns whether there was one.
    */
   endOldest(ranMs: number): boolean {
     const oldest = longestBusy(this.#readers);
@@ -162,25 +158,22 @@ export class ReaderPool {
     return true;
   }
 
-  /**
-   * Ends what waits or runs here for a request; a reader that is at it is killed. False: there is
-   * nothing.
-   */
+  /** Cancels a request's jobs and kills any reader that runs one. Returns whether any existed. */
   cancel(requestId: string): boolean {
     let found = false;
     const end = (job: Job): boolean => {
       if (job.over || job.requestId !== requestId) return false;
-      job.fail(refusal('killed', 'the request was ended while a reader was at it'));
+      job.fail(refusal('killed', 'the request was ended before its read completed'));
       found = true;
       return true;
     };
-    // What waits stays in its queue, over; those who hand out pass it by.
+    // Cancelled jobs stay queued, and #dispatch skips them.
     for (const queue of [...this.#queues.values(), this.#held.jobs]) {
       for (const job of queue) end(job);
     }
     for (const reader of [...this.#readers]) {
       const ended = reader.flights.filter(({ job }) => end(job));
-      // One behind another has not begun: when its turn comes and it takes long, see #turn.
+      // A pipelined job has not started. If it turns out to be slow, #turn kills its reader.
       if (ended.length === 0 || ended[0] !== reader.flights[0]) continue;
       this.killed += 1;
       this.#options.log.warn({ pid: reader.process.pid, requestId }, 'a read was ended; killed');
@@ -227,7 +220,7 @@ export class ReaderPool {
     this.#waiting += 1;
   }
 
-  /** Hands out what waits, users in turn; what is `late` is worth another reader. */
+  /** Assigns waiting jobs round robin. With `late`, may start another reader. */
   #dispatch(late = false): void {
     const now = this.#options.now();
     let starved = false;
@@ -263,7 +256,7 @@ export class ReaderPool {
     reader.aheadMs += expectedMs;
     job.send(reader.process.channel, ({ intact, microseconds }) => {
       const now = this.#options.now();
-      // Answers come in batches: seen from here the first one takes the time of all.
+      // Prefer the reader's own timing: replies arrive in batches.
       const ranMs = microseconds === undefined ? now - reader.headSince : microseconds / 1000;
       this.#scheduler.ran(job.user, ranMs, now);
       this.#held.ran(job, ranMs);
@@ -278,7 +271,7 @@ export class ReaderPool {
     });
   }
 
-  /** Looks for what is late, what is slow and what waits in vain. */
+  /** Enforces deadlines and moves jobs away from slow readers. */
   readonly #turn = (): void => {
     if (this.#closed) return;
     const now = this.#options.now();
@@ -295,7 +288,7 @@ export class ReaderPool {
       this.#replace(reader, head.user);
     }
     if (this.#waiting === 0) return;
-    // Whoever is refused may ask again at once.
+    // A failed job's callback may submit again, which changes #waiting.
     const gone = failOverdue(this.#queues, now);
     this.#waiting -= gone;
     this.#dispatch(true);
@@ -320,7 +313,7 @@ export class ReaderPool {
     this.#dispatch();
   }
 
-  /** What a reader that is gone had not answered, unless it waits for another one already. */
+  /** Requeues the unfinished jobs of a dead reader, except those already moved. */
   #enqueueAgain(reader: PooledReader): void {
     for (const { job, moved } of reader.flights.splice(0)) {
       if (!job.over && !moved) this.#enqueue(job);
@@ -345,7 +338,7 @@ export class ReaderPool {
         onEnded: (reason) => {
           if (this.#closed || !this.#readers.has(reader)) return;
           log.warn({ pid: process.pid, reason }, 'a reader ended by itself');
-          // Whatever ended it may end the next one too: its first request is not tried again.
+          // Do not retry the running job: it might crash the next reader too.
           const ended = `the reader of this request ended${reason === '' ? '' : `: ${reason}`}`;
           const job = reader.flights.shift()?.job;
           this.#replace(reader, job?.user);

@@ -1,4 +1,4 @@
-// One reader as a child process, with limits from the shell that starts it.
+// Starts a reader process under resource limits.
 import { fileURLToPath } from 'node:url';
 import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
@@ -8,24 +8,23 @@ import { type ReaderStart, readerFailed, startReader } from './reader-rpc.ts';
 const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
 
 /**
- * How long a new reader may take to open the database; idle machines need about 80 ms. It fails
- * everything that waits, and requests have deadlines of their own: this is for one that never will.
+ * Startup normally takes 80 ms. The limit is generous because exceeding it fails all waiting
+ * requests, which have deadlines of their own.
  */
 const startDeadlineMs = 60_000;
 
 /**
- * No core files; address space in KiB: what a statement cannot allocate beyond (Node reserves
- * several GiB of it without using them, so the bound is generous); the size of a file in blocks of
- * 512 bytes: what a query may spill to disk, 1 GiB for each of its sorts.
+ * No core dumps. Address space in KiB, generous because Node reserves several unused GiB. File size
+ * in 512-byte blocks: each sort may spill 1 GiB to disk.
  */
 const limits = 'ulimit -c 0; ulimit -v 16000000; ulimit -f 2097152';
 
-/** What a pool hears of a reader; each at most once, and nothing after `kill`. */
+/** Each event fires at most once, and none after `kill`. */
 export interface ReaderProcessEvents {
   readonly onReady: () => void;
   /** It cannot open the database. */
   readonly onFailed: (reason: string) => void;
-  /** It ended by itself; `reason`: what SQLite said to it last, or empty. */
+  /** The process exited unexpectedly. `reason` is its last SQLite error, or empty. */
   readonly onEnded: (reason: string) => void;
 }
 
@@ -36,7 +35,7 @@ export interface ReaderProcess {
   kill(): void;
 }
 
-/** The process of a reader that was told nothing yet. */
+/** The process is idle until it receives `startReader`. */
 export const spawnReader = (): Child =>
   spawnChild({
     file: program,
@@ -50,7 +49,7 @@ export const spawnReader = (): Child =>
 const runs = ({ process }: Child): boolean =>
   process.exitCode === null && process.signalCode === null;
 
-/** Starts a reader on a data directory; in the process `spawned`, if that is still there. */
+/** Starts a reader, reusing `spawned` if that process is still alive. */
 export const startReaderProcess = (
   start: ReaderStart,
   events: ReaderProcessEvents,

@@ -1,4 +1,4 @@
-// What an API server and its readers say to each other.
+// The IPC messages between an API server and its readers.
 
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply, ContentHash } from '#db/reader/reader.ts';
@@ -12,13 +12,13 @@ import {
 import type { AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 
-/** One writer for all: the link copies what it is lent, and no encoding calls another one. */
+/** Shared by all encoders: the channel copies the bytes, and encoders do not nest. */
 const scratch = new WireWriter();
 
 /** What a reader needs to open the database. */
 export interface ReaderStart {
   readonly directory: string;
-  /** `compat.doubleQuotedStrings`, for all that it judges and reads. */
+  /** `compat.doubleQuotedStrings`. */
   readonly doubleQuotedStrings: boolean;
 }
 
@@ -30,7 +30,7 @@ export interface ReaderRead {
   readonly command: Uint8Array;
 }
 
-/** What came of a read; `intact` false asks for the reader to be replaced. */
+/** The result of a read. If `intact` is false, the reader must be replaced. */
 export interface ReaderRows extends SeenSchema {
   readonly intact: boolean;
   readonly appliedIndex: number;
@@ -87,7 +87,7 @@ const rowsCodec: ChannelCodec<ReaderRows> = {
       else if (tag === 16 + wireType.varint) appliedIndex = input.varint();
       else if (tag === 24 + wireType.varint) microseconds = input.varint();
       else if (tag === 32 + wireType.bytes) error = input.string();
-      // Not a copy: it may be as long as a result can be, and the answer is made of it at once.
+      // No copy: it can be large, and the response is built from it immediately.
       else if (tag === 40 + wireType.bytes) json = input.bytes();
       else if (tag === 48 + wireType.varint) schemaIndex = input.varint();
       else input.skip(tag);
@@ -96,14 +96,14 @@ const rowsCodec: ChannelCodec<ReaderRows> = {
   },
 };
 
-/** Opens the database; the first thing said. An empty `error` means it is open. */
+/** The first message: opens the database. An empty `error` means success. */
 export const startReader: Method<ReaderStart, { readonly error: string }> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** Equal verdicts are sent once: a dump has one for each row, ten times as long as that. */
+/** Deduplicates results. A dump has one per row, each ten times the size of the row. */
 const authorizationsCodec: ChannelCodec<AuthorizeReply> = {
   encode: ({ schemaIndex, authorizations }) => {
     const distinct = new Map<string, number>();
@@ -128,7 +128,7 @@ const authorizationsCodec: ChannelCodec<AuthorizeReply> = {
   },
 };
 
-/** Judges texts that the API server has not seen under this schema. */
+/** Authorizes texts that the API server has not cached for this schema. */
 export const authorizeTexts: Method<AuthorizeRequest, AuthorizeReply> = {
   kind: 2,
   request: jsonCodec(),
@@ -142,19 +142,18 @@ export const runRead: Method<ReaderRead, ReaderRows> = {
   reply: rowsCodec,
 };
 
-/** Reads changes that this node has captured; undefined: it has captured none. */
+/** Reads captured changes. Null if this node has captured none. */
 export const readChanges: Method<ChangesWanted, ChangesFound | null> = {
   kind: 8,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** What came of hashing. */
 export type HashedContent =
   | { readonly kind: 'content'; readonly content: ContentHash }
   | { readonly kind: 'failed'; readonly reason: string };
 
-/** Hashes all that users stored, in one snapshot; says when that is open. */
+/** Hashes all user data in one read transaction. Emits `snapshotOpen` first. */
 export const hashContent: Method<undefined, HashedContent> = {
   kind: 5,
   request: emptyCodec,
@@ -167,12 +166,12 @@ export const snapshotOpen: ChannelEvent<{ readonly appliedIndex: number }> = {
   value: jsonCodec(),
 };
 
-/** Closes the database; the reader exits after its answer. */
+/** Closes the database. The reader exits after replying. */
 export const stopReader: Method<undefined, undefined> = {
   kind: 4,
   request: emptyCodec,
   reply: emptyCodec,
 };
 
-/** The reader's last word: what it met in the database. */
+/** The SQLite error that is about to end the reader. */
 export const readerFailed: ChannelEvent<string> = { kind: 9, value: jsonCodec() };

@@ -1,7 +1,6 @@
-// What a reader does, in the order in which it was asked. SQLite lets go of the process only when a
-// statement is over, so before one that may take long all that was answered must have left: the
-// pipe takes a large answer in several writes, and one that is stuck here would count as a slow
-// read of whoever asked for it.
+// Runs a reader's jobs in order. SQLite blocks the process, so all buffered replies must be sent
+// before a job that may be slow. A large reply takes several pipe writes, and if it were stuck here
+// the pool would blame the wrong request.
 import type { Channel } from '#ipc/channel.ts';
 
 interface Turn {
@@ -9,25 +8,24 @@ interface Turn {
   readonly work: () => void;
 }
 
-/** See the head of this file. */
 export class ReaderTurns {
   readonly #channel: Channel;
   readonly #together: (work: () => void) => void;
   readonly #waiting: Turn[] = [];
   #sending = false;
 
-  /** @param together runs turns that have all arrived before the first of them begins */
+  /** @param together wraps a batch of jobs that all arrived before the first one starts */
   constructor(channel: Channel, together: (work: () => void) => void) {
     this.#channel = channel;
     this.#together = together;
   }
 
-  /** Does `work` when its turn comes; answers may wait for it when it `isQuick`. */
+  /** Queues a job. If it `isQuick`, earlier replies may stay buffered while it runs. */
   take(isQuick: () => boolean, work: () => void): void {
     this.#waiting.push({ isQuick, work });
   }
 
-  /** All that came together was taken. */
+  /** Runs the queued jobs. Call at the end of a batch of messages. */
   begin(): void {
     if (!this.#sending && this.#waiting.length > 0) this.#together(this.#go);
   }

@@ -1,5 +1,5 @@
-// Writes back much of the write-ahead log in a thread of the writer's process, so that writes need
-// not wait for it. The thread is started when it is first needed; most nodes never have one.
+// Runs large WAL checkpoints in a thread of the writer process, so that writes do not wait. The
+// thread starts on first use; most nodes never need it.
 import {
   MessageChannel,
   type MessagePort,
@@ -11,16 +11,15 @@ import type { DatabasePaths } from '#db/storage/database-files.ts';
 import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
 import { startThread } from '#io/start-thread.ts';
 
-/** What the thread is started with. */
 export interface CheckpointThreadStart {
   readonly paths: DatabasePaths;
-  /** Takes the error of each round that has failed. */
+  /** Receives the error of each failed round. */
   readonly answers: MessagePort;
-  /** One number, in shared memory. */
+  /** A counter in shared memory. */
   readonly roundsDone: Int32Array;
 }
 
-/** How long a database that is closed waits for a round; a thread that has died ends none. */
+/** Bounds the wait for a round when the database closes, in case the thread has died. */
 const settleMsMax = 60_000;
 
 /** For one generation of the database. */
@@ -38,7 +37,8 @@ export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpoi
       workerData,
       transferList: [answers],
     });
-    // Nobody hears its errors: they end the writer, whose locks have gone with the thread's file.
+    // No error handler, on purpose: the writer must exit, as closing the thread's file drops its
+    // locks.
     started.unref();
     return started;
   };

@@ -1,5 +1,5 @@
-// The thread of write-back-aside.ts: one round for each message, and its answer on a port that the
-// writer looks at when it likes.
+// The thread of background-checkpoint.ts. Runs one checkpoint round per message and posts failures
+// to a port that the writer polls.
 
 import { parentPort, workerData } from 'node:worker_threads';
 import { type SqlError, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -9,7 +9,7 @@ import type { CheckpointThreadStart } from './background-checkpoint.ts';
 
 const { paths, answers, roundsDone } = workerData as CheckpointThreadStart;
 
-/** Closed with the thread: to close a file of the database drops the locks SQLite has on it. */
+/** Stays open: closing any descriptor of the database drops SQLite's POSIX locks on it. */
 let database: OpenFile | undefined;
 
 const round = (): SqlError | undefined => {

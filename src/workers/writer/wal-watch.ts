@@ -1,64 +1,63 @@
-// Keeps SQLite's write-ahead log bounded while reads go on. It begins again only when no reader
-// looks into it; reads that overlap without end would let it grow as large as all that is written.
-// So slow reads leave a gap now and then, and beyond a bound the oldest of them is ended. Writes
-// never wait for this; quick reads only when the log is very large and their user's others slow.
+// Prevents checkpoint starvation. SQLite resets the WAL only when no reader uses it, so overlapping
+// reads would let it grow without bound. Slow reads are therefore delayed now and then to leave a
+// gap, and above a size limit the oldest is killed. Writes never wait. Fast reads wait only if the
+// WAL is very large and their user's other reads are slow.
 import { currentDatabaseFiles, fileBytes } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 
 const mib = 1024 * 1024;
 
 /**
- * A gap is left each time that the log has grown by so much: the writer has tried in vain three
- * times by then. All API servers of a node see the same size, and so leave theirs together.
+ * WAL growth between gaps; the writer has failed three resets by then. All API servers see the same
+ * size, so their gaps coincide.
  */
 const gapEveryBytes = 16 * mib;
 
-/** From so many times that, 128 MiB, all reads of a slow user wait. */
+/** From this multiple of `gapEveryBytes` (128 MiB), all reads of a slow user wait. */
 const usersFromStep = 8;
 
-/** A read waits no longer than this for those before it. */
+/** Maximum length of a gap. */
 const gapMsMax = 1000;
 
 /**
- * When the last slow read is over the writer has so long for each `gapEveryBytes` that it has to
- * write back; it tries every 50 ms.
+ * Checkpoint time allowed per `gapEveryBytes` after the last slow read. The writer retries every 50
+ * ms.
  */
 const gapOpenMs = 150;
 
-/** Behind a gap that did not help none is left for so many times as long as it was. */
+/** After a gap that did not help, wait this multiple of its length. */
 const restPerGap = 4;
 
-/** So much means that single reads hold it up for long. */
+/** Above this size, long reads are killed. */
 const walBytesMax = 256 * mib;
 
-/** A read that takes so long outlasts a gap; only such a one is ended. */
+/** A read this long outlasts a gap. Shorter ones are never killed. */
 export const longReadMs = gapMsMax;
 
-/** Behind a read that was ended the writer has so long before the next one is. */
+/** Minimum time between kills, so that the writer can checkpoint. */
 const endEveryMs = 500;
 
-/** At full speed the log grows by a few MiB between two looks. */
+/** At full speed the WAL grows by a few MiB between polls. */
 const lookEveryMs = 50;
 
-/** Bytes of the current database's write-ahead log. Throws what the file system does. */
+/** Size of the current WAL. Throws file system errors. */
 export const walBytesIn = (dataDirectory: string, files: FileSystem): number =>
   fileBytes(currentDatabaseFiles(dataDirectory, files).writeAheadLog, files);
 
-/** Which reads wait: those whose texts were long or slow of late, or all of slow users. */
+/** Which reads wait: those whose texts were recently long or slow, or all of slow users. */
 export type Holding = 'none' | 'long-texts' | 'slow-texts' | 'slow-users';
 
 /** The readers of an API server. */
 export interface WatchedReaders {
-  /** Whether a read runs that is slow, or will be. */
+  /** Whether any read is slow or expected to be. */
   hasSlow(): boolean;
-  /** For how long the read runs that began first; 0 without one. */
+  /** Age of the oldest running read, or 0. */
   oldestMs(): number;
-  /** Said again, it lets go of long reads that have waited enough. */
+  /** Repeating the same policy releases long reads that have waited enough. */
   hold(holding: Holding): void;
   endOldest(ranMs: number): unknown;
 }
 
-/** See the head of this file. */
 export class WalWatch {
   readonly #bytes: () => number;
   readonly #readers: WatchedReaders;
@@ -66,7 +65,7 @@ export class WalWatch {
   #gap: { readonly sinceMs: number; busyMs: number } | undefined;
   /** A long read has to end before a gap can help. */
   #isPinned = false;
-  /** Of `gapEveryBytes`, when the last gap began. */
+  /** WAL size at the start of the last gap, in units of `gapEveryBytes`. */
   #step = 0;
   #restsUntilMs = 0;
   #endsFromMs = 0;
@@ -78,12 +77,12 @@ export class WalWatch {
     this.#nowMs = nowMs;
   }
 
-  /** Looks from now on, as long as the process lives. */
+  /** Polls until the process exits. */
   start(): void {
     setInterval(() => this.look(), lookEveryMs).unref();
   }
 
-  /** Looks now; at the file only while slow reads run or wait. */
+  /** Reads the file size only while slow reads are running or waiting. */
   look(): void {
     const hasSlow = this.#readers.hasSlow();
     if (!hasSlow && this.#gap === undefined && !this.#isPinned) return;
@@ -96,7 +95,7 @@ export class WalWatch {
     const wasPinned = this.#isPinned;
     this.#isPinned = step > 0 && this.#readers.oldestMs() >= longReadMs;
     if (this.#isPinned) {
-      // A gap follows as soon as it is over; until then only what would take its place waits.
+      // A gap follows when the long read ends. Until then, delay only reads that would replace it.
       [this.#gap, this.#step, this.#restsUntilMs] = [undefined, 0, 0];
       this.#readers.hold(bytes > walBytesMax ? 'slow-users' : 'long-texts');
     } else if (wasPinned && step === 0) this.#readers.hold('none');
@@ -117,12 +116,12 @@ export class WalWatch {
     } else if (step > this.#step && now >= this.#restsUntilMs) {
       this.#step = step;
       this.#gap = { sinceMs: now, busyMs: now };
-      // Texts that are never the same twice must not let it grow for ever.
+      // Fall back to delaying by user, because texts that never repeat are never known as slow.
       this.#readers.hold(step < usersFromStep ? 'slow-texts' : 'slow-users');
     }
   }
 
-  /** A file that cannot be looked at (a snapshot takes its place) holds up nobody. */
+  /** 0 if the file cannot be read, as during snapshot installation. */
   #size(): number {
     try {
       return this.#bytes();

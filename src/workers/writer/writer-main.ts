@@ -43,7 +43,7 @@ import {
   writerSamples,
 } from './writer-rpc.ts';
 
-/** The guard against orphans (a thread) is started so long after the database is open. */
+/** Delay between opening the database and starting the thread that detects a dead parent. */
 const guardAfterMs = 1000;
 
 let writer: Writer | undefined;
@@ -54,13 +54,13 @@ const numbers = new WriterMetrics(nowMs);
 const processNumbers = new ProcessMetrics('writer', systemEffects.files, nowMs);
 
 const maintain = (): void => {
-  // Answers first: the checkpoint that may follow is nobody's wait.
+  // Send replies first, so that no client waits for the checkpoint.
   channel.flush();
   guarded(() => {
     if (writer !== undefined) numbers.maintain(writer);
   });
 };
-// Reads that held it up may end while nothing is written.
+// Reads that blocked a checkpoint may finish while no writes arrive.
 setInterval(maintain, checkpointRetryMs).unref();
 
 const channel = new Channel(pipeToParent(), {
@@ -74,7 +74,7 @@ const channel = new Channel(pipeToParent(), {
 
 const brokenDisk = 'look into the kernel log and at the health of the disk';
 
-/** What the operating system says of the files beside SQLite; undefined for all else. */
+/** Converts a system call error. Undefined for any other error. */
 const diskFailureFrom = (error: unknown): WriterFailure | undefined => {
   if (!(error instanceof Error && 'syscall' in error)) return undefined;
   return {
@@ -101,8 +101,8 @@ const failureFrom = (error: unknown): WriterFailure => {
 let isFailed = false;
 
 /**
- * Runs what may meet an error of this machine: says so and exits, for the node to decide. What came
- * along behind it is not begun: it would only fail for want of what is missing.
+ * Reports any error to the node and exits. Later messages are ignored, because they depend on the
+ * work that failed.
  */
 const guarded = (work: () => void): void => {
   if (isFailed) return;

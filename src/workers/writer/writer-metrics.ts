@@ -1,10 +1,9 @@
-// What the writer process counts: batches of entries and write-backs of the write-ahead log, each
-// timed around the call.
+// Metrics of the writer process: batches, checkpoints, change capture and maintenance.
 import type { AppliedBatch, Maintained, Writer } from '#db/writer/writer.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 
-/** Of captured changes; none where nothing is captured. */
+/** Empty if change capture is off. */
 export const capturedSamples = (captured: Writer['captured']): readonly Sample[] => {
   if (captured === undefined) return [];
   const { storedIndex, keptBytes, gaps } = captured;
@@ -15,7 +14,6 @@ export const capturedSamples = (captured: Writer['captured']): readonly Sample[]
   ];
 };
 
-/** Counts around a writer. */
 export class WriterMetrics {
   readonly #nowMs: () => number;
   readonly #batches = new Histogram();
@@ -46,13 +44,12 @@ export class WriterMetrics {
     return batch;
   }
 
-  /** Writes the write-ahead log back when it is large. */
+  /** Checkpoints the WAL if it is large, and times that. */
   maintain(writer: Writer): void {
     const since = this.#nowMs();
     if (writer.maintain()) this.#checkpoints.observe((this.#nowMs() - since) / 1000);
   }
 
-  /** The numbers now. */
   samples(): readonly Sample[] {
     return [
       { name: 'stockade_writer_entries_total', labels: {}, value: this.#entries },
@@ -62,18 +59,16 @@ export class WriterMetrics {
   }
 }
 
-// What a writer says of maintenance among its numbers; the leader reads from them when it is time.
 
-/** Seconds since 1970, by the log's time; labelled with the kind. */
+/** Unix time of the last run, by kind. The leader schedules maintenance from it. */
 export const maintainedMetric = 'stockade_maintenance_last_timestamp_seconds';
 
 const skippedMetric = 'stockade_maintenance_skipped_total';
 
-/** How often there was no room for a VACUUM, by these numbers of a writer. */
+/** The number of VACUUM runs skipped for lack of disk space. */
 export const vacuumsSkippedIn = (samples: readonly Sample[]): number =>
   samples.find(({ name }) => name === skippedMetric)?.value ?? 0;
 
-/** For `/metrics`. */
 export const maintainedSamples = ({ lastMs, vacuumsSkipped }: Maintained): readonly Sample[] => [
   ...Object.entries(lastMs).map(([kind, timeMs]) => ({
     name: maintainedMetric,

@@ -1,5 +1,4 @@
-// The writer as a child process: started, fed, restarted when it dies. While there is none, entries
-// wait in the log; nothing is lost, because the database says itself which entries it holds.
+// The node's handle on one writer process. writer-supervisor.ts replaces it when it exits.
 import { fileURLToPath } from 'node:url';
 import type { Reaped } from '#db/writer/writer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
@@ -34,20 +33,18 @@ import {
   writerSamples,
 } from './writer-rpc.ts';
 
-/** A started writer's first report. */
+/** The state of the database when the writer opened it. */
 export type OpenWriter = Extract<WriterStarted, { readonly kind: 'open' }>;
 
-/** What the node hears of its writer. */
 export interface WriterProcessEvents {
   /**
-   * The writer ended without being asked to stop; with what it said before, if it did.
+   * The writer exited without `stop` or `kill`. `failure` is the error that it reported, if any.
    *
-   * @param abandoned where `abandon` has ended it: resolves when it is gone, its locks with it
+   * @param abandoned set after `abandon`; resolves when the process has released its locks
    */
   readonly onLost: (failure: CodedError | undefined, abandoned?: Promise<unknown>) => void;
 }
 
-/** One writer process. */
 export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   readonly started: OpenWriter;
   readonly pid: number;
@@ -94,7 +91,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     const started = await channel.ask(startWriter, start).catch((cause: unknown) => {
       throw new CodedError('storage_failed', 'the writer process ended while it started', {
         cause,
-        hint: 'Its own message stands above in the log.',
+        hint: 'See its error earlier in the log.',
       });
     });
     if (started.kind === 'failed') {
@@ -135,7 +132,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     });
   }
 
-  /** Captured changes up to this entry were posted and taken. */
+  /** The webhook has acknowledged the changes up to this index. */
   noteHighWater(index: number): void {
     this.#channel.notify(changesSent, { index });
   }
@@ -161,12 +158,11 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     return this.#channel.ask(reusableBytesOf, undefined);
   }
 
-  /** The fingerprint of what computes the data. */
+  /** The fingerprint of the SQL engine. */
   async engine(): Promise<string> {
     return (await this.#channel.ask(engineOfWriter, undefined)).engine;
   }
 
-  /** What it has counted. */
   samples(): Promise<readonly Sample[]> {
     return this.#channel.ask(writerSamples, undefined);
   }
@@ -180,17 +176,17 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     clearTimeout(timer);
   }
 
-  /** Removes what is not in use; see the IPC channel. */
+  /** Deletes unused generations and, with `temporary`, unfinished snapshots. */
   async removeLeftovers(temporary: boolean): Promise<void> {
     await this.#channel.ask(removeLeftovers, { temporary });
   }
 
-  /** Tidies up its directory; see the IPC channel. */
+  /** Deletes unused generations and checkpoints the WAL. */
   reap(): Promise<Reaped> {
     return this.#channel.ask(reapDirectory, undefined);
   }
 
-  /** SIGKILL; `onLost` is not called. Resolves when it is gone, its locks with it. */
+  /** Sends SIGKILL without calling `onLost`. Resolves when the locks are released. */
   async kill(): Promise<void> {
     this.#stopping = true;
     this.#child.kill();

@@ -29,22 +29,22 @@ import type { Membership } from '#raft/membership.ts';
 import type { EntryKind } from '#raft/types.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 
-/** One writer for all: the link copies what it is lent, and no encoding calls another one. */
+/** Shared by all encoders: the channel copies the bytes, and encoders do not nest. */
 const scratch = new WireWriter();
 
 /** What a writer needs to open the database. */
 export interface WriterStart {
   readonly directory: string;
   readonly cluster: string;
-  /** As the node is configured; the cluster's own decides. */
+  /** The node's setting, which must match the cluster's. */
   readonly foreignKeys: boolean;
   /** Bytes of captured changes that are kept; 0: nothing is captured. */
   readonly changeBytes: number;
-  /** The generation to make the current one first; undefined: none. */
+  /** The generation to switch to before opening, if any. */
   readonly generation: string | undefined;
 }
 
-/** Where the database stood when it was opened, or why it could not be. */
+/** The state of the opened database, or the reason for failure. */
 export type WriterStarted =
   | {
       readonly kind: 'open';
@@ -236,14 +236,14 @@ const number = (input: WireReader, wanted: number): number => {
   return input.varint();
 };
 
-/** Opens the database; the first thing said. */
+/** The first message: opens the database. */
 export const startWriter: Method<WriterStart, WriterStarted> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** Applies entries in order; several frames may be under way, answered in order. */
+/** Applies entries in order. Calls may be pipelined. */
 export const applyEntries: Method<readonly CommittedEntry[], AppliedBatch> = {
   kind: 2,
   request: entriesCodec,
@@ -301,7 +301,7 @@ export const finishHeld: Method<HeldFinish, Executed | Refused> = {
   reply: cloneCodec(),
 };
 
-/** Closes the database; the writer exits after its answer. */
+/** Closes the database. The writer exits after replying. */
 export const stopWriter: Method<undefined, undefined> = {
   kind: 4,
   request: emptyCodec,
@@ -314,7 +314,7 @@ export const writerFailed: ChannelEvent<WriterFailure> = {
   value: jsonCodec(),
 };
 
-/** Captured changes up to this entry were posted and taken. */
+/** The webhook has acknowledged the changes up to this index. */
 export const changesSent: ChannelEvent<{ readonly index: number }> = {
   kind: 14,
   value: jsonCodec(),
@@ -333,21 +333,21 @@ export const removeLeftovers: Method<{ readonly temporary: boolean }, undefined>
   reply: emptyCodec,
 };
 
-/** Removes generations that are not in use and writes the WAL back. */
+/** Deletes unused generations and checkpoints the WAL. */
 export const reapDirectory: Method<undefined, Reaped> = {
   kind: 10,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** The fingerprint of what computes the data; src/db/determinism/engine-fingerprint.ts. */
+/** The fingerprint of the SQL engine. */
 export const engineOfWriter: Method<undefined, { readonly engine: string }> = {
   kind: 16,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** What the writer process has counted. */
+/** The metrics of the writer process. */
 export const writerSamples: Method<undefined, readonly Sample[]> = {
   kind: 11,
   request: emptyCodec,

@@ -1,9 +1,8 @@
-// Keeps one writer running: starts it again when it dies, with a growing pause, and tells the node
-// where the database stands each time. Nothing is lost in between: entries wait in the log. Changes
-// the generation of the database when a snapshot is adopted.
+// Keeps one writer process running, restarting it with exponential backoff. Entries wait in the log
+// meanwhile. Also switches the database generation when a snapshot is installed.
 //
-// One that the node has killed, because a write ran too long, is replaced without a pause: or users
-// could make it grow, and all writes would wait for seconds.
+// A writer that the node killed for a slow write is replaced at once. Otherwise users could drive
+// up the backoff and delay all writes.
 import { Marker } from '#db/writer/marker.ts';
 import type { Reaped } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -18,26 +17,21 @@ import type { WriterStart } from './writer-rpc.ts';
 
 const pauseMsMin = 50;
 const pauseMsMax = 5000;
-/**
- * The writer is asked for its numbers so long: one that is at work on a long write answers later,
- * and what it said last counts until then.
- */
+/** A writer that is busy for longer is represented by its previous metrics. */
 const samplesWaitMs = 250;
-/** A writer that ran this long is not counted as failing again and again. */
+/** Running for this long resets the backoff. */
 const healthyMs = 10_000;
 
-/** What the disk is to blame for. */
 const ofDisk: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
 
-/** What the node hears. */
 export interface WriterSupervisorEvents {
   readonly onReady: (writer: WriterProcess) => void;
-  /** `killed`: by the sequencer, and the next one is on its way. `failure`: what it reported. */
+  /** `killed`: the sequencer killed it and a new one is starting. `failure`: its last error. */
   readonly onLost: (end: {
     readonly killed: boolean;
     readonly failure?: CodedError | undefined;
   }) => void;
-  /** No writer will ever do: the node is configured differently from its cluster. */
+  /** Restarting cannot help: the node's configuration differs from the cluster's. */
   readonly onFatal: (error: CodedError) => void;
 }
 
@@ -57,10 +51,10 @@ export class WriterSupervisor {
   #pauseMs = pauseMsMin;
   #timer: NodeJS.Timeout | undefined;
   #stopped = false;
-  /** What the last writer was started on. */
+  /** The generation that the last writer opened. */
   #generation = '';
   #samples: readonly Sample[] = [];
-  /** Why the last writer ended or could not be started, and when the present one was begun. */
+  /** The disk error that ended the last writer, if any. */
   #fault = '';
   #sinceMs = 0;
   /** Between `retire` and `adopt` no writer is started. */
@@ -116,7 +110,7 @@ export class WriterSupervisor {
     return this.#writer?.pid ?? 0;
   }
 
-  /** What of the disk keeps writers from running; empty: one does, and has for a while. */
+  /** The last disk error, until a writer has run for `healthyMs`. Otherwise empty. */
   get trouble(): string {
     const isHealthy = this.#writer !== undefined && performance.now() - this.#sinceMs > healthyMs;
     return isHealthy ? '' : this.#fault;
@@ -127,12 +121,12 @@ export class WriterSupervisor {
     return this.#writer?.durableIndex() ?? Promise.reject(new Error('there is no writer now'));
   }
 
-  /** Captured changes up to this entry were posted; while there is no writer it is told again. */
+  /** Reports the webhook's progress. Dropped without a writer; the caller repeats it. */
   noteHighWater(index: number): void {
     this.#writer?.noteHighWater(index);
   }
 
-  /** What the writer has counted; what it said last while there is none or it is at work. */
+  /** The writer's metrics, or the previous ones if it is absent or busy. */
   async samples(): Promise<readonly Sample[]> {
     const writer = this.#writer;
     if (writer === undefined) return this.#samples;
@@ -158,21 +152,21 @@ export class WriterSupervisor {
     });
   }
 
-  /** The fingerprint of what computes the data. @throws CodedError `not_ready` without a writer */
+  /** The fingerprint of the SQL engine. @throws CodedError `not_ready` without a writer */
   async engine(): Promise<string> {
     const engine = await this.#writer?.engine().catch(() => undefined);
     if (engine !== undefined) return engine;
     throw new CodedError('not_ready', 'the writer ended while this node started');
   }
 
-  /** Tidies up the directory. @throws CodedError `not_ready` while there is no writer */
+  /** Deletes unused files. @throws CodedError `not_ready` without a writer */
   async reap(): Promise<Reaped> {
     const reaped = await this.#writer?.reap().catch(() => undefined);
     if (reaped !== undefined) return reaped;
     throw new CodedError('not_ready', 'the database is being opened', { hint: 'Try again.' });
   }
 
-  /** From now on the node hears of every writer, the present one first. */
+  /** Subscribes to writer events, starting with `onReady` for the current writer. */
   attach(events: WriterSupervisorEvents): void {
     this.#events = events;
     if (this.#writer !== undefined) events.onReady(this.#writer);
@@ -210,7 +204,7 @@ export class WriterSupervisor {
     return writer.started;
   }
 
-  /** The writer goes on in the database that a load has brought. */
+  /** The writer has switched to a loaded database. */
   loaded(): void {
     this.adoptions += 1;
     void this.removeLeftovers(false);
@@ -262,7 +256,7 @@ export class WriterSupervisor {
     return writer;
   }
 
-  /** Tries again later, unless what went wrong stays wrong. */
+  /** Schedules a restart, unless the failure is permanent. */
   #later(reason: unknown): void {
     this.#fault = reason instanceof CodedError && ofDisk.has(reason.code) ? reason.message : '';
     if (this.#stopped || this.#retired) return;
@@ -276,7 +270,7 @@ export class WriterSupervisor {
     this.#pauseMs = Math.min(this.#pauseMs * 2, pauseMsMax);
   }
 
-  /** The writer, or undefined when there is none or nobody wants it any more. */
+  /** Returns undefined if the writer failed to start. */
   async #restart(): Promise<WriterProcess | undefined> {
     try {
       const before = this.#generation;
@@ -285,7 +279,7 @@ export class WriterSupervisor {
         this.#writer = undefined;
         await writer.kill();
       } else {
-        // The last one may have died behind a load or a vacuum, before it could say so.
+        // The previous writer may have died after a load or VACUUM, before reporting it.
         if (this.#generation !== before) this.loaded();
         this.#events?.onReady(writer);
       }

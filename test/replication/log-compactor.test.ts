@@ -200,7 +200,7 @@ test('an adopted snapshot takes the place of what was counted before it', async 
     disk.durable.compactedIndex,
     database.appliedIndex,
   );
-  // Its answer comes when the log begins behind entry 1000 already.
+  // Its answer comes when the log begins after entry 1000 already.
   compactor.applied([...database.applied]);
   compactor.restarted(logIndex(1000));
   await new Promise(setImmediate);

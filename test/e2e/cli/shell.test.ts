@@ -137,7 +137,7 @@ test('queries lists a running read without its values, and kill cancels it', asy
   assert.match(answer.text, new RegExp(`"code":"killed","requestId":"${id}"`));
   const again = await stockade(['kill', id, ...words]);
   assert.equal(again.code, 1);
-  assert.match(again.stderr, /No request of this id is under way/);
+  assert.match(again.stderr, /No request with this id is running/);
   const none = await stockade(['queries', '--json', ...words]);
   assert.deepEqual(JSON.parse(none.stdout), { queries: [] });
 });

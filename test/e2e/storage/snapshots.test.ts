@@ -227,7 +227,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
       return stderr;
     };
     // The log shows that the database should not be empty.
-    assert.match(await refusedBy(['db']), /the log begins behind entry/);
+    assert.match(await refusedBy(['db']), /the log begins after entry/);
     // Without the log its votes are lost, whether or not the database exists.
     assert.match(await refusedBy(['db', 'raft']), /forgot its votes/);
     rmSync(data, { recursive: true });

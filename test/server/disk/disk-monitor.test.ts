@@ -185,7 +185,7 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
     assert.equal(guard.closed(false), undefined);
     look(1);
     assert.equal(guard.isStalled, true);
-    assert.match(alarms.standing[0]?.message ?? '', /The disk does not answer/);
+    assert.match(alarms.standing[0]?.message ?? '', /The disk does not respond/);
     assert.equal(guard.closed(true)?.code, 'not_ready');
     assert.equal(handOvers, 1);
     look(10);

@@ -307,7 +307,7 @@ test('peers.json is read as rqlite has it, and refused with what is wrong', () =
   assert.equal(read('[{"id":"n1","address":"h:1","non_voter":true}]')[0]?.voter, false);
   for (const [text, why] of [
     ['[', /not JSON/],
-    ['[]', /names nobody/],
+    ['[]', /non-empty list/],
     ['[{"address":"h:1"}]', /has no id/],
     ['[{"id":"n1","address":"h"}]', /not host:port/],
     ['[{"id":"n1","address":"h:1","non_voter":"no"}]', /no boolean/],

@@ -3,9 +3,12 @@
 
 export interface AuditEvent {
   /**
-   * `denied`: turned away. `login`: somebody was recognised. `administration`: about to be done;
-   * `administered`: it was. `users`: the auth file was read again. `start`, `stop`: of the node.
-   * `lost`: events that could not be kept. `forwarded`: a node vouched for a user's write.
+   * - `denied`, `login`: the result of authentication or of a permission check.
+   * - `administration`, `administered`: before and after an administrative action.
+   * - `users`: the auth file was reloaded.
+   * - `start`, `stop`: the node started or stopped.
+   * - `lost`: events were dropped.
+   * - `forwarded`: another node forwarded a user's write.
    */
   readonly event:
     | 'denied'
@@ -17,7 +20,7 @@ export interface AuditEvent {
     | 'start'
     | 'stop'
     | 'lost';
-  /** When it happened, ISO 8601; left out: when it is written. */
+  /** ISO 8601. Defaults to the time of writing. */
   readonly time?: string;
   readonly requestId?: string;
   /** An existing user. Without `by`, the client only claimed to be this user. */
@@ -32,7 +35,7 @@ export interface AuditEvent {
   readonly code?: string;
   readonly status?: number;
   readonly detail?: string;
-  /** How many more of the same there were since the last such line. */
+  /** The number of similar events since the last such line. */
   readonly repeated?: number;
 }
 

@@ -1,5 +1,5 @@
-// The node's side of the audit log: hands events to the thread that writes them and answers when
-// they are durable. Never waits; what fails is said loudly and once.
+// The node's side of the audit log. It passes events to the writer thread without blocking and
+// reports when they are durable. A failure is logged once and raises an alarm.
 import type { Worker } from 'node:worker_threads';
 import { startThread } from '#io/start-thread.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -7,7 +7,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { AuditEvent } from './audit-event.ts';
 import { type ChainHead, emptyHead } from './chain.ts';
 
-/** What the thread is started with. */
+/** The `workerData` of the thread. */
 export interface AuditThreadStart {
   readonly path: string;
   readonly node: string;
@@ -15,44 +15,44 @@ export interface AuditThreadStart {
   readonly filesMax: number;
 }
 
-/** Events on their way to the thread. */
+/** A batch of events for the thread. */
 export interface AuditBatch {
   readonly batch: number;
   readonly events: readonly AuditEvent[];
 }
 
-/** What came of all batches up to one; an empty `fault`: they are durable. */
+/** The result of all batches up to the given one. They are durable if `fault` is empty. */
 export interface AuditWritten {
   readonly upTo: number;
   readonly fault: string;
   readonly head: ChainHead;
-  /** Events that could not be kept, since the start. */
+  /** Events dropped since startup. */
   readonly lost: number;
-  /** How often somebody else was found to have removed or changed the file. */
+  /** How often another program has removed or changed the file. */
   readonly disturbances: number;
 }
 
-/** How the audit log stands. */
+/** The status of the audit log. */
 export interface AuditState {
-  /** Why it cannot be written; empty: it can. */
+  /** The current write error, or empty. */
   readonly fault: string;
-  /** Number of its last durable line, over all its files. */
+  /** The number of the last durable line, counted across files. */
   readonly lines: number;
   /** Hash of that line. */
   readonly hash: string;
   /** Events that are not durable yet. */
   readonly waiting: number;
-  /** Events that could not be kept, since the start. */
+  /** Events dropped since startup. */
   readonly lost: number;
 }
 
-/** A line of the node's own log names the newest line of the audit this often. */
+/** How often the head of the chain is copied to the node's log. */
 const headEveryMs = 3_600_000;
-/** Batches that are not answered yet; more of them and the thread is stuck. */
+/** With more unacknowledged batches than this, the thread is considered stuck. */
 const batchesMax = 20_000;
 
 const changedByOthers =
-  'somebody has removed or changed the audit log; run stockade audit verify, and see docs/DISASTERS.md';
+  'another program has removed or changed the audit log; run stockade audit verify, and see docs/DISASTERS.md';
 
 interface Waiting {
   readonly batch: number;
@@ -62,7 +62,7 @@ interface Waiting {
 /** The audit log of a node. */
 export class AuditLog {
   readonly #start: AuditThreadStart;
-  /** Undefined before {@link begin}: what is recorded until then is `#early`. */
+  /** Undefined before {@link begin}. Events are held in `#early` until then. */
   #worker: Worker | undefined;
   #early: AuditBatch[] = [];
   readonly #log: Logger;
@@ -83,7 +83,7 @@ export class AuditLog {
     this.#timer.unref();
   }
 
-  /** Starts its thread, which writes what was recorded before as well. */
+  /** Starts the thread and writes the events recorded so far. */
   begin(): void {
     if (this.#worker !== undefined) return;
     const program = new URL('./audit-thread.ts', import.meta.url);
@@ -97,22 +97,21 @@ export class AuditLog {
     this.#early = [];
   }
 
-  /** From now on what goes wrong is an alarm, too. */
+  /** Raises alarms for failures from now on. */
   alarmBy(alarms: Pick<Alarms, 'raise' | 'clear'>): void {
     this.#alarms = alarms;
   }
 
-  /** How it stands now. */
   get state(): AuditState {
     const { sequence: lines, hash } = this.#head ?? emptyHead;
     const waiting = this.#waiting.length;
     return { fault: this.#fault, lines, hash, waiting, lost: this.#lost };
   }
 
-  /** Keeps events; `done` is told once whether they are durable. */
+  /** Records events. Calls `done` once, with whether they are durable. */
   record(events: readonly AuditEvent[], done: (durable: boolean) => void = () => {}): void {
     if (this.#dead || this.#waiting.length >= batchesMax) {
-      this.#failed('its thread does not answer');
+      this.#failed('its thread does not respond');
       done(false);
       return;
     }
@@ -123,7 +122,7 @@ export class AuditLog {
     else this.#worker.postMessage(batch);
   }
 
-  /** The last events are written before this resolves, or cannot be. */
+  /** Resolves when the remaining events have been written or have failed. */
   async close(last: AuditEvent): Promise<void> {
     clearInterval(this.#timer);
     this.begin();

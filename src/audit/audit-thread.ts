@@ -1,5 +1,5 @@
-// The thread that writes the audit log: everything that waits goes into one write and one sync.
-// What cannot be written is kept, tried again every second, and at last counted as lost.
+// The thread that writes the audit log. All pending events share one write and one sync. After a
+// failure it retries every second, and counts the events that overflow its buffer as lost.
 import { parentPort, workerData } from 'node:worker_threads';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -7,13 +7,13 @@ import type { AuditEvent } from './audit-event.ts';
 import type { AuditBatch, AuditThreadStart, AuditWritten } from './audit-log.ts';
 import { AuditWriter, auditFaultOf } from './audit-writer.ts';
 
-/** Events that wait for a disk; beyond it they are counted. */
+/** The most events that are buffered. */
 const keptMax = 10_000;
 const retryMs = 1000;
 
 const start = workerData as AuditThreadStart;
 const writer = new AuditWriter({ ...start, files: systemFiles, clock: systemClock });
-/** Not written yet, oldest first, with the batch that the node knows them by. */
+/** Unwritten events with their batch numbers, oldest first. */
 let waiting: AuditEvent[] = [];
 let newest = 0;
 let lost = 0;
@@ -38,7 +38,7 @@ const write = (): void => {
     lost = 0;
     tell({ fault: '', head: writer.head });
   } catch (error) {
-    // The file stays open: the next try writes the same and more over what is half there.
+    // The file stays open, so that the next attempt overwrites the partial write.
     const tooMany = Math.max(0, waiting.length - keptMax);
     lost += tooMany;
     lostInAll += tooMany;

@@ -22,7 +22,7 @@ export interface AuditWriterOptions {
 /** How much of a file's end is searched for its last line. */
 const tailBytes = 64 * 1024;
 
-/** The second log, for denials that the log at `path` has no room for. */
+/** The overflow log for denials. */
 export const overflowPath = (path: string): string => `${path}.denied`;
 
 /**
@@ -125,7 +125,7 @@ class ChainWriter {
     try {
       for (const file of aged.tooOld) this.#options.files.remove(file);
     } catch {
-      // The batch counts; the next file tries again.
+      // The batch is durable. Removal is retried at the next rotation.
     }
   }
 
@@ -140,7 +140,7 @@ class ChainWriter {
     return { ...event, detail };
   }
 
-  /** A file that was removed, replaced or cut while it was open is not written to any longer. */
+  /** Stops using a file that was removed, replaced or truncated while open. */
   #requireOwnFile(): void {
     if (this.#file === undefined) return;
     const { path, files } = this.#options;
@@ -170,13 +170,13 @@ class ChainWriter {
       this.#head = this.#newestOlder() ?? this.#head;
       return this.#create();
     }
-    // Without a whole line the node stopped as it began this file.
+    // No complete line: the node stopped just after creating the file.
     this.#head = end.bytes === 0 ? (this.#newestOlder() ?? emptyHead) : end.head;
     this.#bytes = end.bytes;
     this.#first = firstLineOf(file) ?? this.#head.sequence + 1;
     if (end.bytes === status.bytes) return file;
-    // Half a line behind the last whole one: the machine stopped while it was written. It
-    // stays, unless it is all: that file would have the name of the next.
+    // A crash left a partial last line. It is kept unless it is the only content, because that file
+    // would get the same name as the next.
     file.close();
     if (end.bytes === 0) files.remove(path);
     else files.rename(path, olderName(path, this.#first));
@@ -224,7 +224,7 @@ class ChainWriter {
   }
 }
 
-/** The last whole line, and where it ends; undefined when it is none of ours. */
+/** The last complete line and its end offset; undefined if it is not a valid audit line. */
 const lastLineOf = (
   file: OpenFile,
   size: number,
@@ -257,7 +257,7 @@ const digits = 15;
 export const olderName = (path: string, first: number): string =>
   `${path}.${String(first).padStart(digits, '0')}`;
 
-/** The line that an older file begins with, by its name. */
+/** The number of a rotated file's first line, taken from its name. */
 export const firstOf = (path: string): number => Number(path.slice(-digits));
 
 /** Paths of the older files, oldest first. */
@@ -279,6 +279,6 @@ export const changedFiles = (path: string, files: FileSystem): readonly string[]
     .filter((name) => name.startsWith(`${basename(path)}.changed-`))
     .map((name) => join(dirname(path), name));
 
-/** All files there are, oldest first. */
+/** All files of the log, oldest first. */
 export const auditFiles = (path: string, files: FileSystem): readonly string[] =>
   files.status(path) === undefined ? olderFiles(path, files) : [...olderFiles(path, files), path];

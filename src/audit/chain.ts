@@ -37,7 +37,7 @@ export const nextLine = (
   return { text: `${body}${hashMark}${own}"}\n`, head: { sequence, hash: own } };
 };
 
-/** A line that was read: its place in the chain, or what is wrong with it. */
+/** A parsed line: its position in the chain, or an error. */
 export type ReadLine =
   | {
       readonly kind: 'line';
@@ -52,15 +52,15 @@ const fault = (reason: string): ReadLine => ({ kind: 'fault', reason });
 /** Parses a line without its newline and checks its hash. */
 export const readLine = (text: string): ReadLine => {
   const at = text.lastIndexOf(hashMark);
-  if (at < 0) return fault('it is no line of an audit log');
+  if (at < 0) return fault('it is not an audit log line');
   const body = text.slice(0, at);
   const own = text.slice(at + hashMark.length, -2);
   if (hash('sha256', body) !== own || !text.endsWith('"}')) return fault('it was changed');
   const fields: unknown = JSON.parse(`${body}}`);
-  if (typeof fields !== 'object' || fields === null) return fault('it is no object');
+  if (typeof fields !== 'object' || fields === null) return fault('it is not an object');
   const { v, seq, prev, keptFrom } = fields as Readonly<Record<string, unknown>>;
   if (v !== auditVersion) return fault(`it is of version ${String(v)}`);
-  if (typeof seq !== 'number' || typeof prev !== 'string') return fault('it has no place');
+  if (typeof seq !== 'number' || typeof prev !== 'string') return fault('it lacks seq or prev');
   return {
     kind: 'line',
     head: { sequence: seq, hash: own },
@@ -69,10 +69,10 @@ export const readLine = (text: string): ReadLine => {
   };
 };
 
-/** What a check found. */
+/** The result of a verification. */
 export interface AuditReport {
   readonly lines: number;
-  /** Number of the first line there is. */
+  /** The number of the oldest retained line. */
   readonly first: number;
   /** Earlier lines are missing, and rotation does not account for them. */
   readonly isBeginningCut: boolean;

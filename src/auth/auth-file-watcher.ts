@@ -11,26 +11,25 @@ export type UsersReply =
   | { readonly kind: 'reloaded'; readonly reload: AuthReload; readonly cutOff: number }
   | { readonly kind: 'kept'; readonly code: ErrorCode; readonly message: string };
 
-/** How often the file is looked at; a change counts when it was the same twice. */
+/** The polling interval. A change takes effect once two polls have seen the same text. */
 const lookMs = 1000;
 
-/** What the supervisor works with. */
 export interface AuthFileSupervisorOptions {
   readonly path: string;
-  /** Reads the file. @throws CodedError when it is not there or others can touch it */
+  /** Reads the file. @throws CodedError if it is missing or not private */
   readonly read: () => string;
   /** Gives the text to all API servers, or to none. */
   readonly apply: (text: string) => Promise<UsersReply>;
-  /** Told of every reload; for the audit. */
+  /** Called after every reload, for the audit log. */
   readonly onReloaded: (why: string, reply: UsersReply, requestId: string | undefined) => void;
   readonly log: Logger;
 }
 
-/** Keeps the last good text and looks for a new one. */
+/** Holds the last valid text and polls for changes. */
 export class AuthFileWatcher {
   readonly #options: AuthFileSupervisorOptions;
   #text: string;
-  /** What was there at the last look, and what was last tried; errors by their message. */
+  /** The text or error message of the last poll, and of the last reload attempt. */
   #seen: string;
   #tried: string;
   #timer: NodeJS.Timeout | undefined;
@@ -49,13 +48,13 @@ export class AuthFileWatcher {
     return this.#text;
   }
 
-  /** Begins to look at the file. */
+  /** Starts polling. */
   watch(): void {
-    this.#timer = setInterval(() => this.#look(), lookMs);
+    this.#timer = setInterval(() => this.#poll(), lookMs);
     this.#timer.unref();
   }
 
-  /** Reads the file now. One after the other: the last wish sees the last text. */
+  /** Reloads now. Calls are serialized, so the last one sees the latest text. */
   reload(why: string, requestId?: string): Promise<UsersReply> {
     const result = this.#last.then(() => this.#reloadNow(why, requestId));
     this.#last = result;
@@ -66,10 +65,10 @@ export class AuthFileWatcher {
     clearInterval(this.#timer);
   }
 
-  #look(): void {
+  #poll(): void {
     const before = this.#seen;
     this.#seen = this.#contentNow();
-    // A file that is just being written looks different at the next look.
+    // A file that is still being written will differ at the next poll.
     if (this.#seen === before && this.#seen !== this.#tried) void this.reload('the file changed');
   }
 
@@ -124,7 +123,7 @@ export class AuthFileWatcher {
 const messageOf = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);
 
-/** For whatever kept a text from being taken. */
+/** Converts an error into the reply of a failed reload. */
 export const keptFor = (error: unknown): Extract<UsersReply, { kind: 'kept' }> => ({
   kind: 'kept',
   code: error instanceof CodedError ? error.code : 'internal',

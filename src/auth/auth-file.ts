@@ -59,7 +59,7 @@ export const authFileFrom = (text: string, rules: AuthFileRules): ReadonlyMap<st
     }
   }
   if (!hasAdministrator(users.values())) {
-    refuse(list.line, 'no user holds "all" or "admin", so nobody could put this file right');
+    refuse(list.line, 'no user holds "all" or "admin", so the users could not be administered');
   }
   return users;
 };
@@ -87,7 +87,7 @@ export interface FileUser {
   /** With `none`, the user can only authenticate by certificate or token. */
   readonly credential: Credential;
   readonly permissions: ReadonlySet<Permission>;
-  /** From where this user may come; undefined: from anywhere. */
+  /** The allowed client addresses; undefined for any. */
   readonly allowFrom: readonly AddressRange[] | undefined;
   /** Which tables this user may read and write; undefined: all. */
   readonly tables: TableRules | undefined;
@@ -102,7 +102,7 @@ export interface FileUser {
 
 /** What the operator allows beyond the defaults. */
 export interface AuthFileRules {
-  /** `compat.plaintextPasswords`: passwords that are no hash are taken as they are. */
+  /** `compat.plaintextPasswords`: accept passwords that are not hashed. */
   readonly plaintextPasswords: boolean;
   /** What the user `*` may hold: `insecure.anonymous`; health only by default. */
   readonly anonymousPermissions: readonly Permission[];
@@ -205,7 +205,7 @@ const credentialFrom = (
     );
   }
   if (!rules.plaintextPasswords) {
-    refuse(node.line, 'the password is no bcrypt hash; make one with `stockade user passwd`');
+    refuse(node.line, 'the password is not a bcrypt hash; make one with `stockade user passwd`');
   }
   const fault = passwordFault(node.value);
   if (fault !== undefined) refuse(node.line, `this cannot be a password: ${fault}`);

@@ -1,5 +1,5 @@
-// How a password becomes a hash, for command-line tools. bcryptjs blocks its thread for a third of
-// a second, so the server reaches it through the hasher thread only.
+// Hashes passwords for the command-line tools. bcryptjs blocks for a third of a second, so the
+// server uses it only in the hasher thread.
 import { genSaltSync, hashSync } from 'bcryptjs';
 import { CodedError } from '#errors.ts';
 import {

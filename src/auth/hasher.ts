@@ -60,7 +60,7 @@ export class Hasher {
     this.#next();
   }
 
-  /** Ends the thread; jobs that wait are answered with `failed`. */
+  /** Stops the thread. Waiting jobs end with `failed`. */
   async close(): Promise<void> {
     const worker = this.#worker;
     this.#worker = undefined;
@@ -82,7 +82,7 @@ export class Hasher {
     this.#thread().postMessage({ password: job.password, hash: job.hash });
   }
 
-  /** Whose turn it is, in the order of the map. */
+  /** Selects the next source to serve. */
   #nextAddress(): string | undefined {
     const addresses = [...this.#waiting.keys()];
     this.#turns += 1;

@@ -1,7 +1,6 @@
-// A JSON parser that refuses what JSON.parse lets pass: a key given twice, and nesting without end.
-// It keeps line numbers, for messages about files that people edit, and number texts as written.
-// Slower than JSON.parse: for files and for the rare body that holds objects, not for every
-// request.
+// A JSON parser that rejects duplicate keys and excessive nesting. It keeps line numbers for error
+// messages, and numbers as written. It is slower than JSON.parse, so it is used only for files and
+// uncommon request bodies.
 
 /** A value with the line it starts on, counted from 1. */
 export type JsonNode =
@@ -15,7 +14,7 @@ export type JsonNode =
   | { readonly kind: 'number'; readonly line: number; readonly source: string }
   | { readonly kind: 'literal'; readonly line: number; readonly value: boolean | null };
 
-/** What a text holds, or the first fault in it. */
+/** The parsed value, or the first error. */
 export type StrictJson =
   | { readonly kind: 'value'; readonly value: JsonNode }
   | { readonly kind: 'fault'; readonly line: number; readonly reason: string };
@@ -93,7 +92,7 @@ class Parser {
       const key = this.#string();
       if (members.has(key)) throw new Fault(`the key ${JSON.stringify(key)} is given twice`);
       this.#space();
-      if (this.#text[this.#at] !== ':') throw new Fault('a colon is missing behind a key');
+      if (this.#text[this.#at] !== ':') throw new Fault('a colon is missing after a key');
       this.#at += 1;
       members.set(key, this.#value());
     }
@@ -107,7 +106,7 @@ class Parser {
   }
 
   /**
-   * At the end of a list true, else past the comma that must stand before all items but the first.
+   * Returns true at the end of a list. Otherwise consumes the comma before any item but the first.
    */
   #closes(bracket: string, first: boolean): boolean {
     this.#space();
@@ -131,7 +130,7 @@ class Parser {
       const value: unknown = JSON.parse(source);
       if (typeof value === 'string') return value;
     } catch {
-      // Falls through: JSON.parse words its message for the whole text, which this is not.
+      // The position in the message of JSON.parse would be relative to this fragment.
     }
     throw new Fault('a string holds a control character or a broken escape');
   }

@@ -20,18 +20,18 @@ export type ClientIdentity =
 export interface ClientCertificateOptions {
   readonly identify: (socket: TLSSocket) => ClientIdentity;
   /** Whether the certificate is on the cluster's deny list. */
-  readonly denied?: (shown: { readonly serial: string; readonly issuer: string }) => boolean;
+  readonly denied?: (identity: { readonly serial: string; readonly issuer: string }) => boolean;
   /** Called for each request or connection that is refused because of its certificate. */
   readonly onRefused?: () => void;
-  /** The wall clock, milliseconds since 1970: certificates end by it. */
+  /** The wall clock, in milliseconds since 1970, for expiry. */
   readonly wallMs: () => number;
 }
 
 export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
-  readonly #shown = new WeakMap<Socket, ClientIdentity>();
+  readonly #identities = new WeakMap<Socket, ClientIdentity>();
   /** Open connections whose certificate identified a user. */
-  readonly #named = new Set<Socket>();
+  readonly #identified = new Set<Socket>();
 
   constructor(options: ClientCertificateOptions) {
     this.#options = options;
@@ -39,34 +39,35 @@ export class ClientCertificates {
 
   /** The identity that the connection's certificate proves at this moment. */
   certificatesOf(socket: Socket): ClientIdentity {
-    const shown = this.#validate(socket);
-    if (shown.kind === 'refused') this.#options.onRefused?.();
-    return shown;
+    const identity = this.#validate(socket);
+    if (identity.kind === 'refused') this.#options.onRefused?.();
+    return identity;
   }
 
   #validate(socket: Socket): ClientIdentity {
-    const shown = this.#shown.get(socket) ?? this.#read(socket);
-    if (shown.kind !== 'user') return shown;
-    if (this.#options.wallMs() >= shown.notAfterMs) return { kind: 'refused', reason: 'expired' };
-    if (this.#options.denied?.(shown) === true) return { kind: 'refused', reason: 'denied' };
-    return shown;
+    const identity = this.#identities.get(socket) ?? this.#read(socket);
+    if (identity.kind !== 'user') return identity;
+    if (this.#options.wallMs() >= identity.notAfterMs)
+      return { kind: 'refused', reason: 'expired' };
+    if (this.#options.denied?.(identity) === true) return { kind: 'refused', reason: 'denied' };
+    return identity;
   }
 
   /** Closes connections with an expired or denied certificate or, with `all`, with any. */
   sweep(all: boolean): void {
-    for (const socket of this.#named) {
+    for (const socket of this.#identified) {
       if (all || this.certificatesOf(socket).kind === 'refused') socket.destroy();
     }
   }
 
   #read(socket: Socket): ClientIdentity {
-    const shown: ClientIdentity =
+    const identity: ClientIdentity =
       socket instanceof TLSSocket ? this.#options.identify(socket) : { kind: 'none' };
-    this.#shown.set(socket, shown);
-    if (shown.kind === 'user') {
-      this.#named.add(socket);
-      socket.once('close', () => this.#named.delete(socket));
+    this.#identities.set(socket, identity);
+    if (identity.kind === 'user') {
+      this.#identified.add(socket);
+      socket.once('close', () => this.#identified.delete(socket));
     }
-    return shown;
+    return identity;
   }
 }

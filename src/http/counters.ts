@@ -1,23 +1,21 @@
-// What an API server counts of its requests. Labels are of closed sets (paths of routes, statuses,
-// codes), so that no client can make the list long.
+// Request metrics of an API server. All labels come from fixed sets, so that clients cannot create
+// new series.
 import type { RequestState } from '#http/plugins/context.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 
 /**
- * Why a connection was refused: broken TLS, a certificate that proves nothing, a bad PROXY
- * header; or it was closed to make room for another.
+ * Why a connection was closed: a failed TLS handshake, an unacceptable certificate, a bad PROXY
+ * header, or eviction by a newer connection.
  */
 export type RefusedFor = 'handshake' | 'certificate' | 'proxy' | 'displaced';
 
-/** Of one route. */
 interface RouteCounts {
   /** By status. */
   readonly responses: Map<number, number>;
   readonly durations: Histogram;
 }
 
-/** Counts requests. */
 export class ApiServerCounters {
   readonly #routes = new Map<string, RouteCounts>();
   readonly #refusals = new Map<string, number>();
@@ -30,13 +28,13 @@ export class ApiServerCounters {
     this.#nowMs = nowMs;
   }
 
-  /** A request has arrived. */
+  /** Counts the start of a request. */
   arrived(): void {
     this.#inFlight += 1;
   }
 
-  /** Its answer is on its way. */
-  answered({ route, errorCode, startedMs }: RequestState, status: number): void {
+  /** Counts a response as it is sent. */
+  responded({ route, errorCode, startedMs }: RequestState, status: number): void {
     this.#inFlight -= 1;
     const { responses, durations } = this.#countsOf(route ?? 'none');
     count(responses, status);
@@ -44,12 +42,11 @@ export class ApiServerCounters {
     if (errorCode !== undefined) count(this.#refusals, errorCode);
   }
 
-  /** A connection, or a request on one, was refused for what it is. */
+  /** Counts a refused connection. */
   refused(reason: RefusedFor): void {
     count(this.#refusedConnections, reason);
   }
 
-  /** The numbers now. */
   samples(): readonly Sample[] {
     const responses = [...this.#routes].flatMap(([route, counts]) =>
       [...counts.responses].map(([status, value]) => ({
@@ -83,9 +80,9 @@ export class ApiServerCounters {
   #countsOf(path: string): RouteCounts {
     const known = this.#routes.get(path);
     if (known !== undefined) return known;
-    const made = { responses: new Map<number, number>(), durations: new Histogram() };
-    this.#routes.set(path, made);
-    return made;
+    const counts = { responses: new Map<number, number>(), durations: new Histogram() };
+    this.#routes.set(path, counts);
+    return counts;
   }
 }
 

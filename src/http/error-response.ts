@@ -1,18 +1,17 @@
-// Errors as the API gives them: the only place that maps codes to HTTP statuses, and the JSON body
-// that every error answer of the API server has.
+// Error responses: the mapping from error codes to HTTP statuses, and the JSON body.
 import { type Applied, CodedError, type ErrorCode } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import { retryAfterSeconds } from './limits.ts';
 
-/** An error on its way to a client. */
+/** An error as it is sent to a client. */
 export interface ErrorResponse {
   readonly status: number;
   readonly code: ErrorCode;
   readonly message: string;
-  /** Said whenever the request could have changed data. */
+  /** Present whenever the request could have changed data. */
   readonly applied: Applied | undefined;
   readonly retryAfterSeconds: number | undefined;
-  /** Of a write that is still in the queue. */
+  /** The sequence number of a write that is still queued. */
   readonly sequence?: bigint;
 }
 
@@ -34,7 +33,7 @@ export const statusOf = (code: ErrorCode): number => {
     case 'schema_changed':
     case 'transaction_ended':
     case 'users_changed':
-    // Not a 500: nobody should send again by itself what was ended on purpose.
+    // Not 5xx: clients must not automatically retry a request that was killed on purpose.
     case 'killed':
     case 'not_killable':
       return 409;
@@ -44,11 +43,11 @@ export const statusOf = (code: ErrorCode): number => {
       return 413;
     case 'unsupported_media_type':
       return 415;
-    // Not 413 or a 500: clients of rqlite send those again, and the answer would be the same.
+    // Not 413 or 5xx: rqlite clients retry those, and the result would be the same.
     case 'statement_too_expensive':
     case 'result_too_large':
     case 'key_reused':
-    // The request is fine, the file that it names is not.
+    // The request is valid, but the auth file is not.
     case 'auth_file_invalid':
       return 422;
     case 'too_many_attempts':
@@ -73,7 +72,7 @@ export const statusOf = (code: ErrorCode): number => {
     case 'storage_failed':
     case 'result_lost':
       return 500;
-    // They end a command or keep a node from starting; over HTTP they would be a fault of ours.
+    // These belong to the CLI or to startup. Over HTTP they indicate a bug.
     case 'usage':
     case 'config_invalid':
     case 'certificate_invalid':
@@ -94,7 +93,7 @@ export const statusOf = (code: ErrorCode): number => {
   }
 };
 
-/** Codes for which the same request may well succeed a little later. */
+/** Codes that get a Retry-After header. */
 const retryable: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
@@ -105,7 +104,7 @@ const retryable: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'too_many_attempts',
 ]);
 
-/** An answer for a code and a sentence. */
+/** Builds the response for a code. `retryAfter` is in seconds. */
 export const errorResponse = (
   code: ErrorCode,
   message: string,
@@ -119,14 +118,12 @@ export const errorResponse = (
   retryAfterSeconds: retryAfter ?? (retryable.has(code) ? retryAfterSeconds : undefined),
 });
 
-/**
- * An answer for whatever was thrown; what is no CodedError is a fault of ours and is not described.
- */
+/** Converts a thrown value. Anything but a CodedError becomes `internal`, without details. */
 export const errorResponseFrom = (error: unknown): ErrorResponse => {
   if (!(error instanceof CodedError)) {
     return errorResponse(
       'internal',
-      'A fault of this server; its log has the details under the request id',
+      'Internal server error; search the log of the node for the request id',
     );
   }
   const { hint, applied, retryAfterSeconds: seconds } = error.details;
@@ -135,17 +132,15 @@ export const errorResponseFrom = (error: unknown): ErrorResponse => {
 };
 
 /**
- * An answer that says what became of the data exactly when the request could have changed some;
- * what was turned away before anybody could say did not.
+ * Sets `applied` if and only if the request could change data. An error without it occurred before
+ * execution, so the default is `no`.
  */
 export const withApplied = (response: ErrorResponse, changes: boolean): ErrorResponse => ({
   ...response,
   applied: changes ? (response.applied ?? 'no') : undefined,
 });
 
-/**
- * The JSON body: what happened, the code, how to find it in the log, and what became of the data.
- */
+/** Renders the JSON body of an error. */
 export const codedBody = (response: ErrorResponse, requestId: string): Buffer => {
   const { message: error, code, applied, sequence } = response;
   const json = JSON.stringify({ error, code, requestId, applied });

@@ -1,46 +1,46 @@
 // Fixed limits of the API server. Those shared with other processes are in limits.ts.
 
-/** Parameters in one query string; the longest honest request has ten. */
+/** Parameters in one query string. Real requests have at most about ten. */
 export const queryKeysMax = 64;
 
 /**
- * A request that needs the leader waits so long for one, and is sent again so long as nothing was
- * done: an election takes about a second, a hand-over that fails and is begun again two.
+ * How long a request waits and retries for a leader. An election takes about a second, and a
+ * leadership transfer that must be repeated takes two.
  */
 export const leaderWaitMs = 3000;
-/** Not ready is who had no word of its leader for so many election time-outs, and so long. */
+/** A node is not ready after this many election timeouts, and this long, without leader contact. */
 export const contactElections = 4;
 export const contactMsMin = 5000;
-/** Between two tries of a request that was refused because leadership changes hands. */
+/** The retry delay during a leader change. */
 export const leaderRetryMs = 40;
 /** During shutdown, idle connections stay open this long for requests that are in transit. */
 export const idleConnectionMs = 250;
-/** Requests waiting for a leader at once; beyond it they are told at once that there is none. */
+/** Requests that may wait for a leader. Further ones fail immediately. */
 export const leaderWaitersMax = 1024;
-/** How often those that wait look again; the node pushes its view every 20 ms. */
+/** Matches the interval at which the node pushes its view. */
 export const leaderPollMs = 20;
 
-/** Requests under way that an API server shows: enough to find the ones that run long. */
+/** The most requests that one API server lists in `/queries`. */
 export const runningShownMax = 500;
 
-/** Verdicts kept: texts of real applications number hundreds. */
+/** Real applications have hundreds of distinct SQL texts. */
 export const authorizationCacheEntriesMax = 10_000;
-/** Characters of texts kept with their verdicts (16 MiB at two bytes each). */
+/** The total length of cached texts: 16 MiB at two bytes per character. */
 export const authorizationCacheCharactersMax = 8 * 1024 * 1024;
-/** A longer text is a one-off (a dump, a bulk with its values inside). */
+/** Longer texts, such as dumps, are unlikely to be repeated. */
 export const authorizationCacheTextCharactersMax = 16 * 1024;
-/** Judging new texts takes microseconds each; this covers a reader's restart. */
+/** Authorization takes microseconds per text. This allows for a reader restart. */
 export const authorizeDeadlineMs = 10_000;
 /** The same for a request that may write: it can be a whole migration or dump. */
 export const authorizeWriteDeadlineMs = 60_000;
 
-/** Proposals of one request while the schema keeps changing under it, then 409. */
+/** Attempts of a request while the schema keeps changing, before it fails with 409. */
 export const schemaAttemptsMax = 4;
 
 /** How long a write may wait for the writer, and then for its commit. */
 export const proposeDeadlineMs = 30_000;
 
-/** Seconds after which a client that was turned away for load should try again. */
+/** The default Retry-After. */
 export const retryAfterSeconds = 1;
 
 /** Requests outstanding on one connection. */
@@ -54,9 +54,7 @@ export const chunkBytesMin = 16;
 
 /** How often connections are checked for requests that take too long to arrive. */
 export const connectionCheckMs = 1000;
-/**
- * A connection on which nothing moved is closed after this, or this much after the longest wait.
- */
+/** An idle connection is closed after this, or `idleReserveMs` after the longest possible wait. */
 export const socketIdleMsMin = 120_000;
 export const idleReserveMs = 10_000;
 
@@ -70,33 +68,33 @@ export const responseGraceMs = 10_000;
 /** After `requestTimeoutMs`, a request body must arrive at this rate. */
 export const bodyBytesPerSecondMin = 64 * 1024;
 
-/** Bodies of queued writes held at once. */
+/** The total size of queued writes. */
 export const queueBytesMax = 16 * 1024 * 1024;
-/** One batch: as much as an ordinary request may bring; a larger write goes alone. */
+/** The size of a batch. A larger write runs alone. */
 export const queueBatchBytesMax = 1024 * 1024;
-/** How long a request waits for room in a full queue before it is told that there is none. */
+/** How long a request waits for space in a full queue. */
 export const queueFullWaitMs = 1000;
-/** Requests that wait for room at once; their bodies count among the requests in work. */
+/** Requests that may wait for space. Their bodies count against the memory budget. */
 export const queueWaitersMax = 1024;
-/** A batch is tried again this often; so long at most, unless all it lacks is a leader. */
+/** The retry interval and time limit of a batch. There is no limit while a leader is missing. */
 export const queueRetryMs = 250;
 export const queueRetryMsMax = 30_000;
-/** From a try that may have been applied to the last: its key is not remembered for ever. */
+/** Retries after an attempt of unknown outcome must end before the idempotency key expires. */
 export const queueDoubtMsMax = 45_000;
-/** What is still being written when the grace of a stop is over has so much longer. */
+/** Extra time for the running batch after the shutdown grace period. */
 export const queueLastTryMs = 500;
 /** How long the leader has for one batch. */
 export const queueRunTimeoutMs = 30_000;
 /** Failures that `/status` shows. */
 export const queueFailuresKept = 16;
 
-/** Between two attempts of a write while a load holds the write lock. */
+/** The retry delay of a write while a load holds the write lock. */
 export const lockedRetryMs = 250;
-/** One step of a load: a node may be busy with the file of the step before. */
+/** The deadline of a load step. A node may still be busy with the previous one. */
 export const loadStepDeadlineMs = 60_000;
-/** A step that was not done for want of a leader, or that nobody knows of, is sent again. */
+/** The retry delay of a load step after a transient error. */
 export const loadRetryMs = 100;
-/** So long no step has to get through before a load is given up. */
+/** A load fails if a step does not succeed within this time. */
 export const loadRetryMsMax = 60_000;
 /** The longest time that any request body may take to arrive. */
 export const loadBodyMsMax = 5 * 3_600_000;
@@ -109,17 +107,15 @@ export const unreadBytesPerMs = 64 * 1024;
 export const unreadBurstBytes = 64 * 1024 * 1024;
 export const unreadRefillBytesPerMs = 2 * 1024;
 
-/**
- * Streams of changes on an API server, and of one user there: each polls a reader again and again.
- */
+/** Change streams per API server and per user. Each one polls a reader continually. */
 export const changeStreamsMax = 64;
 export const changeStreamsPerUserMax = 16;
 
-/** No further entry is begun in one part of a stream; one entry has 3 MiB at most by itself. */
+/** A poll stops after the entry that reaches this size. One entry can have up to 3 MiB. */
 export const changesBytesPerPoll = 512 * 1024;
 
-/** A stream looks that often whether it is still wanted, milliseconds. */
+/** How often an idle stream checks whether it is still open. */
 export const changesPollMs = 1000;
 
-/** A quiet stream says that it lives, before proxies cut it. */
+/** An idle stream sends a comment this often, so that proxies keep it open. */
 export const changesKeepAliveMs = 15_000;

@@ -1,6 +1,6 @@
-// A request body to statements, by rqlite's rules (JSON form): strings and arrays of a string and
-// its parameters, mixed. Integers are exact: a number written as an integer that fits 64 bits is
-// INTEGER, any other is REAL. Each distinct text is kept once.
+// Parses request bodies into statements by rqlite's rules. Each element is a SQL string, or an
+// array of a string and its parameters. A number written as an integer that fits 64 bits is an
+// INTEGER; any other is a REAL.
 
 import { isUtf8 } from 'node:buffer';
 import { parseStrictJson } from '#auth/strict-json.ts';
@@ -14,12 +14,12 @@ export interface Statements {
   readonly statements: readonly Statement[];
 }
 
-/** Why a body is not accepted; the texts are rqlite's where it has one. */
+/** Why a body was rejected, in rqlite's wording where it has one. */
 export interface BodyFault {
   readonly fault: string;
 }
 
-/** What a body without a statement is told; rqlite's words. */
+/** rqlite's error for a body without statements. */
 export const noStatements = 'no statements';
 
 class Fault extends Error {}
@@ -60,7 +60,7 @@ const tooLong = `a statement has more than ${statementBytesMax} bytes`;
 const statementsFrom = (body: Buffer): Statements => {
   if (isTooDeep(body, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
   const source = body.toString('utf8');
-  // What is not UTF-8 has become this character.
+  // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
   const { text, numbers } = withStandIns(source);
   const parsed = parse(text);
@@ -79,22 +79,22 @@ const statementsFrom = (body: Buffer): Statements => {
   return { texts: table.texts, statements };
 };
 
-/** So many texts are found by comparing; a Map costs more than most requests have of them. */
+/** Up to this many texts, a linear search is cheaper than a Map. */
 const comparedTextsMax = 8;
 
-/** Each distinct text once, in order. */
+/** The distinct texts of a request, in order. */
 class TextTable {
   readonly texts: string[] = [];
-  #numbers: Map<string, number> | undefined;
+  #indexes: Map<string, number> | undefined;
 
-  /** Where a text stands from now on. */
-  numberOf(text: string): number {
-    const known = this.#numbers?.get(text) ?? (this.#numbers ? -1 : this.texts.indexOf(text));
+  /** Returns the index of a text, adding it if it is new. */
+  indexOf(text: string): number {
+    const known = this.#indexes?.get(text) ?? (this.#indexes ? -1 : this.texts.indexOf(text));
     if (known >= 0) return known;
     const number = this.texts.push(text) - 1;
-    this.#numbers?.set(text, number);
+    this.#indexes?.set(text, number);
     if (this.texts.length === comparedTextsMax) {
-      this.#numbers = new Map(this.texts.map((one, at) => [one, at]));
+      this.#indexes = new Map(this.texts.map((one, at) => [one, at]));
     }
     return number;
   }
@@ -119,9 +119,9 @@ const exactNumber = (source: string): bigint | number => {
 const invalidNumber = (source: string): string => `invalid number ${source.slice(0, 40)}`;
 
 interface Reading {
-  /** What stand-ins stand for. */
+  /** The original text of each number that was replaced by a stand-in. */
   readonly numbers: readonly string[];
-  /** Of all objects so far. */
+  /** The number of object keys seen so far. */
   keys: number;
 }
 
@@ -151,10 +151,10 @@ const statementFrom = (
     }
   }
   if (text === '') return undefined;
-  const number = table.numberOf(text);
+  const number = table.indexOf(text);
   if (named === undefined || named.size === 0) return { text: number, positional, named: none };
   const statement = { text: number, positional, named: [...named] };
-  // Only where a name stands in front of a value does that take another place than its own.
+  // Explicit positions are needed only if a named parameter precedes a positional one.
   return places !== undefined && (places.at(-1) ?? 0) > positional.length
     ? { ...statement, places }
     : statement;
@@ -205,7 +205,7 @@ const bytesFrom = (items: readonly unknown[], reading: Reading): Uint8Array => {
   return bytes;
 };
 
-/** The words rqlite has for a value that cannot be bound; Go's names of types are part of them. */
+/** rqlite's error for a value that cannot be bound, including Go's type names. */
 const unsupported = (value: unknown): string => {
   if (value === null) return 'unsupported type <nil>';
   if (Array.isArray(value)) return 'unsupported type []interface {}';
@@ -215,9 +215,7 @@ const unsupported = (value: unknown): string => {
   return 'unsupported type map[string]interface {}';
 };
 
-/**
- * JSON.parse keeps the last of two equal keys without a word; two readers may keep different ones.
- */
+/** Parsers disagree on which duplicate key wins, and JSON.parse silently keeps the last. */
 const refuseRepeatedKeys = (source: string): void => {
   const strict = parseStrictJson(source, jsonDepthMax);
   if (strict.kind === 'fault') fail(`invalid JSON body: ${strict.reason}`);

@@ -1,12 +1,12 @@
-// Query parameters by rqlite's rules: keys are case sensitive, the first value of a repeated key
-// counts, flags are true by being there (`?pretty=false` too), durations are Go's, unknown keys are
-// ignored. Every known parameter is checked on every route, as rqlite does.
+// Parses query strings by rqlite's rules. Keys are case-sensitive, the first of repeated keys wins,
+// and unknown keys are ignored. A flag is true if present, even as `?pretty=false`. Durations use
+// Go's syntax. Every known parameter is validated on every route.
 
 import { goDurationMsFrom } from '#duration.ts';
 import type { Level } from '#protocol/forward.ts';
 import { queryKeysMax } from './limits.ts';
 
-/** What the query string says; defaults where it says nothing. */
+/** The parsed query string, with defaults filled in. */
 export interface Parameters {
   /** The statement of a GET; undefined when absent, never empty. */
   readonly q: string | undefined;
@@ -20,13 +20,13 @@ export interface Parameters {
   readonly redirect: boolean;
   readonly raftIndex: boolean;
   readonly level: Level | 'auto';
-  /** 0: no matter how old. */
+  /** 0 for no limit. */
   readonly freshnessMs: number;
   readonly freshnessStrict: boolean;
   readonly linearizableTimeoutMs: number;
   /** For calls to other nodes and waits; at least 0. */
   readonly timeoutMs: number;
-  /** Deadline of one request's reads; undefined: the server's own. */
+  /** The time limit of the statements; undefined for the server's default. */
   readonly dbTimeoutMs: number | undefined;
   readonly queue: boolean;
   readonly wait: boolean;
@@ -37,23 +37,25 @@ export interface Parameters {
   /** `/nodes?ver=2`: the list form. */
   readonly listForm: boolean;
   readonly key: string | undefined;
-  /** Of a backup; whatever is not known is a database file. */
+  /** The format of a backup. Unknown values mean `file`. */
   readonly format: 'file' | 'sql' | 'delete';
   readonly compress: boolean;
   readonly vacuum: boolean;
-  /** Of a backup as SQL: only these tables; none: all. */
+  /** The tables to include; empty for all. */
   readonly tables: readonly string[];
-  /** Of changes: the first index that is wanted; undefined: the next; NaN: no integer. */
+  /** The first log index of a change stream: undefined for the next, NaN if invalid. */
   readonly from: number | undefined;
-  /** Entries of the log that a snapshot leaves; 0: as many as always. */
+  /** Log entries to keep after a snapshot; 0 for the default. */
   readonly trailingLogs: number;
 }
 
 const timeoutMsDefault = 30_000;
 const linearizableTimeoutMsDefault = 10_000;
-/** A longer wait is cut, not refused: an idle connection does not live much longer either. */
+/** Longer waits are clamped, since an idle connection is closed soon after this. */
 const timeoutMsMax = 110_000;
-/** No server lets a read run for longer (`db.statementDeadlineMs`); it crosses to the leader. */
+/**
+ * The maximum of `db.statementDeadlineMs`. Clamped because the value is forwarded to the leader.
+ */
 const dbTimeoutMsMax = 3_600_000;
 
 /** What an empty query string means. */
@@ -91,28 +93,28 @@ export const parametersDefault: Parameters = Object.freeze({
 });
 
 /**
- * Reads a query string (what stands behind `?`).
+ * Parses a query string, without its `?`.
  *
- * @returns a sentence, rqlite's where it has one, when the string or a value in it is not valid
+ * @returns an error message if it is invalid, in rqlite's wording where it has one
  */
 export const parametersFrom = (query: string): Parameters | string => {
   if (query === '') return parametersDefault;
-  if (query.length > keptCharactersMax) return readParameters(query);
-  const known = kept.get(query);
+  if (query.length > cachedCharactersMax) return readParameters(query);
+  const known = cache.get(query);
   if (known !== undefined) return known;
   const read = readParameters(query);
   if (typeof read === 'string' || read.q !== undefined) return read;
-  if (kept.size >= keptMax) kept.clear();
+  if (cache.size >= cacheEntriesMax) cache.clear();
   // Copy the string: a slice would keep the whole URL in memory.
-  const own = structuredClone(query);
-  kept.set(own, readParameters(own));
+  const copy = structuredClone(query);
+  cache.set(copy, readParameters(copy));
   return read;
 };
 
 /** Clients repeat the same few options, so query strings without SQL are cached. */
-const kept = new Map<string, Parameters | string>();
-const keptMax = 64;
-const keptCharactersMax = 128;
+const cache = new Map<string, Parameters | string>();
+const cacheEntriesMax = 64;
+const cachedCharactersMax = 128;
 
 const readParameters = (query: string): Parameters | string => {
   const values = valuesFrom(query);
@@ -189,7 +191,7 @@ const tablesFrom = (text: string | undefined): readonly string[] =>
 const wholeFrom = (text: string | undefined): number =>
   Math.min(Math.max(0, Number(text ?? 0)), Number.MAX_SAFE_INTEGER);
 
-/** Of a parameter that rqlite does not know, and so ignores whatever it says. */
+/** For a parameter unknown to rqlite. An invalid value must not fail routes that ignore it. */
 const ownIntegerFrom = (text: string | undefined): number | undefined => {
   if (text === undefined) return undefined;
   return isInteger(text) ? wholeFrom(text) : Number.NaN;

@@ -89,9 +89,9 @@ test('AUD-06 a line that is changed, taken out, put in or swapped shows, and whe
     [[two, three, four, five], 0, undefined],
     [[one, three, two, four, five], 2, /line 2 should stand here/],
     [[one, two, two, three, four, five], 3, /line 3 should stand here, 2 does/],
-    [[one, two, '{"event":"login"}', three, four, five], 3, /no line of an audit log/],
+    [[one, two, '{"event":"login"}', three, four, five], 3, /not an audit log line/],
     [[one, two, `${three} `, four, five], 3, /changed/],
-    [[one, two, '', three, four, five], 3, /no line/],
+    [[one, two, '', three, four, five], 3, /not an audit log line/],
   ] as const) {
     writeFileSync(path, `${changed.join('\n')}\n`);
     const { fault, first } = verify();

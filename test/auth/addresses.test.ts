@@ -64,10 +64,10 @@ test('an address is in a range when the bits of the prefix are its own', () => {
   assert.equal(within('not an address', '0.0.0.0/0', '::/0'), false);
 });
 
-test('a range with bits behind its prefix, or none at all, is refused', () => {
-  assert.match(faultOf('10.0.0.1/8'), /bits behind its prefix/);
-  assert.match(faultOf('2001:db8::1/32'), /bits behind its prefix/);
+test('a range with bits set after its prefix, or none at all, is refused', () => {
+  assert.match(faultOf('10.0.0.1/8'), /bits set after its prefix/);
+  assert.match(faultOf('2001:db8::1/32'), /bits set after its prefix/);
   for (const text of ['10.0.0.0/33', '::/129', '10.0.0.0/08', '10.0.0.0/', 'lan', '10/8', '']) {
-    assert.match(faultOf(text), /no range of addresses/, text);
+    assert.match(faultOf(text), /not a range of addresses/, text);
   }
 });

@@ -72,7 +72,7 @@ test('AUTH-13 an entry with a missing field inherits nothing and is refused', ()
 
 test('AUTH-14 a password that is no hash is refused unless plain text is allowed', () => {
   const text = `[{"username":"root","password":"secret","perms":["all"]}]`;
-  assert.match(refusal(text), /the password is no bcrypt hash/);
+  assert.match(refusal(text), /the password is not a bcrypt hash/);
   assert.ok(!refusal(text).includes('secret'));
   const users = authFileFrom(text, { ...strict, plaintextPasswords: true });
   assert.deepEqual(users.get('root')?.credential, { kind: 'plaintext', password: 'secret' });
@@ -157,7 +157,7 @@ test('AUTH-14 rules of a user are read strictly: a mistake is refused, not taken
   for (const [extra, reason] of [
     ['"allow_from": []', /1 to 100 ranges/],
     ['"allow_from": "10.0.0.0/8"', /"allow_from" must be an array/],
-    ['"allow_from": ["10.0.0.1/8"]', /bits behind its prefix/],
+    ['"allow_from": ["10.0.0.1/8"]', /bits set after its prefix/],
     ['"tables": ["t"]', /"tables" must be an object/],
     ['"tables": {"reed": ["t"]}', /unknown key "reed"/],
     ['"tables": {"read": "t"}', /"read" must be an array/],

@@ -246,7 +246,7 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
   assert.doesNotMatch(text(), /statement_deadline_ms/);
   assert.equal((await user('rules app --deadline 2h')).code, 2);
   const before = text();
-  assert.match((await user('rules app --allow-from 10.0.0.1/8')).stderr, /bits behind its prefix/);
+  assert.match((await user('rules app --allow-from 10.0.0.1/8')).stderr, /bits set after its prefix/);
   assert.match(
     (await user('rules root --read orders')).stderr,
     /cannot bind a user who holds "all"/,
@@ -340,7 +340,7 @@ test('check validates the file like a server and reports the line', async (conte
   writeFileSync(file, JSON.stringify([{ ...root, password: 'plain text here' }]));
   const wrong = await user('check');
   assert.equal(wrong.code, 78);
-  assert.match(wrong.stderr, /line 1: the password is no bcrypt hash/);
+  assert.match(wrong.stderr, /line 1: the password is not a bcrypt hash/);
 });
 
 test('the group and each command have help, and a mistyped command gets a suggestion', () => {

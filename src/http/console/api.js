@@ -1,25 +1,24 @@
-// Requests to the server that this page came from, and to no other. The browser adds the
-// credentials; the page never sees them.
+// Requests to the console's own server. The browser adds the credentials; the page never sees them.
 import { areReads, faultText } from './present.js';
 
-/** @typedef {import('./present.js').Answer} Answer */
+/** @typedef {import('./present.js').ApiResponse} ApiResponse */
 
 /**
- * Sends a request. Who cannot be reached is an answer too, of status 0.
+ * Sends a request. A network failure yields a response with status 0.
  *
  * @param {string} path
  * @param {{ method?: string, body?: BodyInit, type?: string, key?: string }} sent
- * @returns {Promise<Answer>}
+ * @returns {Promise<ApiResponse>}
  */
-export const ask = async (path, { method = 'GET', body, type, key } = {}) => {
+export const request = async (path, { method = 'GET', body, type, key } = {}) => {
   /** @type {Record<string, string>} */
   const headers = {};
   if (type !== undefined) headers['Content-Type'] = type;
   if (key !== undefined) headers['Idempotency-Key'] = key;
   try {
-    // The mode stays `cors`: with another one and without a referrer a browser may send
-    // `Origin: null` (Fetch, 3.2), which the server takes for another site's.
-    // Not relative to the page, whose address may hold a login that must not be sent this way.
+    // Keep the default mode `cors`. In other modes a browser may send `Origin: null` (Fetch, 3.2),
+    // which the server treats as cross-site. The URL is absolute because the page's own may contain
+    // credentials.
     const response = await fetch(`${location.origin}${path}`, {
       method,
       headers,
@@ -32,22 +31,22 @@ export const ask = async (path, { method = 'GET', body, type, key } = {}) => {
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
     const applied = method === 'GET' ? {} : { applied: 'unknown' };
-    const text = { error: `The server does not answer: ${why}`, code: 'no_answer', ...applied };
+    const text = { error: `The server did not respond: ${why}`, code: 'no_response', ...applied };
     return { status: 0, text: JSON.stringify(text) };
   }
 };
 
 /**
- * The JSON of an answer to a GET, or why there is none.
+ * Fetches JSON. `fault` is empty on success.
  *
  * @param {string} path
  * @returns {Promise<{ value: unknown, fault: string }>}
  */
-export const askJson = async (path) => {
-  const answer = await ask(path);
-  return answer.status === 200
-    ? { value: JSON.parse(answer.text), fault: '' }
-    : { value: undefined, fault: faultText(answer) };
+export const getJson = async (path) => {
+  const response = await request(path);
+  return response.status === 200
+    ? { value: JSON.parse(response.text), fault: '' }
+    : { value: undefined, fault: faultText(response) };
 };
 
 /**
@@ -55,15 +54,15 @@ export const askJson = async (path) => {
  *
  * @param {string} path
  * @param {readonly string[]} statements
- * @param {{ level: string, transaction?: boolean }} wishes
- * @returns {Promise<Answer>}
+ * @param {{ level: string, transaction?: boolean }} options
+ * @returns {Promise<ApiResponse>}
  */
 export const run = (path, statements, { level, transaction = false }) => {
   const flags = transaction ? '&transaction' : '';
   const query = `timings&blob_array&level=${encodeURIComponent(level)}${flags}`;
-  // A browser may send a request again by itself when its connection breaks: under one key a write
-  // is done once. Reads need none, and without one each statement is told its time.
+  // A browser may resend a request when its connection breaks, so writes get an idempotency key.
+  // Reads go without, because keyed requests report no per-statement timings.
   const key = path === '/db/query' || areReads(statements) ? {} : { key: crypto.randomUUID() };
   const body = JSON.stringify(statements);
-  return ask(`${path}?${query}`, { method: 'POST', body, type: 'application/json', ...key });
+  return request(`${path}?${query}`, { method: 'POST', body, type: 'application/json', ...key });
 };

@@ -1,20 +1,19 @@
-// A backup to take along, and the way back: a restore takes the place of the whole database, so the
-// user types which one is meant.
-import { ask } from './api.js';
-import { announce, begins, element, faultLine, part } from './elements.js';
+// The Backup tab. A restore replaces the whole database, so the user confirms by typing the host.
+import { request } from './api.js';
+import { announce, asListener, element, faultLine, part } from './elements.js';
 import { kindOfFile, may, resultsView } from './present.js';
 
 const startBytes = 16;
 
-/** As in the names of backups that the server makes: no colon, which some systems do not take. */
-const moment = () => new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '');
+/** A timestamp for file names, without colons, which some file systems reject. */
+const timestamp = () => new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '');
 
 /** @param {readonly string[]} permissions */
 const showBackup = (permissions) => {
   const place = part('backup-links', HTMLElement);
   if (!may(permissions, 'backup')) {
     place.replaceChildren(
-      faultLine('You may not take a backup: that takes the permission backup.'),
+      faultLine('You may not take a backup: it requires the permission backup.'),
     );
     return;
   }
@@ -24,19 +23,19 @@ const showBackup = (permissions) => {
    * @param {string} ending
    */
   const link = (text, query, ending) => {
-    const made = element('a', { href: `/db/backup${query}` }, text);
-    made.addEventListener('click', () => {
-      made.download = `stockade-${moment()}.${ending}`;
+    const created = element('a', { href: `/db/backup${query}` }, text);
+    created.addEventListener('click', () => {
+      created.download = `stockade-${timestamp()}.${ending}`;
     });
-    return element('li', {}, made);
+    return element('li', {}, created);
   };
   place.replaceChildren(
     element(
       'ul',
       {},
-      link('the database as a file', '', 'sqlite'),
-      link('the same, compressed', '?compress', 'sqlite.gz'),
-      link('as SQL', '?fmt=sql', 'sql'),
+      link('SQLite file', '', 'sqlite'),
+      link('SQLite file, gzip-compressed', '?compress', 'sqlite.gz'),
+      link('SQL dump', '?fmt=sql', 'sql'),
     ),
   );
 };
@@ -46,64 +45,66 @@ const describe = async (file) => {
   const start = new Uint8Array(await file.slice(0, startBytes).arrayBuffer());
   const size = `${file.size.toLocaleString('en')} bytes`;
   return kindOfFile(start) === 'database'
-    ? `A database file of ${size}: it takes the place of the whole database, on every node. What is there now is gone.`
-    : `No database file, ${size}: it is run as SQL text on the database that is there.`;
+    ? `A database file of ${size}: it replaces the whole database on every node. The current data will be lost.`
+    : `Not a database file (${size}): it is run as SQL on the current database.`;
 };
 
 /** @param {File} file */
 const load = async (file) => {
   announce(`sending ${file.name} …`);
   const type = 'application/octet-stream';
-  const answer = await ask('/db/load?timings', { method: 'POST', body: file, type });
-  const { views, fault, time } = resultsView(answer);
+  const response = await request('/db/load?timings', { method: 'POST', body: file, type });
+  const { views, fault, time } = resultsView(response);
   const failed = views.flatMap((view) => (view.kind === 'error' ? [view.text] : []));
   const why = [fault, ...failed].filter(Boolean).join(' ');
-  const said =
+  const message =
     why === '' ? `${file.name} was loaded, ${time}` : `${file.name} was not loaded. ${why}`;
-  announce(said);
+  announce(message);
   const outcome = part('restore-outcome', HTMLElement);
-  outcome.replaceChildren(why === '' ? element('p', { class: 'good' }, said) : faultLine(said));
+  outcome.replaceChildren(
+    why === '' ? element('p', { class: 'good' }, message) : faultLine(message),
+  );
 };
 
 /** @param {readonly string[]} permissions */
 const openRestore = (permissions) => {
-  const words = part('restore-words', HTMLElement);
+  const notice = part('restore-words', HTMLElement);
   if (!may(permissions, 'load')) {
     part('restore-controls', HTMLElement).hidden = true;
-    words.replaceChildren(faultLine('You may not restore: that takes the permission load.'));
+    notice.replaceChildren(faultLine('You may not restore: it requires the permission load.'));
     return;
   }
   const chosen = part('restore-file', HTMLInputElement);
   const typed = part('restore-confirmation', HTMLInputElement);
-  const press = part('restore', HTMLButtonElement);
+  const restoreButton = part('restore', HTMLButtonElement);
   const { host } = location;
   part('restore-host', HTMLElement).textContent = host;
   const file = () => chosen.files?.[0];
-  const look = () => {
-    press.disabled = typed.value !== host || file() === undefined;
+  const updateButton = () => {
+    restoreButton.disabled = typed.value !== host || file() === undefined;
   };
-  typed.addEventListener('input', look);
-  const say = begins(async () => {
+  typed.addEventListener('input', updateButton);
+  const describeFile = asListener(async () => {
     typed.value = '';
-    look();
+    updateButton();
     const given = file();
-    words.textContent = given === undefined ? '' : await describe(given);
+    notice.textContent = given === undefined ? '' : await describe(given);
   });
-  const restore = begins(async () => {
+  const restore = asListener(async () => {
     const given = file();
     if (given === undefined || typed.value !== host) return;
     // One confirmation is for one restore.
     typed.value = '';
-    look();
+    updateButton();
     await load(given);
   });
-  chosen.addEventListener('change', say);
-  press.addEventListener('click', restore);
-  look();
+  chosen.addEventListener('change', describeFile);
+  restoreButton.addEventListener('click', restore);
+  updateButton();
 };
 
 /**
- * Opens both for a user of these permissions.
+ * Initializes the tab.
  *
  * @param {readonly string[]} permissions
  */

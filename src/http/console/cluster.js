@@ -1,9 +1,9 @@
-// The cluster as this node sees it: who leads, who is behind, alarms, certificates, what runs.
-import { ask, askJson } from './api.js';
-import { announce, begins, button, element, faultLine, part, table } from './elements.js';
+// The Cluster tab: members, replication lag, alarms, certificates and running requests.
+import { getJson, request } from './api.js';
+import { announce, asListener, button, element, faultLine, part, table } from './elements.js';
 import { faultText, listOf, may, momentText, nodeViews, objectOf, textOf } from './present.js';
 
-const everyMs = 5000;
+const refreshMs = 5000;
 
 /** @typedef {import('./elements.js').Content} Content */
 
@@ -36,7 +36,7 @@ const consoleLink = (api) =>
  */
 const nodesTable = (nodes, consistency) =>
   table(
-    ['node', 'role', 'answers', 'lag', 'applied', 'its console', 'version'],
+    ['node', 'role', 'reachable', 'lag', 'applied', 'console', 'version'],
     nodeViews(nodes, consistency).map(({ name, role, reachable, lag, applied, api, version }) => [
       element('b', {}, name),
       role,
@@ -51,19 +51,19 @@ const nodesTable = (nodes, consistency) =>
 /** @param {unknown} status */
 const alarmList = (status) => {
   const alarms = listOf(objectOf(status)['alarms']).map(objectOf);
-  if (alarms.length === 0) return element('p', { class: 'good' }, 'none at this node');
+  if (alarms.length === 0) return element('p', { class: 'good' }, 'None on this node');
   const rows = alarms.map(({ name, message, since }) => [
     textOf(name),
     textOf(message),
     momentText(since),
   ]);
-  return table(['alarm', 'what', 'since'], rows);
+  return table(['alarm', 'message', 'since'], rows);
 };
 
 /** @param {unknown} status */
 const certificateTable = (status) =>
   table(
-    ['certificate', 'days left', 'state', 'ends'],
+    ['certificate', 'days left', 'state', 'expires'],
     listOf(objectOf(status)['certificates'])
       .map(objectOf)
       .map(({ name, days_left, state, not_after }) => [
@@ -76,9 +76,9 @@ const certificateTable = (status) =>
 
 /** @param {string} id */
 const kill = async (id) => {
-  const answer = await ask(`/queries/${encodeURIComponent(id)}`, { method: 'DELETE' });
-  announce(answer.status === 200 ? `request ${id} was ended` : faultText(answer));
-  // Away from the button, which goes with the next look.
+  const response = await request(`/queries/${encodeURIComponent(id)}`, { method: 'DELETE' });
+  announce(response.status === 200 ? `request ${id} was ended` : faultText(response));
+  // Move the focus off the button, so that the next refresh can remove it.
   part('refresh-cluster', HTMLButtonElement).focus();
 };
 
@@ -88,39 +88,39 @@ const kill = async (id) => {
  */
 const queryTable = (queries, mayKill) => {
   const running = listOf(objectOf(queries)['queries']).map(objectOf);
-  if (running.length === 0) return element('p', {}, 'none at this node');
+  if (running.length === 0) return element('p', {}, 'None on this node');
   const rows = running.map(({ id, user, state, ms, text }) => [
     textOf(user),
     textOf(state),
     `${textOf(ms)} ms`,
     element('code', {}, textOf(text)),
-    mayKill ? button('end it', () => kill(textOf(id))) : '',
+    mayKill ? button('Kill', () => kill(textOf(id))) : '',
   ]);
   const rights = mayKill
     ? []
-    : [element('p', { class: 'note' }, 'Ending one takes the permission kill.')];
-  return element('div', {}, table(['user', 'state', 'for', 'statement', ''], rows), ...rights);
+    : [element('p', { class: 'note' }, 'Killing a request requires the permission kill.')];
+  return element('div', {}, table(['user', 'state', 'duration', 'statement', ''], rows), ...rights);
 };
 
 const readiness = async () => {
-  const answer = await ask('/readyz');
-  const known = answer.status === 200 || answer.status === 503;
+  const response = await request('/readyz');
+  const known = response.status === 200 || response.status === 503;
   // A line for each part of the node; an error of another kind is JSON.
-  if (!known || answer.text.startsWith('{')) return faultLine(faultText(answer));
-  return element('pre', { class: answer.status === 200 ? 'good' : 'bad' }, answer.text);
+  if (!known || response.text.startsWith('{')) return faultLine(faultText(response));
+  return element('pre', { class: response.status === 200 ? 'good' : 'bad' }, response.text);
 };
 
 /** @param {readonly string[]} permissions */
 const contents = async (permissions) => {
   if (!may(permissions, 'status')) {
-    const words = 'You may not see the cluster: that takes the permission status.';
-    return [faultLine(words), block('This node', await readiness())];
+    const message = 'You may not see the cluster: it requires the permission status.';
+    return [faultLine(message), block('This node', await readiness())];
   }
   const [nodes, consistency, status, queries, ready] = await Promise.all([
-    askJson('/nodes?ver=2&nonvoters&timeout=3s'),
-    askJson('/consistency?timeout=3s'),
-    askJson('/status'),
-    askJson('/queries'),
+    getJson('/nodes?ver=2&nonvoters&timeout=3s'),
+    getJson('/consistency?timeout=3s'),
+    getJson('/status'),
+    getJson('/queries'),
     readiness(),
   ]);
   const version = textOf(objectOf(objectOf(status.value)['build'])['version']);
@@ -131,7 +131,9 @@ const contents = async (permissions) => {
     block(node === '' ? 'This node' : `This node: ${node}, version ${version}`, ready),
     blockOr('Alarms', status.fault, () => alarmList(status.value)),
     blockOr('Certificates', status.fault, () => certificateTable(status.value)),
-    blockOr('Under way', queries.fault, () => queryTable(queries.value, may(permissions, 'kill'))),
+    blockOr('Running requests', queries.fault, () =>
+      queryTable(queries.value, may(permissions, 'kill')),
+    ),
   ];
 };
 
@@ -149,10 +151,10 @@ export const showCluster = async (permissions, isShown) => {
   const place = part('cluster-parts', HTMLElement);
   const shown = await contents(permissions);
   if (own !== turn) return;
-  // Who is about to press a button must not have it taken away.
+  // Do not replace a button that the user is about to press.
   if (!place.contains(document.activeElement)) place.replaceChildren(...shown);
   const again = async () => {
     if (own === turn && isShown()) await showCluster(permissions, isShown);
   };
-  setTimeout(begins(again), everyMs);
+  setTimeout(asListener(again), refreshMs);
 };

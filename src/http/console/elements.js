@@ -1,5 +1,5 @@
-// The only way anything is put into the page: elements by name, texts as texts. What comes from the
-// server never becomes HTML.
+// DOM helpers. All content is inserted as elements or text nodes, so data from the server is never
+// parsed as HTML.
 
 /**
  * @typedef {Node | string} Content
@@ -8,25 +8,25 @@
  */
 
 /**
- * A new element.
+ * Creates an element.
  *
  * @template {keyof HTMLElementTagNameMap} Name
  * @param {Name} name
- * @param {Attributes} given
- * @param {...Content} contents texts are put in as texts
+ * @param {Attributes} attributes
+ * @param {...Content} contents strings become text nodes
  * @returns {HTMLElementTagNameMap[Name]}
  */
-export const element = (name, given = {}, ...contents) => {
-  const made = document.createElement(name);
-  for (const [key, value] of Object.entries(given)) {
-    made.setAttribute(key, value);
+export const element = (name, attributes = {}, ...contents) => {
+  const created = document.createElement(name);
+  for (const [key, value] of Object.entries(attributes)) {
+    created.setAttribute(key, value);
   }
-  made.append(...contents);
-  return made;
+  created.append(...contents);
+  return created;
 };
 
 /**
- * A table that can be moved sideways by itself.
+ * Creates a horizontally scrollable table.
  *
  * @param {readonly string[]} headings
  * @param {readonly (readonly (Content | undefined)[])[]} rows
@@ -37,20 +37,20 @@ export const table = (headings, rows) => {
   const body = rows.map((row) =>
     element('tr', {}, ...row.map((content) => element('td', {}, content ?? ''))),
   );
-  const made = element(
+  const created = element(
     'table',
     {},
     element('thead', {}, element('tr', {}, ...head)),
     element('tbody', {}, ...body),
   );
-  const frame = element('div', { class: 'wide' }, made);
-  // Who has no mouse moves it with the arrow keys.
+  const frame = element('div', { class: 'wide' }, created);
+  // Allows scrolling with the keyboard.
   frame.tabIndex = 0;
   return frame;
 };
 
 /**
- * A sentence about something that failed.
+ * Creates an error message.
  *
  * @param {string} text
  * @returns {HTMLElement}
@@ -58,7 +58,7 @@ export const table = (headings, rows) => {
 export const faultLine = (text) => element('p', { class: 'fault' }, text);
 
 /**
- * An element of the page that is known to be there.
+ * Finds an element by id, and throws if it is missing or has another type.
  *
  * @template {HTMLElement} Kind
  * @param {string} id
@@ -72,7 +72,7 @@ export const part = (id, kind) => {
 };
 
 /**
- * Says something to those who look and to those who listen.
+ * Sets the status line, which screen readers also announce.
  *
  * @param {string} text
  */
@@ -81,20 +81,20 @@ export const announce = (text) => {
 };
 
 /**
- * Something that may take a while, as a listener: what goes wrong in it is said.
+ * Wraps asynchronous work as an event listener that shows errors in the status line.
  *
  * @param {() => void | Promise<void>} work
  * @returns {() => void}
  */
-export const begins = (work) => () => {
-  const said = (/** @type {unknown} */ error) => {
-    announce(`This did not work: ${error instanceof Error ? error.message : 'nobody knows why'}`);
+export const asListener = (work) => () => {
+  const showError = (/** @type {unknown} */ error) => {
+    announce(`Error: ${error instanceof Error ? error.message : 'unknown cause'}`);
   };
-  Promise.resolve().then(work).catch(said);
+  Promise.resolve().then(work).catch(showError);
 };
 
 /**
- * Lets a button do something when it is pressed; not again while that is under way.
+ * Runs `work` on a click, and disables the button until it ends.
  *
  * @param {HTMLButtonElement} pressed
  * @param {() => void | Promise<void>} work
@@ -108,18 +108,18 @@ export const onPress = (pressed, work) => {
       pressed.disabled = false;
     }
   };
-  pressed.addEventListener('click', begins(once));
+  pressed.addEventListener('click', asListener(once));
 };
 
 /**
- * A button that does something.
+ * Creates a button that runs `work`.
  *
  * @param {string} text
  * @param {() => void | Promise<void>} work
  * @returns {HTMLButtonElement}
  */
 export const button = (text, work) => {
-  const made = element('button', { type: 'button' }, text);
-  onPress(made, work);
-  return made;
+  const created = element('button', { type: 'button' }, text);
+  onPress(created, work);
+  return created;
 };

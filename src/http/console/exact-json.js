@@ -1,7 +1,7 @@
-// JSON with every digit of every number: SQLite's integers have 64 bits, a number of JavaScript has
-// 53, and a REAL that reads 1.0 is not the INTEGER 1.
+// Parses JSON without changing numbers. SQLite integers have 64 bits where JavaScript has 53, and
+// the REAL 1.0 is not the INTEGER 1.
 
-/** A number as the server wrote it, where JavaScript would write it otherwise. */
+/** The source text of a number that JavaScript would format differently. */
 export class NumberText {
   /** @param {string} text */
   constructor(text) {
@@ -16,7 +16,7 @@ export class NumberText {
 /**
  * @param {string} _key
  * @param {unknown} value
- * @param {{ readonly source?: string } | undefined} context what stood in the text
+ * @param {{ readonly source?: string } | undefined} context the source text of the value
  * @returns {unknown}
  */
 const exactly = (_key, value, context) => {
@@ -30,11 +30,11 @@ const tooOld =
   'This browser cannot show numbers exactly; it is older than Chrome 114, Firefox 135 or Safari 18.4';
 
 /**
- * Parses JSON. Numbers that would not be written as they stood become a `NumberText`.
+ * Parses JSON. Numbers that would not survive a round trip become a `NumberText`.
  *
  * @param {string} text
  * @returns {unknown}
- * @throws {SyntaxError} when it is no JSON; Error when the browser cannot tell how numbers stood
+ * @throws {SyntaxError} for invalid JSON; Error if the browser lacks JSON source text access
  */
 export const parseExactJson = (text) =>
   JSON.parse(text, /** @type {(key: string, value: unknown) => unknown} */ (exactly));

@@ -1,10 +1,9 @@
-// What was run, for as long as the tab is open: the storage is the session's, and nothing but the
-// texts of statements goes into it.
+// The statement history. It holds only SQL text, in session storage, until the tab is closed.
 
 const key = 'stockade-history';
-/** Texts kept; the oldest go first. */
+/** The oldest texts are dropped first. */
 const textsMax = 50;
-/** Characters of a text that is kept; a longer one is a bulk, nothing to run again by hand. */
+/** Longer texts are bulk loads and are not kept. */
 const charactersMax = 20_000;
 
 /**
@@ -23,8 +22,7 @@ export const historyIn = (storage) => {
 };
 
 /**
- * Puts a text first; one that was there already moves up. A storage that is full or forbidden keeps
- * nothing.
+ * Adds a text, or moves it to the top.
  *
  * @param {Pick<Storage, 'getItem' | 'setItem'>} storage
  * @param {string} text
@@ -35,6 +33,6 @@ export const remember = (storage, text) => {
   try {
     storage.setItem(key, JSON.stringify([text, ...others].slice(0, textsMax)));
   } catch {
-    // The statement was run; only its text is not offered again.
+    // The storage is full or disabled. The history is optional.
   }
 };

@@ -1,9 +1,9 @@
-// The console: one page, four parts, of which one is shown. The part is named behind the # of the
-// address, so that it can be linked to and the browser's way back works.
-import { ask } from './api.js';
+// The console's entry point. The URL fragment selects one of four tabs, so that links and the Back
+// button work.
+import { request } from './api.js';
 import { openBackup } from './backup.js';
 import { showCluster } from './cluster.js';
-import { announce, begins, onPress, part } from './elements.js';
+import { announce, asListener, onPress, part } from './elements.js';
 import { faultText, listOf, objectOf, textOf } from './present.js';
 import { edit, openQuery } from './query.js';
 import { showSchema } from './schema.js';
@@ -43,19 +43,19 @@ const show = async (permissions) => {
 
 const open = async () => {
   part('host', HTMLElement).textContent = location.host;
-  const answer = await ask('/whoami');
-  if (answer.status !== 200) {
-    announce(faultText(answer));
+  const response = await request('/whoami');
+  if (response.status !== 200) {
+    announce(faultText(response));
     return;
   }
-  const { user, permissions } = objectOf(JSON.parse(answer.text));
+  const { user, permissions } = objectOf(JSON.parse(response.text));
   const own = listOf(permissions).map(textOf);
   part('user', HTMLElement).textContent = textOf(user);
   openQuery(own);
   openBackup(own);
   onPress(part('refresh-schema', HTMLButtonElement), () => schema(own));
   onPress(part('refresh-cluster', HTMLButtonElement), () => cluster(own));
-  const shown = begins(() => show(own));
+  const shown = asListener(() => show(own));
   addEventListener('hashchange', shown);
   document.addEventListener('visibilitychange', () => {
     if (clusterIsShown()) shown();
@@ -63,4 +63,4 @@ const open = async () => {
   await show(own);
 };
 
-begins(open)();
+asListener(open)();

@@ -1,9 +1,9 @@
-// What is shown of what the server says, and in which words. No part of the page is touched here.
+// Converts server responses into display text, without touching the DOM.
 import { NumberText, parseExactJson } from './exact-json.js';
 
-/** Rows of one result that are shown; all of them arrived. */
+/** The most rows shown per result. */
 export const rowsShownMax = 500;
-/** Characters of a value that are shown at once; the rest opens with a click. */
+/** Longer values are truncated until clicked. */
 export const charactersShownMax = 300;
 /** Octets of a BLOB that are shown. */
 export const octetsShownMax = 64;
@@ -15,7 +15,7 @@ export const octetsShownMax = 64;
  *   | { kind: 'done', note: string }
  *   | { kind: 'error', text: string }} ResultView
  */
-/** @typedef {{ status: number, text: string }} Answer */
+/** @typedef {{ status: number, text: string }} ApiResponse */
 
 /**
  * @param {unknown} value
@@ -30,7 +30,7 @@ const isObject = (value) => typeof value === 'object' && value !== null && !Arra
 export const listOf = (value) => (Array.isArray(value) ? value : []);
 
 /**
- * An object, empty where there is none.
+ * The value if it is an object, otherwise an empty object.
  *
  * @param {unknown} value
  * @returns {Record<string, unknown>}
@@ -38,7 +38,7 @@ export const listOf = (value) => (Array.isArray(value) ? value : []);
 export const objectOf = (value) => (isObject(value) ? value : {});
 
 /**
- * A scalar as text; empty where there is none.
+ * A scalar as text; empty for other values.
  *
  * @param {unknown} value
  * @returns {string}
@@ -79,7 +79,7 @@ export const cellOf = (value) => {
   if (typeof value === 'boolean') return { kind: 'boolean', text: textOf(value) };
   if (typeof value !== 'string') return { kind: 'number', text: textOf(value) };
   if (value.length <= charactersShownMax) return { kind: 'text', text: value };
-  // Not between two halves of a character.
+  // Do not split a surrogate pair.
   const text = `${value.slice(0, charactersShownMax).replace(/[\uD800-\uDBFF]$/u, '')}…`;
   return { kind: 'text', text, whole: value, note: counted(value.length, 'character') };
 };
@@ -97,7 +97,7 @@ export const secondsText = (seconds) =>
  * One entry of `results`.
  *
  * @param {unknown} result
- * @param {number} rowsMax that are shown
+ * @param {number} rowsMax
  * @returns {ResultView}
  */
 export const resultView = (result, rowsMax = rowsShownMax) => {
@@ -124,7 +124,7 @@ export const resultView = (result, rowsMax = rowsShownMax) => {
 };
 
 /**
- * A moment that the server wrote (ISO 8601, UTC), to the minute.
+ * Formats an ISO 8601 UTC time to the minute.
  *
  * @param {unknown} moment
  * @returns {string}
@@ -138,13 +138,13 @@ export const momentText = (moment) => {
 const appliedWords = {
   no: 'Nothing was changed.',
   yes: 'The change was made.',
-  unknown: 'Whether it was done is not known: look before you do it again.',
+  unknown: 'The outcome is not known: check before you retry.',
 };
 
 /**
- * Why there is no result, in words.
+ * Formats an error response.
  *
- * @param {Answer} answer
+ * @param {ApiResponse} response
  * @returns {string}
  */
 export const faultText = ({ status, text }) => {
@@ -154,8 +154,8 @@ export const faultText = ({ status, text }) => {
   } catch {
     body = {};
   }
-  const said = textOf(body['error']) || text.trim() || 'The server says nothing more.';
-  const sentence = /[.!?]$/.test(said) ? said : `${said}.`;
+  const message = textOf(body['error']) || text.trim() || 'The server gave no details.';
+  const sentence = /[.!?]$/.test(message) ? message : `${message}.`;
   const applied = appliedWords[textOf(body['applied'])] ?? '';
   const code = textOf(body['code']);
   const id = textOf(body['requestId']);
@@ -164,18 +164,18 @@ export const faultText = ({ status, text }) => {
 };
 
 /**
- * What became of a request for data: views of its results, and what is wrong with it as a whole.
+ * Converts the response to a data request into result views and a request-level error.
  *
- * @param {Answer} answer
- * @param {number} rowsMax of each result that are shown
+ * @param {ApiResponse} response
+ * @param {number} rowsMax per result
  * @returns {{ views: ResultView[], fault: string, time: string }}
  */
-export const resultsView = (answer, rowsMax = rowsShownMax) => {
-  if (answer.status !== 200) return { views: [], fault: faultText(answer), time: '' };
-  const body = objectOf(parseExactJson(answer.text));
+export const resultsView = (response, rowsMax = rowsShownMax) => {
+  if (response.status !== 200) return { views: [], fault: faultText(response), time: '' };
+  const body = objectOf(parseExactJson(response.text));
   return {
     views: listOf(body['results']).map((result) => resultView(result, rowsMax)),
-    fault: typeof body['error'] === 'string' ? faultText(answer) : '',
+    fault: typeof body['error'] === 'string' ? faultText(response) : '',
     time: secondsText(body['time']),
   };
 };
@@ -203,7 +203,7 @@ export const dataPath = (permissions) => {
 };
 
 /**
- * Whether none of the statements can write, as far as their first words say it for certain.
+ * Whether the first keyword of every statement shows that it is a read.
  *
  * @param {readonly string[]} statements
  * @returns {boolean}
@@ -212,7 +212,7 @@ export const areReads = (statements) =>
   statements.every((text) => /^(?:SELECT|VALUES|EXPLAIN)\b/i.test(text));
 
 /**
- * A name as SQL has it.
+ * Quotes a SQL identifier.
  *
  * @param {string} name
  * @returns {string}
@@ -220,7 +220,7 @@ export const areReads = (statements) =>
 export const quotedName = (name) => `"${name.replaceAll('"', '""')}"`;
 
 /**
- * What a file would do here, as the server tells it: by its first bytes.
+ * Classifies a file by its first bytes, as the server does.
  *
  * @param {Uint8Array} start
  * @returns {'database' | 'sql'}
@@ -234,7 +234,7 @@ export const kindOfFile = (start) =>
  */
 
 /**
- * The nodes of `/nodes?ver=2`, with what `/consistency` knows of how far each has applied the log.
+ * The nodes of `/nodes?ver=2`, with their applied indexes from `/consistency`.
  *
  * @param {unknown} nodes
  * @param {unknown} consistency
@@ -259,7 +259,7 @@ export const nodeViews = (nodes, consistency) => {
       name,
       role: leads === true ? 'leader' : others,
       reachable: reachable === true,
-      // An address of anything but HTTPS is shown and leads nowhere.
+      // Only HTTPS addresses become links.
       api: textOf(api_addr),
       version: textOf(version) || textOf(error),
       applied: textOf(own),

@@ -1,6 +1,6 @@
-// The editor and its results.
+// The Query tab: the editor and its results.
 import { run } from './api.js';
-import { announce, begins, element, faultLine, part, table } from './elements.js';
+import { announce, asListener, element, faultLine, part, table } from './elements.js';
 import { historyIn, remember } from './history.js';
 import { dataPath, resultsView } from './present.js';
 import { splitStatements } from './split-statements.js';
@@ -52,7 +52,7 @@ const showHistory = () => {
     option.value = text;
     return option;
   });
-  const first = element('option', {}, options.length === 0 ? 'nothing yet' : 'run before …');
+  const first = element('option', {}, options.length === 0 ? 'empty' : 'recent statements …');
   first.value = '';
   list.replaceChildren(first, ...options);
 };
@@ -78,11 +78,11 @@ const runEditor = async (permissions) => {
   announce(`running ${statements.length} statement${statements.length === 1 ? '' : 's'} …`);
   const transaction = part('transaction', HTMLInputElement).checked;
   const started = performance.now();
-  const answer = await run(path, statements, { level: level().value, transaction });
-  const waited = `${(performance.now() - started).toFixed(0)} ms with the way there and back`;
+  const response = await run(path, statements, { level: level().value, transaction });
+  const waited = `${(performance.now() - started).toFixed(0)} ms round trip`;
   remember(sessionStorage, text);
   showHistory();
-  const { views, fault, time } = resultsView(answer);
+  const { views, fault, time } = resultsView(response);
   const shown = views.map((view, at) => resultElement(view, statements[at] ?? ''));
   results.replaceChildren(...(fault === '' ? [] : [faultLine(fault)]), ...shown);
   const failed = fault !== '' || views.some(({ kind }) => kind === 'error');
@@ -102,31 +102,32 @@ export const edit = (text) => {
 };
 
 /**
- * Opens the editor for a user of these permissions.
+ * Initializes the tab.
  *
  * @param {readonly string[]} permissions
  */
 export const openQuery = (permissions) => {
   const path = dataPath(permissions);
-  const words = part('query-rights', HTMLElement);
+  const notice = part('query-rights', HTMLElement);
   if (path === undefined) {
-    words.textContent = 'You may neither read nor write here: that takes query, execute or both.';
+    notice.textContent =
+      'You may neither read nor write here: that requires the permission query or execute.';
   } else if (path !== '/db/request') {
     const only = path === '/db/query' ? 'only read' : 'only write';
-    words.textContent = `You may ${only} here: your user does not hold query and execute both.`;
+    notice.textContent = `You may ${only} here: your user does not have both query and execute.`;
   }
-  const press = part('run', HTMLButtonElement);
-  press.disabled = path === undefined;
-  const start = begins(async () => {
-    if (press.disabled) return;
-    press.disabled = true;
+  const runButton = part('run', HTMLButtonElement);
+  runButton.disabled = path === undefined;
+  const start = asListener(async () => {
+    if (runButton.disabled) return;
+    runButton.disabled = true;
     try {
       await runEditor(permissions);
     } finally {
-      press.disabled = false;
+      runButton.disabled = false;
     }
   });
-  press.addEventListener('click', start);
+  runButton.addEventListener('click', start);
   editor().addEventListener('keydown', (event) => {
     if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return;
     event.preventDefault();

@@ -1,9 +1,9 @@
-// Tables, views, indexes and triggers, as sqlite_schema and the schema's own pragmas have them.
+// The Schema tab: tables, views, indexes and triggers.
 import { run } from './api.js';
 import { button, element, faultLine, part, table } from './elements.js';
 import { may, quotedName, resultsView } from './present.js';
 
-/** A level that every node answers by itself where it can: the schema is no secret of a moment. */
+/** A slightly stale schema is acceptable, so read replicas may serve it locally. */
 const level = 'auto';
 
 const objects = `SELECT type, name, tbl_name, sql FROM sqlite_schema
@@ -66,8 +66,8 @@ const objectElement = ([type = '', name = '', , sql = ''], ownColumns, belonging
     'details',
     { class: 'object' },
     element('summary', {}, element('b', {}, name), ` ${type}`),
-    button('look at its rows', () => edit(`SELECT * FROM ${quotedName(name)} LIMIT 100;`)),
-    table(['column', 'type', 'rules'], ownColumns.map(columnCells)),
+    button('Show rows', () => edit(`SELECT * FROM ${quotedName(name)} LIMIT 100;`)),
+    table(['column', 'type', 'constraints'], ownColumns.map(columnCells)),
     ...(others.length === 0 ? [] : [table(['', 'name', 'SQL'], others)]),
     element('pre', {}, sql),
   );
@@ -83,12 +83,12 @@ export const showSchema = async (permissions, edit) => {
   const place = part('schema-list', HTMLElement);
   if (!may(permissions, 'query')) {
     place.replaceChildren(
-      faultLine('You may not read the schema: that takes the permission query.'),
+      faultLine('You may not read the schema: it requires the permission query.'),
     );
     return;
   }
-  const answer = await run('/db/query', [objects, columns], { level });
-  const { views, fault } = resultsView(answer, Number.MAX_SAFE_INTEGER);
+  const response = await run('/db/query', [objects, columns], { level });
+  const { views, fault } = resultsView(response, Number.MAX_SAFE_INTEGER);
   const [all, theirs] = views;
   if (fault !== '' || all?.kind === 'error') {
     place.replaceChildren(faultLine(fault === '' && all?.kind === 'error' ? all.text : fault));

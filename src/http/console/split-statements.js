@@ -1,9 +1,8 @@
-// Splits SQL text into its statements, so that each has a result of its own: a semicolon ends one
-// unless it stands in a string, a quoted name, a comment or the body of a trigger. Judges nothing
-// else; the server does.
+// Splits SQL text so that each statement gets its own result. A semicolon ends a statement unless
+// it is in a string, quoted name, comment or trigger body. Validation is left to the server.
 
-/** One piece of SQL; what is not closed reaches to the end of the text. */
-const piece = new RegExp(
+/** One token. An unterminated one extends to the end of the text. */
+const token = new RegExp(
   [
     String.raw`\s+`,
     String.raw`--[^\n]*`,
@@ -46,7 +45,7 @@ export const splitStatements = (sql) => {
     last = '';
     beforeLast = '';
   };
-  for (const { 0: text, index } of sql.matchAll(piece)) {
+  for (const { 0: text, index } of sql.matchAll(token)) {
     if (/^(?:\s|--|\/\*)/.test(text)) continue;
     const inTrigger = trigger.test(words.join(' '));
     if (text === ';' && (!inTrigger || (last === 'END' && beforeLast === ';'))) {

@@ -1,7 +1,7 @@
-// Every query parameter that some route knows: its form and what it does, in one sentence. The
-// table of parameters in docs/HTTP.md and the API document are held to this list.
+// The type and description of every query parameter, for the OpenAPI document. A test compares the
+// manual with this list.
 
-/** Forms of a value; a flag is true by being there. */
+/** The type of a value. A flag is true if present. */
 export type ParameterForm =
   | 'flag'
   | 'text'
@@ -10,7 +10,6 @@ export type ParameterForm =
   | 'integer'
   | readonly string[];
 
-/** A parameter. */
 export interface ParameterAbout {
   readonly form: ParameterForm;
   readonly effect: string;
@@ -21,10 +20,9 @@ const parameter = <Form extends ParameterForm>(
   effect: string,
 ): { readonly form: Form; readonly effect: string } => ({ form, effect });
 
-/** All of them, by name. */
 export const parameterList = {
   q: parameter('statement', 'The statement of a GET.'),
-  pretty: parameter('flag', 'Four spaces a level.'),
+  pretty: parameter('flag', 'Indent the JSON response.'),
   timings: parameter('flag', 'Seconds spent, for each result and in all.'),
   associative: parameter('flag', 'Rows as objects.'),
   blob_array: parameter('flag', 'BLOBs as arrays of integers.'),
@@ -38,16 +36,16 @@ export const parameterList = {
   freshness: parameter('duration', 'With level none: refuse data older than this.'),
   freshness_strict: parameter('flag', 'With freshness: refuse while an entry is not applied yet.'),
   linearizable_timeout: parameter('duration', 'How long to wait for the leader and the database.'),
-  timeout: parameter('duration', 'Of the way to other nodes and of waits.'),
+  timeout: parameter('duration', 'Time limit for forwarding and waiting.'),
   db_timeout: parameter('duration', 'Deadline of reads; lowers the CPU time limit of a write.'),
-  redirect: parameter('flag', '301 to the leader instead of asking it.'),
-  raft_index: parameter('flag', 'Tell the index of the log entry, when there is one.'),
-  queue: parameter('flag', 'Queue the write and answer at once.'),
-  wait: parameter('flag', 'Answer when it is done.'),
+  redirect: parameter('flag', 'Redirect to the leader instead of forwarding.'),
+  raft_index: parameter('flag', 'Return the index of the log entry, when there is one.'),
+  queue: parameter('flag', 'Queue the write and respond immediately.'),
+  wait: parameter('flag', 'Respond only after the operation has completed.'),
   replace: parameter('flag', 'A dump replaces the database instead of adding to it.'),
-  noleader: parameter('flag', 'Do without a leader.'),
+  noleader: parameter('flag', 'Do not require a leader.'),
   sync: parameter('flag', 'Wait until this node has caught up.'),
-  nonvoters: parameter('flag', 'Read replicas as well.'),
+  nonvoters: parameter('flag', 'Include read replicas.'),
   ver: parameter(['2'], 'A list instead of a map.'),
   key: parameter('text', 'A dotted path: only that part.'),
   fmt: parameter(['binary', 'sql', 'delete'], 'A database file or SQL text.'),
@@ -55,13 +53,12 @@ export const parameterList = {
   vacuum: parameter('flag', 'Without free pages.'),
   tables: parameter('text', 'Only these, separated by commas.'),
   from: parameter('integer', 'The first index whose changes are wanted.'),
-  trailing_logs: parameter('integer', 'So many entries are kept in the log.'),
+  trailing_logs: parameter('integer', 'The number of log entries to keep.'),
 } as const satisfies Readonly<Record<string, ParameterAbout>>;
 
-/** The name of a parameter. */
 export type ParameterName = keyof typeof parameterList;
 
-/** What results are shown like. */
+/** Parameters that control the format of results. */
 export const resultParameters = [
   'pretty',
   'timings',
@@ -71,7 +68,7 @@ export const resultParameters = [
   'raft_index',
 ] as const satisfies readonly ParameterName[];
 
-/** How reads are consistent. */
+/** Parameters that control read consistency. */
 export const readParameters = [
   'qualify_columns',
   'level',

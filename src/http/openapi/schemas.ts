@@ -24,14 +24,14 @@ const exactly = (required: readonly string[], properties: Json): Json => ({
   additionalProperties: false,
 });
 
-/** Bodies of requests and answers, by the names that the document refers to. */
+/** Request and response bodies, by their names in the document. */
 export const schemas: Json = {
   error: exactly(['error', 'code', 'requestId'], {
     error: { ...string, description: 'What happened, and what to do.' },
     code: { ...string, description: 'Never changes its meaning; see docs/ERRORS.md.' },
     requestId: string,
-    applied: { enum: ['no', 'yes', 'unknown'], description: 'What became of the data.' },
-    sequence_number: { ...integer, description: 'Of a write that is still in the queue.' },
+    applied: { enum: ['no', 'yes', 'unknown'], description: 'Whether the write was applied.' },
+    sequence_number: { ...integer, description: 'Identifies a write that is still queued.' },
   }),
   Request: {
     type: 'array',
@@ -70,9 +70,9 @@ export const schemas: Json = {
   }),
   transaction: exactly(['id', 'idle_ms', 'total_ms', 'block_ms'], {
     id: string,
-    idle_ms: { ...count, description: 'It ends when nothing was asked of it for so long.' },
-    total_ms: { ...count, description: 'It ends so long after it was opened.' },
-    block_ms: { ...count, description: 'It ends when it has kept other writes waiting this long.' },
+    idle_ms: { ...count, description: 'The idle timeout of the transaction.' },
+    total_ms: { ...count, description: 'The maximum duration of the transaction.' },
+    block_ms: { ...count, description: 'How long it may block other writes.' },
   }),
   transactionEnd: exactly(['state'], {
     state: { enum: ['committed', 'rolled_back'] },
@@ -109,7 +109,9 @@ export const schemas: Json = {
         text: string,
         statements: count,
         ms: count,
-        state: { enum: ['waiting', 'authorizing', 'reading', 'executing', 'proposed', 'forwarded'] },
+        state: {
+          enum: ['waiting', 'authorizing', 'reading', 'executing', 'proposed', 'forwarded'],
+        },
       }),
     },
   }),
@@ -132,7 +134,7 @@ export const schemas: Json = {
     properties: { leader: string, term: count, running: boolean, content_error: string },
   },
   status: {
-    description: 'All of it is an object; a part of it, by key, is whatever stands there.',
+    description: 'An object or, with the parameter key, the value at that path.',
   },
   document: { type: 'object', required: ['openapi', 'info', 'paths', 'components'] },
 };

@@ -72,7 +72,7 @@ const recordCompletion = ({ request, server, statusCode }: FastifyReply): void =
   request.state.responded = true;
   const { bodies, counters, audit } = server.services;
   bodies.release(request);
-  counters.answered(request.state, statusCode);
+  counters.responded(request.state, statusCode);
   audit.completed(request, statusCode);
 };
 

@@ -252,25 +252,18 @@ const enqueue = (request: FastifyRequest, statements: Statements): Promise<Queue
 const mayStopMidway = ({ texts, statements }: Statements): boolean =>
   statements.length > 1 || /;\s*\S|\bfail\b/i.test(texts[0] ?? '');
 
-// The body of an answer with results: rqlite's keys in rqlite's order, those that are empty left
-// out. The elements of `results` come as bytes from reader or writer; they are not copied.
-
 const head = Buffer.from('{"results":[');
 const plainEnd = Buffer.from(']}');
 
-/** What stands beside the results. */
+/** The keys after `results`. Values that are empty, zero or undefined are omitted. */
 export interface BodyTail {
-  /** Empty: left out. */
   readonly error: string;
-  /** Undefined: left out. */
   readonly seconds: number | undefined;
-  /** Of a queued write; undefined: left out. */
   readonly sequence?: bigint;
-  /** 0: left out. */
   readonly raftIndex: number;
 }
 
-/** The whole body, in parts that follow each other. */
+/** Renders the body in rqlite's key order, as a list of buffers so that results are not copied. */
 const resultsBody = (json: Uint8Array, tail: BodyTail, pretty: boolean): readonly Buffer[] => {
   const error = tail.error === '' ? '' : `,"error":${goJsonString(tail.error)}`;
   const time = tail.seconds === undefined || tail.seconds === 0 ? '' : `,"time":${tail.seconds}`;

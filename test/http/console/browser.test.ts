@@ -107,7 +107,7 @@ SELECT * FROM t; SELECT nonsense`);
   otherDatabase(file);
   await browser.value('location.hash = "backup"');
   await browser.choose('#restore-file', file);
-  await browser.until(`${textOf('restore-words')}.includes('takes the place of the whole')`);
+  await browser.until(`${textOf('restore-words')}.includes('replaces the whole')`);
   const pressable = 'document.getElementById("restore").disabled === false';
   await browser.value('document.getElementById("restore-confirmation").focus()');
   await browser.type(host.slice(0, -1));

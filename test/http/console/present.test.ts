@@ -82,9 +82,9 @@ test('a refusal is a sentence with its code and request, and says what became of
     'This user lacks it. Nothing was changed. (permission_denied, status 403, request a-1)',
   );
   const unknown = faultText({ status: 503, text: '{"error":"gone","applied":"unknown"}' });
-  assert.match(unknown, /look before you do it again/);
+  assert.match(unknown, /check before you retry/);
   assert.match(faultText({ status: 502, text: '<html>' }), /<html>.*status 502/);
-  assert.match(faultText({ status: 500, text: '' }), /nothing more/);
+  assert.match(faultText({ status: 500, text: '' }), /no details/);
 });
 
 test('a write that was done and cannot be shown is no failure without words', () => {

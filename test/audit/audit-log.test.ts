@@ -1,5 +1,4 @@
-// The audit log of a node: its thread on a real disk, what it says when that disk fails, and that
-// nothing is lost when it works again.
+// The audit log with its thread on a real disk, including write failures and recovery.
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -31,7 +30,7 @@ const opened = (context: TestContext) => {
 const recorded = (audit: AuditLog, user: string): Promise<boolean> =>
   new Promise((resolve) => audit.record([{ event: 'login', user }], resolve));
 
-test('whoever is told that an event is durable finds it in the file', async (context) => {
+test('an event reported as durable is in the file', async (context) => {
   const { path, open, lines } = opened(context);
   const audit = open();
   const answers = await Promise.all(
@@ -67,10 +66,9 @@ test('a node that stops before its audit log began still leaves its lines', asyn
   );
 });
 
-test('AUD-04 while the file cannot be written nobody is told that it was; later nothing is missing', async (context) => {
+test('AUD-04 a failed write is not reported as durable, and no event is missing after recovery', async (context) => {
   const { path, open, lines } = opened(context);
-  // A directory stands where the file must be: like a full or a broken disk, it refuses every
-  // write.
+  // A directory in place of the file fails every write, like a full or broken disk.
   mkdirSync(path);
   const audit = open();
   assert.equal(await recorded(audit, 'first'), false);
@@ -88,7 +86,7 @@ test('AUD-04 while the file cannot be written nobody is told that it was; later 
   assert.equal(verifyAudit(auditFiles(path, systemFiles), systemFiles).fault, undefined);
 });
 
-test('a log that fails is an alarm, as is one that was removed; what waited keeps its time', async (context) => {
+test('a failing or removed log raises an alarm, and delayed events keep their timestamps', async (context) => {
   const { path, open, lines, log } = opened(context);
   const alarms = new Alarms(log, () => 0);
   const standing = (): readonly string[] => alarms.standing.map(({ name }) => name);

@@ -1,4 +1,4 @@
-// The audit log on a real disk: what is written can be checked, and whatever is done to it shows.
+// Writing, rotating and verifying the audit log, and detecting tampering.
 import assert from 'node:assert/strict';
 import {
   appendFileSync,
@@ -53,7 +53,7 @@ const written = (context: TestContext) => {
   return { ...audit, head: writer.head };
 };
 
-test('AUD-01 a line says what, who and when, and the chain is whole', (context) => {
+test('AUD-01 a line records event, user and time, and the chain verifies', (context) => {
   const { path, lines, verify, head } = written(context);
   const fields = JSON.parse(lines()[1] ?? '') as Record<string, unknown>;
   assert.deepEqual(Object.keys(fields), [
@@ -80,7 +80,7 @@ test('AUD-01 a line says what, who and when, and the chain is whole', (context) 
   });
 });
 
-test('AUD-06 a line that is changed, taken out, put in or swapped shows, and where', (context) => {
+test('AUD-06 a changed, removed, inserted or swapped line is detected and located', (context) => {
   const { path, lines, verify } = written(context);
   const [one = '', two = '', three = '', four = '', five = ''] = lines();
   for (const [changed, line, reason] of [
@@ -106,7 +106,7 @@ test('AUD-06 a line that is changed, taken out, put in or swapped shows, and whe
   }
 });
 
-test('AUD-06 lines taken from the end show against a line that was seen elsewhere', (context) => {
+test('AUD-06 truncation is detected against an externally recorded line', (context) => {
   const { path, lines, verify, head } = written(context);
   const all = lines();
   writeFileSync(path, `${all.slice(0, 3).join('\n')}\n`);
@@ -118,7 +118,7 @@ test('AUD-06 lines taken from the end show against a line that was seen elsewher
   assert.match(verify(other).fault?.reason ?? '', /line 2 is not the expected one/);
 });
 
-test('a log that is opened again goes on where it ended', (context) => {
+test('a reopened log continues its chain', (context) => {
   const { open, verify } = written(context);
   const writer = open();
   writer.append([event('f'), event('g')]);
@@ -133,7 +133,7 @@ test('a log that is opened again goes on where it ended', (context) => {
   });
 });
 
-test('half a line, from a machine that stopped while it was written, is no damage and is said', (context) => {
+test('a partial line left by a crash is reported but is not damage', (context) => {
   const { path, open, lines, verify } = written(context);
   appendFileSync(path, '{"v":1,"seq":6,"nod');
   assert.equal(verify().tornBytes, 19);
@@ -144,7 +144,7 @@ test('half a line, from a machine that stopped while it was written, is no damag
   assert.deepEqual([fault, count, tornBytes], [undefined, 6, 19]);
 });
 
-test('AUD-05 a file that is removed, cut or changed under the server does not stop the record, and is said', (context) => {
+test('AUD-05 logging continues with a note after the file is removed, truncated or changed', (context) => {
   const { path, open, lines, verify } = written(context);
   const writer = open();
   writer.append([event('f')]);
@@ -164,7 +164,7 @@ test('AUD-05 a file that is removed, cut or changed under the server does not st
   assert.ok(changedFiles(path, systemFiles).length >= 1, 'what was found is kept');
 });
 
-test('files are left at their size, the chain goes on in the next, the oldest is removed', (context) => {
+test('files rotate by size, the chain spans them, and the oldest is removed', (context) => {
   const { path, open, verify } = opened(context, 4096, 3);
   const writer = open();
   for (let count = 0; count < 100; count++) writer.append([event(`user-${count}`)]);
@@ -194,7 +194,7 @@ test('AUD-07 names with line ends, quotes and escapes stay within their line', (
   assert.equal(lines().join('').includes('\u001b'), false);
 });
 
-test('AUD-05 no line goes into a file in whose place a copy has been put', (context) => {
+test('AUD-05 a file that was replaced by a copy receives no more lines', (context) => {
   const { path, open, lines } = opened(context);
   const writer = open();
   writer.append([event('a')]);
@@ -205,7 +205,7 @@ test('AUD-05 no line goes into a file in whose place a copy has been put', (cont
 });
 
 for (const left of ['', '{"v":1,"se']) {
-  test(`a node that stopped with ${left.length} bytes in a new file goes on with its chain`, (context) => {
+  test(`a node that stopped with ${left.length} bytes in a new file continues with its chain`, (context) => {
     const { path, open, verify } = written(context);
     renameSync(path, olderName(path, 1));
     writeFileSync(path, left);

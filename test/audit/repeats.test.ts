@@ -1,4 +1,4 @@
-// Many of the same become one line with a number.
+// Aggregation of repeated audit events.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuditEvent } from '#audit/audit-event.ts';
@@ -31,7 +31,7 @@ test('the first is written at once, the others are counted until ten seconds are
   assert.equal(written.length, 3, 'a new one begins again');
 });
 
-test('different ones are bounded: with too many the oldest is written before its time', () => {
+test('with too many distinct events, the oldest is flushed early', () => {
   const { repeats, written } = opened();
   for (const key of ['first', 'first']) repeats.add(key, { event: 'login', user: key });
   for (let count = 0; count < 10_000; count++) {
@@ -43,7 +43,7 @@ test('different ones are bounded: with too many the oldest is written before its
   );
 });
 
-test('what is counted when the server stops is written', () => {
+test('pending counts are written at shutdown', () => {
   const { repeats, written } = opened();
   for (const user of ['x', 'x', 'x']) repeats.add('x', { event: 'denied', user });
   repeats.flush(true);

@@ -1,4 +1,4 @@
-// Addresses and ranges of addresses: what is one, what is in one.
+// Parsing and matching of IP addresses and CIDR ranges.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { addressRangeFrom, inRanges, sourceOf } from '#auth/addresses.ts';
@@ -21,7 +21,7 @@ test('BF-03 one IPv6 site is one source, whatever addresses it takes', () => {
   assert.equal(sourceOf('::ffff:c000:201'), '192.0.2.1');
 });
 
-test('a text that is no address is in no range', () => {
+test('an invalid address matches no range', () => {
   for (const text of [
     '',
     ':',
@@ -49,7 +49,7 @@ const faultOf = (text: string): string => {
   return typeof range === 'string' ? range : '';
 };
 
-test('an address is in a range when the bits of the prefix are its own', () => {
+test('an address is in a range if the prefix bits match', () => {
   assert.equal(within('10.1.2.3', '10.0.0.0/8'), true);
   assert.equal(within('11.1.2.3', '10.0.0.0/8'), false);
   assert.equal(within('::ffff:10.1.2.3', '10.0.0.0/8'), true);
@@ -64,7 +64,7 @@ test('an address is in a range when the bits of the prefix are its own', () => {
   assert.equal(within('not an address', '0.0.0.0/0', '::/0'), false);
 });
 
-test('a range with bits set after its prefix, or none at all, is refused', () => {
+test('a malformed range, or one with host bits set, is refused', () => {
   assert.match(faultOf('10.0.0.1/8'), /bits set after its prefix/);
   assert.match(faultOf('2001:db8::1/32'), /bits set after its prefix/);
   for (const text of ['10.0.0.0/33', '::/129', '10.0.0.0/08', '10.0.0.0/', 'lan', '10/8', '']) {

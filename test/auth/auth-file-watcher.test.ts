@@ -1,4 +1,4 @@
-// The auth file on the disk: changes are noticed, bad ones are kept out, the last good text stays.
+// Reloading the auth file when it changes on disk.
 import assert from 'node:assert/strict';
 import { chmodSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,7 +22,7 @@ const opened = (context: TestContext) => {
   const path = join(directory, 'auth.json');
   const write = (text: string): void => writeFileSync(path, text, { mode: 0o600 });
   write('first');
-  /** Texts that the API servers were given; those that say `bad` they refuse. */
+  /** Texts passed to the API servers, which refuse those containing `bad`. */
   const applied: string[] = [];
   const supervisor = new AuthFileWatcher({
     path,
@@ -46,7 +46,7 @@ const until = async (condition: () => boolean): Promise<void> => {
   while (!condition()) await new Promise((resolve) => setTimeout(resolve, 10));
 };
 
-test('a file that changes is taken without being asked, also when it is replaced by a rename', async (context) => {
+test('a changed or renamed-over file is reloaded automatically', async (context) => {
   const { path, write, applied, supervisor } = opened(context);
   supervisor.watch();
   write('second');
@@ -67,7 +67,7 @@ test('AUTH-10 a bad file is tried once, and the text of the last good one stays'
   assert.deepEqual(applied, ['bad', 'good again'], 'the bad one was not tried at every look');
 });
 
-test('PERM-04 a file that others may read, or that is gone, is not taken', async (context) => {
+test('PERM-04 a world-readable or missing file is refused', async (context) => {
   const { path, write, applied, supervisor } = opened(context);
   write('second');
   chmodSync(path, 0o644);
@@ -80,7 +80,7 @@ test('PERM-04 a file that others may read, or that is gone, is not taken', async
   assert.deepEqual(applied, []);
 });
 
-test('reloads run one after the other, each with the text of its own time', async (context) => {
+test('reloads are serialized, and each reads the current text', async (context) => {
   const { write, applied, supervisor } = opened(context);
   write('second');
   const replies = await Promise.all([supervisor.reload('a'), supervisor.reload('b')]);

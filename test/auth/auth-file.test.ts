@@ -1,4 +1,4 @@
-// The auth file: what is read, and everything that must be refused.
+// Parsing and validation of the auth file.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuthFileRules } from '#auth/auth-file.ts';
@@ -20,7 +20,7 @@ const refusal = (text: string, rules: AuthFileRules = strict): string => {
   return assert.fail(`accepted: ${text}`);
 };
 
-test('a file as rqlite has it is read, every entry by itself', () => {
+test("a file in rqlite's format is accepted", () => {
   const users = authFileFrom(
     `[${admin}, {"username":"bob","password":"${hash}","perms":["query","execute"]}]`,
     strict,
@@ -70,7 +70,7 @@ test('AUTH-13 an entry with a missing field inherits nothing and is refused', ()
   assert.equal(refusal(`[${first},{"perms":[]}]`), 'line 1: a user has no "username"');
 });
 
-test('AUTH-14 a password that is no hash is refused unless plain text is allowed', () => {
+test('AUTH-14 an unhashed password is refused unless plain text is allowed', () => {
   const text = `[{"username":"root","password":"secret","perms":["all"]}]`;
   assert.match(refusal(text), /the password is not a bcrypt hash/);
   assert.ok(!refusal(text).includes('secret'));
@@ -78,7 +78,7 @@ test('AUTH-14 a password that is no hash is refused unless plain text is allowed
   assert.deepEqual(users.get('root')?.credential, { kind: 'plaintext', password: 'secret' });
 });
 
-test('AUTH-15 hashes that cost too little or too much, or are none, are refused in every mode', () => {
+test('AUTH-15 malformed hashes and costs out of range are refused in every mode', () => {
   for (const password of [
     `$2b$04$${'a'.repeat(53)}`,
     `$2b$20$${'a'.repeat(53)}`,
@@ -152,7 +152,7 @@ test('PP-02 names that mean something to JavaScript are users without permission
 const rules = (extra: string): string =>
   `[${admin}, {"username": "u", "password": "${hash}", "perms": ["query"], ${extra}}]`;
 
-test('AUTH-14 rules of a user are read strictly: a mistake is refused, not taken for no rule', () => {
+test('AUTH-14 an invalid user rule is refused, not ignored', () => {
   const token = `"id": "${'a'.repeat(16)}", "sha256": "${'b'.repeat(64)}"`;
   for (const [extra, reason] of [
     ['"allow_from": []', /1 to 100 ranges/],
@@ -181,7 +181,7 @@ test('AUTH-14 rules of a user are read strictly: a mistake is refused, not taken
   );
 });
 
-test('AUTH-14 rules about tables cannot bind who reaches all of them anyway', () => {
+test('AUTH-14 table rules are refused for a user whose permissions bypass them', () => {
   for (const permission of ['all', 'backup', 'load']) {
     const user = `{"username": "u", "password": "${hash}", "perms": ["${permission}"], "tables": {}}`;
     assert.match(refusal(`[${admin}, ${user}]`), /"tables" cannot bind/, permission);

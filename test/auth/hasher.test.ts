@@ -1,4 +1,4 @@
-// The queue in front of the hasher thread: who waits, who goes first, who is turned away.
+// Scheduling and limits of the hasher's queue.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
@@ -7,7 +7,9 @@ import { Hasher, type HashResult } from '#auth/hasher.ts';
 const right = 'correct horse';
 const hash = hashPassword(right, 10);
 
-/** A hasher for which addresses that begin with `bad` have failed; its verdicts in order. */
+/**
+ * A hasher that treats addresses starting with `bad` as having failures, and its results in order.
+ */
 const opened = (context: TestContext) => {
   const hasher = new Hasher((address) => address.startsWith('bad'));
   context.after(() => hasher.close());
@@ -22,7 +24,7 @@ const opened = (context: TestContext) => {
   return { ask, order };
 };
 
-test('BF-04 who comes from an address without failures goes before every address with some', async (context) => {
+test('BF-04 addresses without failures are served first', async (context) => {
   const { ask, order } = opened(context);
   const guesses = Array.from({ length: 12 }, (_none, count) => ask(`bad${count}`));
   const login = ask('good', right);
@@ -31,7 +33,7 @@ test('BF-04 who comes from an address without failures goes before every address
   await Promise.all(guesses);
 });
 
-test('BF-04 a full queue of guesses makes room for an address without failures, and for no other', async (context) => {
+test('BF-04 a full queue evicts a guess only for an address without failures', async (context) => {
   const { ask, order } = opened(context);
   // One runs, 64 wait.
   const guesses = Array.from({ length: 65 }, (_none, count) => ask(`bad${count}`));
@@ -56,7 +58,7 @@ test('a stream of new addresses does not keep out one that mistyped a password',
   await Promise.all(stream);
 });
 
-test('a hasher that is closed answers everybody who waits', async (context) => {
+test('closing the hasher completes all waiting jobs', async (context) => {
   const { ask } = opened(context);
   const asked = [ask('a'), ask('b'), ask('b')];
   const hasher = new Hasher(() => false);

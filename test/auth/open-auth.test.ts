@@ -52,7 +52,7 @@ const prove = (auth: Auth, header: string, address = '192.0.2.1'): Promise<AuthD
 const kindOf = async (auth: Auth, header: string, address?: string): Promise<string> =>
   (await prove(auth, header, address)).kind;
 
-test('a right password proves the user and is remembered until it changes', async (context) => {
+test('a correct password authenticates and is cached until it changes', async (context) => {
   const { auth, write } = await opened(context);
   const header = basic('ada', password);
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
@@ -83,7 +83,7 @@ test('a proof is forgotten after a minute unused, and after a quarter of an hour
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
 });
 
-test('AUTH-01..09 headers that are not exactly credentials are turned away', async (context) => {
+test('AUTH-01..09 malformed Authorization headers are rejected', async (context) => {
   const { auth } = await opened(context);
   const good = Buffer.from(`ada:${password}`).toString('base64');
   for (const header of [
@@ -118,7 +118,7 @@ test('AUTH-05 a password of 73 bytes is refused and not cut to 72', async (conte
   );
 });
 
-test('AUTH-06 an empty password and one with a NUL prove nothing and cannot be made', async (context) => {
+test('AUTH-06 a password that is empty or contains NUL can be neither used nor hashed', async (context) => {
   const { auth } = await opened(context);
   assert.equal(await kindOf(auth, basic('ada', '')), 'rejected');
   assert.equal(await kindOf(auth, basic('ada', `${password}\0x`)), 'rejected');
@@ -166,7 +166,7 @@ test('BF-08 during a pause only the connection that proved the password recogniz
   assert.equal(auth.remembered(header, '192.0.2.1', own)?.principal.name, 'ada');
 });
 
-test('BF-08 a burst of guesses gets five verdicts, even if the right one is cached or pending', async (context) => {
+test('BF-08 only five guesses of a burst are checked, even if the right one is cached or pending', async (context) => {
   const { auth } = await opened(context);
   const header = basic('ada', password);
   for (const address of ['192.0.2.1', '192.0.2.2']) {
@@ -227,7 +227,7 @@ test('AUTH-10 a file that is refused leaves the users of the last good one', asy
   assert.equal(await kindOf(auth, basic('ada', password)), 'proved');
 });
 
-test('a reload says which users came, went and changed', async (context) => {
+test('a reload reports added, removed and changed users', async (context) => {
   const { auth, write } = await opened(context, fileOf(root, ada, { ...ada, username: 'same' }));
   write(
     fileOf(
@@ -246,7 +246,7 @@ test('a reload says which users came, went and changed', async (context) => {
   });
 });
 
-test('a password changed while it is being proved proves nothing', async (context) => {
+test('a password that is changed during its verification is rejected', async (context) => {
   const { auth, write } = await opened(context);
   const decision = prove(auth, basic('ada', password));
   // Lets the comparison start.
@@ -267,7 +267,7 @@ test('BF-06 BF-07 an unknown user, and one without a password, take a known user
   const bot = { username: 'bot', password: null, perms: ['query'] };
   const { auth } = await opened(context, fileOf(root, ada, bot));
   const took = async (user: string, count: number): Promise<number> => {
-    // Processor time, not the clock's: what others do on this machine is not in it.
+    // CPU time, which other load on the machine does not affect.
     const started = process.cpuUsage();
     const address = `192.0.2.${count + 10}`;
     assert.equal(await kindOf(auth, basic(user, `wrong ${count}`), address), 'rejected');
@@ -281,12 +281,12 @@ test('BF-06 BF-07 an unknown user, and one without a password, take a known user
   const ratios = (): readonly number[] =>
     [unknown, without].map((times) => Math.min(...times) / Math.min(...known));
   const isAlike = (ratio: number): boolean => ratio > 0.6 && ratio < 1.7;
-  // A processor that others slow down, but for a moment, needs more of them to show its cheapest.
+  // A busy machine needs more samples to reach the minimum.
   for (let count = 1; count <= 9 || (count <= 100 && !ratios().every(isAlike)); count++) {
     known.push(await took('ada', count));
     unknown.push(await took('nobody', count));
     without.push(await took('bot', count));
   }
-  // Of the cheapest; without the stand-in hash it is near zero.
+  // Compares the minimums. Without the dummy hash the ratio is near zero.
   for (const ratio of ratios()) assert.ok(isAlike(ratio), `ratio ${ratio}`);
 });

@@ -1,4 +1,4 @@
-// The strict JSON parser: the same values as JSON.parse, and less that passes.
+// The strict JSON parser yields the same values as JSON.parse but accepts less.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
@@ -25,7 +25,7 @@ const faultOf = (text: string, depth = depthMax): string => {
   return parsed.kind === 'fault' ? `${parsed.line}: ${parsed.reason}` : '';
 };
 
-test('what JSON.stringify writes comes back as JSON.parse has it', () => {
+test('valid JSON yields the same values as JSON.parse', () => {
   fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 5 }), fc.constantFrom(undefined, 2), (value, space) => {
       const text = JSON.stringify(value, undefined, space);

@@ -1,4 +1,4 @@
-// What a backup that failed is called on its way to the node.
+// The error codes of failed backups.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -6,7 +6,7 @@ import Database from 'better-sqlite3';
 import { failureOf } from '#ipc/job.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 
-test('a copy that SQLite has no room for is a full disk, as a file of our own is', (t) => {
+test('running out of space is disk_full, whether SQLite or a file write reports it', (t) => {
   const database = new Database(join(temporaryDirectory(t), 'full.sqlite'));
   t.after(() => database.close());
   database.exec('CREATE TABLE t(a); PRAGMA max_page_count = 2');

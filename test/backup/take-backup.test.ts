@@ -1,5 +1,4 @@
-// Scheduled backups end to end but for the clock: of a real database, into real stores. What is
-// described is whole and verified; what is not is nothing.
+// Scheduled backups of a real database into real stores, with a simulated clock.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -81,7 +80,7 @@ const stored = (end: BackupResult): Extract<BackupResult, { kind: 'stored' }> =>
   return end;
 };
 
-/** Of what users stored; replicas compare the statistics of ANALYZE as well. */
+/** The hash of user data only. Replicas also compare ANALYZE statistics. */
 const contentHashOf = (directory: string): string => {
   const { database } = currentDatabaseFiles(directory, systemFiles);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs: 0 });
@@ -99,7 +98,7 @@ const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
   return true;
 };
 
-test('a backup holds the state that its description names; an unchanged state is not stored again', async (t) => {
+test('a backup matches its manifest, and unchanged data is not stored again', async (t) => {
   const { directory, writer, take, pass } = database(t);
   const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);
@@ -151,7 +150,7 @@ test('a backup holds the state that its description names; an unchanged state is
   );
 });
 
-test('only so many and so young backups stay, never none, and nothing of another cluster goes', async (t) => {
+test('retention by count and age keeps the newest backup and those of other clusters', async (t) => {
   const { writer, take, pass } = database(t);
   const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);
@@ -191,7 +190,7 @@ test('only so many and so young backups stay, never none, and nothing of another
   assert.deepEqual(half, [unfinished]);
 });
 
-test('a backup that the store damages is never described, and goes away', async (t) => {
+test('a backup corrupted by the store gets no manifest and is removed', async (t) => {
   const { take } = database(t);
   const place = temporaryDirectory(t);
   const plain = openDirectoryStore(place, systemFiles);
@@ -208,7 +207,7 @@ test('a backup that the store damages is never described, and goes away', async 
   assert.deepEqual(readdirSync(place), []);
 });
 
-test('what is fetched is refused: damaged, cut off, too long, another content, no database', async (t) => {
+test('a corrupt, truncated, oversized, mismatching or non-database backup is refused', async (t) => {
   const { take, directory } = database(t);
   const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);
@@ -242,7 +241,7 @@ test('what is fetched is refused: damaged, cut off, too long, another content, n
   }
 });
 
-test('to a store that speaks S3: signed, verified, and a failure leaves nothing behind', async (t) => {
+test('an S3 backup is signed and verified, and a failure leaves no objects', async (t) => {
   const { take, writer, directory, pass } = database(t);
   const server = await S3Server.start(t);
   writeFileSync(join(directory, 'ca.pem'), server.ca);
@@ -270,7 +269,7 @@ test('to a store that speaks S3: signed, verified, and a failure leaves nothing 
   assert.equal(completeBackups(await store.list()).length, 2);
 });
 
-test('a description that is not one is refused', async (t) => {
+test('a malformed manifest is refused', async (t) => {
   const { take } = database(t);
   const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);

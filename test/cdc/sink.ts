@@ -1,37 +1,36 @@
-// A receiver of changes: HTTPS on loopback, remembers what it is sent, answers what a test wants.
+// A webhook receiver on loopback HTTPS that records requests and sends scripted responses.
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { createServer } from 'node:https';
 import type { TestContext } from 'node:test';
 import { testCertificate } from '#test/http/test-api-server.ts';
 
-/** A message of a request: the changes of one entry. */
+/** The changes of one log entry. */
 export interface SinkMessage {
   readonly index: number;
   readonly commit_timestamp?: number;
   readonly events: readonly Readonly<Record<string, unknown>>[];
 }
 
-/** A request as it came. */
 export interface SinkRequest {
   readonly headers: IncomingHttpHeaders;
   readonly body: string;
   readonly payload: readonly SinkMessage[];
 }
 
-/** What it answers. */
+/** A scripted response. */
 export interface SinkAnswer {
   readonly status: number;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
-  /** It never answers. */
+  /** Never respond. */
   readonly silent?: true;
 }
 
 /** An open receiver. */
 export interface Sink {
   readonly url: string;
-  /** PEM of who signed its certificate. */
+  /** The CA certificate, in PEM. */
   readonly ca: string;
   /** All requests, and those that were answered with 2xx. */
   readonly requests: SinkRequest[];
@@ -39,7 +38,7 @@ export interface Sink {
   response: () => SinkAnswer;
 }
 
-/** Opens one that is closed when the test ends. */
+/** Starts a receiver that is closed when the test ends. */
 export const openSink = async (context: TestContext): Promise<Sink> => {
   const { cert, key, ca } = testCertificate();
   const requests: SinkRequest[] = [];
@@ -60,7 +59,7 @@ export const openSink = async (context: TestContext): Promise<Sink> => {
       outgoing.end(response.body);
     });
   });
-  // One that ends an idle connection while a request comes would cost that request an attempt.
+  // Closing an idle connection could race with a request and cause an extra retry.
   server.keepAliveTimeout = 0;
   await new Promise<void>((resolve) => {
     server.listen(0, '127.0.0.1', resolve);

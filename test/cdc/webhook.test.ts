@@ -1,5 +1,4 @@
-// Posting captured changes to a real receiver over TLS: the form of a request, its signature, what
-// counts as taken, and what happens until it is.
+// The webhook against a real TLS receiver: request format, signatures and retries.
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -119,7 +118,7 @@ test('a request has the form of rqlite, and its signature and token are right', 
   await until(() => states.at(-1)?.highWater === 2);
 });
 
-test('what is not answered with 2xx in time is sent again, unchanged and in order, until it is', async (t) => {
+test('a request is retried unchanged and in order until it gets a timely 2xx', async (t) => {
   const sink = await openSink(t);
   const refusals = [
     { status: 500 },
@@ -131,19 +130,19 @@ test('what is not answered with 2xx in time is sent again, unchanged and in orde
   sink.response = () => refusals[at++] ?? { status: 202 };
   const { execute, states } = run(t, sink, { 'cdc.transmitTimeoutMs': '5000' });
   execute('CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)', 'INSERT INTO t VALUES (2)');
-  // The receiver has taken it before the sender hears so.
+  // The receiver records the request before the sender sees the response.
   await until(() => states.at(-1)?.highWater === 3);
   assert.deepEqual([...new Set(indexes(sink))], [2, 3]);
   const { failures = 0, problem } = states.at(-1) ?? {};
   assert.ok(failures >= refusals.length);
-  // What is taken and not heard in time comes again.
+  // A request whose response was late is delivered again.
   assert.ok(sink.taken.length === 1 || failures > refusals.length);
   assert.ok(sink.requests.length > refusals.length);
   assert.equal(new Set(sink.requests.map(({ body }) => body)).size, 1, 'the same body each time');
   assert.equal(problem, '');
 });
 
-test('a batch has no more entries than it may, only tables that match, and no values if so set', async (t) => {
+test('batches honour maxBatchSize, tableFilter and rowIdsOnly', async (t) => {
   const sink = await openSink(t);
   sink.response = () => ({ status: 503 });
   const { execute } = run(t, sink, {
@@ -168,7 +167,7 @@ test('a batch has no more entries than it may, only tables that match, and no va
   );
 });
 
-test('a receiver whose certificate has another name than it should is sent nothing', async (t) => {
+test('nothing is sent to a receiver whose certificate has the wrong name', async (t) => {
   const sink = await openSink(t);
   const { execute, states } = run(t, sink, { 'cdc.tls.serverName': 'elsewhere.example' });
   execute('CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)');

@@ -131,7 +131,7 @@ test('a missing auth file is created only when adding an administrator', async (
   assert.equal(authFileFrom(text(), strict).size, 1);
 });
 
-test('changing the administrator\'s password warns that admin.password is outdated', async (context) => {
+test("changing the administrator's password warns that admin.password is outdated", async (context) => {
   const admin = { ...root, username: 'admin' };
   const { directory, user } = opened(context, [admin]);
   assert.doesNotMatch((await user('passwd admin --generate')).stderr, /old one/);
@@ -246,7 +246,10 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
   assert.doesNotMatch(text(), /statement_deadline_ms/);
   assert.equal((await user('rules app --deadline 2h')).code, 2);
   const before = text();
-  assert.match((await user('rules app --allow-from 10.0.0.1/8')).stderr, /bits set after its prefix/);
+  assert.match(
+    (await user('rules app --allow-from 10.0.0.1/8')).stderr,
+    /bits set after its prefix/,
+  );
   assert.match(
     (await user('rules root --read orders')).stderr,
     /cannot bind a user who holds "all"/,
@@ -284,7 +287,7 @@ test('a token is shown once, kept as a digest, listed by its id and revoked alon
   }
 });
 
-test('importing rqlite\'s auth file hashes the passwords and gives a valid file', async (context) => {
+test("importing rqlite's auth file hashes the passwords and gives a valid file", async (context) => {
   const { directory, user, text, userOf } = opened(context);
   const source = join(directory, 'rqlite.json');
   const rqlite = (users: readonly object[]): void =>

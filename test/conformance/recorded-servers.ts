@@ -1,6 +1,5 @@
-// Real nodes in the shapes that recorded answers came from (configurations.json): one node, three,
-// three with users, a leader with a read replica, and one that waits for the others. The first node
-// leads at the start, as it did there.
+// Starts real nodes in the configurations of the recordings (configurations.json). As there, the
+// first node is the initial leader.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
@@ -10,11 +9,10 @@ import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { type Answer, type AskOptions, askNode } from '#test/e2e/support/request.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
-/** Nodes that run. */
 export interface RecordedServer {
   readonly nodes: number;
   readonly portOf: (at: number) => number;
-  /** As the administrator unless said otherwise; an undefined user sends no credentials. */
+  /** Sends as the administrator by default. An undefined user sends no credentials. */
   readonly ask: (at: number, path: string, options: AskOptions) => Promise<Answer>;
   /** Hands the leadership to a node, if another has it. */
   readonly letLead: (at: number) => Promise<void>;
@@ -33,7 +31,7 @@ const configurations = JSON.parse(
   readFileSync(join(import.meta.dirname, 'configurations.json'), 'utf8'),
 ) as Readonly<Record<string, { readonly authFile?: readonly RecordedUser[] }>>;
 
-/** The recorded users of a configuration; undefined where nobody needed credentials. */
+/** The recorded users of a configuration; undefined if it had no authentication. */
 export const usersOf = (configuration: string): readonly RecordedUser[] | undefined =>
   configurations[configuration]?.authFile;
 
@@ -58,7 +56,7 @@ const startCluster = async (
   nodes: number,
   users: readonly RecordedUser[] | undefined,
 ): Promise<RecordedServer> => {
-  // Who leads is a part of what was recorded.
+  // The recordings depend on which node leads.
   const cluster = nodes === 3 ? await Cluster.startSteady() : await Cluster.start(nodes);
   if (users !== undefined) await addUsers(cluster, users);
   const ask: Ask = (at, path, options) => cluster.ask(at, path, options);
@@ -72,7 +70,7 @@ const startCluster = async (
   };
 };
 
-/** Seen by that node alone: another one may have been removed. */
+/** Checks only that node, because others may have been removed. */
 const letLead = async (ask: Ask, wanted: number): Promise<void> => {
   await eventually(`node ${wanted} leads`, async () => {
     const { json } = await ask(wanted, '/status?key=store.leader.node_id', {});
@@ -129,7 +127,7 @@ const startWithReplica = async (): Promise<RecordedServer> => {
   return formedServer(cluster, 2);
 };
 
-/** A member of three whose others do not run. */
+/** One member of three, with the other two stopped. */
 const startAlone = async (): Promise<RecordedServer> => {
   const cluster = await Cluster.start(3);
   const { config } = cluster.file.nodes[0] ?? { config: '' };
@@ -139,10 +137,10 @@ const startAlone = async (): Promise<RecordedServer> => {
   const agent = new Agent({ ca, keepAlive: true });
   const user = { name: 'admin', password: cluster.password };
   await eventually('the node serves', async () => {
-    const answer = await askNode(agent, cluster.portBase, '/readyz?noleader', { user }).catch(
+    const response = await askNode(agent, cluster.portBase, '/readyz?noleader', { user }).catch(
       () => undefined,
     );
-    return answer?.status === 200;
+    return response?.status === 200;
   });
   return {
     nodes: 1,

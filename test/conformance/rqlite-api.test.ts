@@ -1,6 +1,6 @@
-// Answers that a real rqlite gave, request by request, against this API server over real SQLite.
-// Bodies are compared as text: order of keys, digits, escapes. What differs must be in
-// expected-differences.json with its reason; what is there must differ.
+// Replays requests recorded from rqlite against the API server over real SQLite. Bodies are
+// compared as text, including key order, digits and escapes. The differences must be exactly those
+// listed in expected-differences.json.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,7 +27,7 @@ interface Step {
   /** Bodies of this step are not compared as text; here they are not compared at all. */
   readonly compare?: string;
   readonly volatile?: VolatileRules;
-  /** The answer may take so long to become the recorded one. */
+  /** How long to retry until the response matches. */
   readonly eventuallyMs?: number;
   readonly response: {
     readonly status: number;
@@ -49,14 +49,14 @@ interface Difference {
   readonly actual: string | number | null;
 }
 
-/** A difference that is meant; a key that is absent fits everything. */
+/** An intended difference. An absent key matches anything. */
 interface Meant extends Partial<Difference> {
   readonly scenario: string;
   readonly step?: number;
   readonly actualPattern?: string;
   /** What the request must fit: its method, a space, path and query. */
   readonly requestPattern?: string;
-  /** It rests on a random value, and is there in some runs only. */
+  /** Depends on a random value, so it occurs only in some runs. */
   readonly byChance?: true;
   readonly reason: string;
 }
@@ -118,7 +118,7 @@ const authFileOf = (users: readonly RecordedUser[]): string =>
     ),
   );
 
-/** Where no users were recorded: a hash to compare was half of what such a scenario cost. */
+/** For scenarios without users. Avoids bcrypt, which would double their cost. */
 const withoutHashes = {
   plaintextPasswords: true,
   authFile: JSON.stringify([{ username: 'admin', password: testPassword, perms: ['all'] }]),
@@ -141,7 +141,7 @@ const openApiServer = (
   });
 };
 
-/** As a cluster of one node says these things. */
+/** The view of a single-node cluster. */
 const actAsSingleNode = (backend: LocalBackend): void => {
   const alone = { name: '1', apiUrl: `https://${advertised}`, peerAddress: '127.0.0.1:4002' };
   backend.cluster = [
@@ -164,7 +164,7 @@ const actAsSingleNode = (backend: LocalBackend): void => {
   };
 };
 
-/** Credentials as recorded; where there were none because none were needed, the administrator's. */
+/** The recorded credentials, or the administrator's if the recording had no authentication. */
 const credentials = (
   { configuration }: Scenario,
   { request }: Step,
@@ -176,10 +176,7 @@ const credentials = (
   return { user: request.user, password: request.password ?? known ?? '' };
 };
 
-/**
- * Who waited a second or two for a queued write waits a minute here: a pause of this process is no
- * queue that is stuck.
- */
+/** Extends short waits for queued writes to a minute, so that a slow machine does not fail them. */
 const pathOf = ({ path }: Step['request']): string =>
   path.replace(/(?<=\?queue&wait&timeout=)\d+m?s/, '60s');
 
@@ -192,23 +189,23 @@ const send = (apiServer: TestApiServer, scenario: Scenario, step: Step): Promise
   return apiServer.send(request.method, path, body === undefined ? sent : { ...sent, body });
 };
 
-const headerOf = (answer: Answer, name: string): string | null => {
-  const value = answer.headers[name];
+const headerOf = (response: Answer, name: string): string | null => {
+  const value = response.headers[name];
   if (value === undefined) return null;
   if (name === 'x-rqlite-version') return '$string';
   return String(value).replace(advertised, '{{leader.address}}');
 };
 
-const differencesOf = (step: Step, answer: Answer): readonly Difference[] => {
+const differencesOf = (step: Step, response: Answer): readonly Difference[] => {
   const found: Difference[] = [];
   const compare = (what: string, recorded: Difference['recorded'], actual: typeof recorded) => {
     if (recorded !== actual) found.push({ what, recorded, actual });
   };
-  compare('status', step.response.status, answer.status);
+  compare('status', step.response.status, response.status);
   for (const name of comparedHeaders) {
-    compare(`header:${name}`, step.response.headers[name] ?? null, headerOf(answer, name));
+    compare(`header:${name}`, step.response.headers[name] ?? null, headerOf(response, name));
   }
-  const actual = withoutVolatile(answer.text, step.volatile ?? {}).replaceAll(
+  const actual = withoutVolatile(response.text, step.volatile ?? {}).replaceAll(
     `"https://${advertised}"`,
     '"{{leader}}"',
   );
@@ -216,7 +213,7 @@ const differencesOf = (step: Step, answer: Answer): readonly Difference[] => {
   return found;
 };
 
-/** Sends a step, and again while it may still become what was recorded. */
+/** Sends a step, retrying until it matches or its time is up. */
 const differencesIn = async (
   apiServer: TestApiServer,
   scenario: Scenario,
@@ -224,7 +221,7 @@ const differencesIn = async (
 ): Promise<readonly Difference[]> => {
   const until = performance.now() + (step.eventuallyMs ?? 0);
   for (;;) {
-    // The last time it is asked when the time is over: a pause of this process is no answer.
+    // Always try once after the deadline, in case this process was paused.
     const isLast = performance.now() >= until;
     const found = differencesOf(step, await send(apiServer, scenario, step));
     if (!found.some(({ what }) => what === 'body') || isLast) return found;
@@ -269,7 +266,7 @@ for (const scenario of scenarios) {
   });
 }
 
-test('every expected difference is there, and has a reason', () => {
+test('every expected difference occurs and has a reason', () => {
   const idle = meant.filter((rule) => !used.has(rule) && rule.byChance !== true);
   assert.deepEqual(idle, []);
   assert.ok(meant.every(({ reason }) => reason.length > 10));

@@ -1,6 +1,6 @@
-// Answers that real rqlite nodes gave, against real nodes: what followers forward, where they
-// redirect to, how leadership is handed over, what a node without a leader says, users across
-// nodes, a read replica. Status, place and body count.
+// Replays requests recorded from rqlite clusters against real nodes: forwarding, redirects,
+// leadership transfer, a missing leader, users and read replicas. Status, Location and body are
+// compared.
 
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -42,7 +42,7 @@ interface Scenario {
   readonly steps: readonly Step[];
 }
 
-/** Status, place and body. */
+/** Status, Location and body. */
 type Seen = readonly [number, string | null, string];
 
 interface Difference {
@@ -52,7 +52,7 @@ interface Difference {
   readonly actual: Seen;
 }
 
-/** A difference that is meant: of one step, or (without a step) of all requests that fit. */
+/** An intended difference, for one step or for all matching requests. */
 interface Meant {
   readonly scenario: string;
   readonly step?: number;
@@ -92,7 +92,7 @@ const addressOf = (server: RecordedServer, at: number): string => `127.0.0.1:${s
 
 type Roles = Readonly<Record<Role, number>>;
 
-/** A recorded request with the names and addresses of here. */
+/** Substitutes this cluster's names and addresses into a recorded request. */
 const filled = (text: string, roles: Roles, server: RecordedServer): string => {
   let result = text.replaceAll(/"id":"([123])"/g, '"id":"n$1"');
   for (const [role, at] of Object.entries(roles)) {
@@ -102,7 +102,7 @@ const filled = (text: string, roles: Roles, server: RecordedServer): string => {
   return result;
 };
 
-/** An answer with the names and addresses of there. */
+/** Substitutes the recorded names and addresses into a response. */
 const shown = (text: string, roles: Roles, server: RecordedServer): string => {
   let result = text
     .replaceAll(/"requestId":"[^"]+"/g, '"requestId":"$id"')
@@ -156,11 +156,11 @@ const send = (
 const same = (one: unknown, other: unknown): boolean =>
   JSON.stringify(one) === JSON.stringify(other);
 
-/** Nothing was done, but would be a moment later: a link or a process of a busy node is late. */
+/** A transient refusal from a busy node, with nothing applied. */
 const isOnlyLate = ({ status, text }: Answer): boolean =>
   (status === 429 || status >= 503) && !/"applied":"(?:yes|unknown)"/.test(text);
 
-/** Sends a step, and again while it may still become what was recorded. */
+/** Sends a step, retrying until it matches or its time is up. */
 const differenceIn = async (
   server: RecordedServer,
   scenario: Scenario,
@@ -177,20 +177,20 @@ const differenceIn = async (
   ];
   const since = performance.now();
   for (;;) {
-    const answer = await send(server, scenario, step, roles);
-    const location = locationOf(answer);
+    const response = await send(server, scenario, step, roles);
+    const location = locationOf(response);
     const actual: Seen = [
-      answer.status,
+      response.status,
       location === null ? null : shown(location, roles, server),
-      bodyOf(step, shown(answer.text, roles, server)),
+      bodyOf(step, shown(response.text, roles, server)),
     ];
     if (same(actual, recorded)) return undefined;
     const place = { step: at + 1, request: `${request.method} ${request.path}` };
     const difference: Difference = { ...place, recorded, actual };
-    // Ten times as long as it took there, unless another answer is what is meant here.
+    // Allow ten times the recorded time, unless a difference is expected.
     const isMeant = meant.some((rule) => fits(rule, scenario.name, difference));
     const toWaitMs = (step.eventuallyMs ?? 0) * (isMeant ? 1 : 10);
-    const isLate = !isMeant && isOnlyLate(answer);
+    const isLate = !isMeant && isOnlyLate(response);
     if (performance.now() - since >= (isLate ? patienceMs : toWaitMs)) return difference;
     await setTimeout(100);
   }
@@ -209,7 +209,7 @@ const fits = (rule: Meant, scenario: string, difference: Difference): boolean =>
   return status === actual[0] && new RegExp(pattern, 'su').test(actual[2]);
 };
 
-/** The same; when another node was elected meanwhile, it gives the leadership back before. */
+/** Also restores the recorded leader if an election has changed it. */
 const differenceUnderLeader: typeof differenceIn = async (server, scenario, at, roles) => {
   const difference = await differenceIn(server, scenario, at, roles);
   const isMeant = meant.some((rule) => difference && fits(rule, scenario.name, difference));
@@ -222,7 +222,7 @@ const differenceUnderLeader: typeof differenceIn = async (server, scenario, at, 
   return differenceIn(server, scenario, at, roles);
 };
 
-/** One after the other; where nothing can change, at once: each waits for a leader. */
+/** Runs steps in sequence, or concurrently if each only waits for a missing leader. */
 const replay = async (
   server: RecordedServer,
   scenario: Scenario,
@@ -238,7 +238,7 @@ const replay = async (
     const difference = await differenceUnderLeader(server, scenario, at, roles);
     if (difference !== undefined) found.push(difference);
     if (scenario.steps[at]?.changesLeader) roles = await rolesOf(server);
-    // Who is asked to remove a member takes over the leadership: it is given back.
+    // The node that removes a member takes over leadership, so transfer it back.
     if (scenario.steps[at]?.request.method === 'DELETE') await server.letLead(roles.leader);
   }
   return found;

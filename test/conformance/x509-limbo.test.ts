@@ -1,6 +1,6 @@
-// Certificate paths of x509-limbo in real handshakes: shown to the peer port, to the API's port and
-// to the peer dialler. None of them names a node or a user of ours, so none is ever accepted; the
-// written list holds those that must fail and that nothing but the name refuses.
+// Presents the certificate paths of x509-limbo in real handshakes to the peer port, the API and the
+// dialler. None names a node or user, so none may be accepted. expected.json lists the invalid
+// paths that only the name check rejects.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { createServer as createHttps } from 'node:https';
@@ -38,7 +38,7 @@ const expected = JSON.parse(readFileSync(join(directory, 'expected.json'), 'utf8
 };
 const cases = testcases.filter((one) => typeof one.peer_certificate_key === 'string');
 
-/** What stops a case before anybody asks for its name, or `name`. */
+/** The check that rejects a case, or `name` if only the name check does. */
 type Stop = 'not shown' | 'chain' | 'certificate' | 'name' | 'nothing';
 
 const nameReasons = new Set(['not_one_uri', 'uri_malformed', 'other_cluster', 'other_kind']);
@@ -55,7 +55,7 @@ const stopOf = (reason: string): Stop => {
   return certificateReasons.has(reason) ? 'certificate' : 'chain';
 };
 
-/** As an attacker shows it: no rule of this side may keep a weak key back. */
+/** Disables local restrictions, so that weak keys are presented as an attacker would. */
 const certificatesOf = (one: LimboCase): ConnectionOptions => ({
   cert: [one.peer_certificate, ...one.untrusted_intermediates].join('\n'),
   key: one.peer_certificate_key ?? '',
@@ -165,7 +165,7 @@ for (const [where, show] of [
   ['the API', atApi],
   ['the peer dialler', atDialler],
 ] as const) {
-  test(`TLS-16 TLS-20 TLS-21 TLS-24 x509-limbo at ${where}: nothing is accepted, and what must fail fails before its name is asked, but for the list`, async (t) => {
+  test(`TLS-16 TLS-20 TLS-21 TLS-24 x509-limbo at ${where}: no case is accepted, and unlisted invalid paths fail before the name check`, async (t) => {
     const stops = new Map<Stop, number>();
     const forName: string[] = [];
     for (const one of cases) {
@@ -186,6 +186,6 @@ for (const [where, show] of [
 
 const seen = new Set<string>();
 
-test('every case on the written list is still refused for its name only somewhere', () => {
+test('every listed case is still rejected only by name on some endpoint', () => {
   assert.deepEqual([...seen].sort(), Object.keys(expected.refusedForNameOnly).sort());
 });

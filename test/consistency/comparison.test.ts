@@ -1,11 +1,11 @@
-// Who is wrong when replicas differ: every case of the policy, as groups of nodes that agree.
+// Deciding by majority which replicas have diverged.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { HashedPart } from '#consistency/calls.ts';
 import { type ComparisonResult, compareReplicas } from '#consistency/comparison.ts';
 import { reportOf } from '#consistency/content-check.ts';
 
-/** Nodes by what they hold; `?`: not known. Upper case votes, lower case learns; A leads. */
+/** Nodes by their content, `?` if unknown. Upper case are voters, lower case learners; A leads. */
 const judged = (holds: Readonly<Record<string, string>>): ComparisonResult => {
   const names = Object.keys(holds);
   return compareReplicas({
@@ -62,12 +62,12 @@ const cases: readonly (readonly [string, Readonly<Record<string, string>>, Compa
 ];
 
 for (const [name, holds, expected] of cases) {
-  test(`when ${name} the verdict is ${expected.kind}`, () => {
+  test(`when ${name} the result is ${expected.kind}`, () => {
     assert.deepEqual(judged(holds), expected);
   });
 }
 
-test('a report names tables that differ, are missing or are more; another entry is not compared', () => {
+test('a report lists changed, missing and extra tables, and ignores hashes at other indexes', () => {
   const content = (digest: string, tables: Readonly<Record<string, string>>, index = 9) => ({
     reason: '',
     content: {
@@ -100,7 +100,7 @@ test('a report names tables that differ, are missing or are more; another entry 
   );
 });
 
-test('who cannot read its own pages differs from those who can; where nobody can, nobody does', () => {
+test('a damaged replica differs from readable ones, but not from other damaged ones', () => {
   const content = {
     appliedIndex: 9,
     appliedTerm: 1,

@@ -1,4 +1,4 @@
-// A data directory that was put back from an older copy: who says so, and until when.
+// The alarm for a data directory that was restored from an older copy.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { LostHistory, type LostHistoryOptions } from '#consistency/lost-history.ts';
@@ -27,7 +27,7 @@ const lostBy = (name: string) => ({
   lastIndex: logIndex(4),
 });
 
-test('a node whose directory forgot what it acknowledged serves no more until it has it again', () => {
+test('a node that lost acknowledged entries stops serving until it has them again', () => {
   const { history, raft, reported } = nodeWith('follower', 4);
   assert.equal(history.heard(lostBy('n1')), true);
   history.tick();
@@ -39,7 +39,7 @@ test('a node whose directory forgot what it acknowledged serves no more until it
   assert.deepEqual(reported(), []);
 });
 
-test('a node that was elected all the same serves: what it has is what all go on from', () => {
+test('such a node serves if it is elected, since its history becomes authoritative', () => {
   const { history, raft, reported } = nodeWith('follower', 4);
   history.heard(lostBy('n1'));
   raft.softState.role = 'leader';
@@ -48,18 +48,21 @@ test('a node that was elected all the same serves: what it has is what all go on
   assert.deepEqual(reported(), []);
 });
 
-test('its leader names it, and serves on, until it is removed', () => {
+test('the leader reports such a follower until it is removed, and keeps serving', () => {
   const { history, members, reported } = nodeWith('leader', 9);
   history.heard(lostBy('n3'));
   history.tick();
   assert.equal(history.isHere, false);
-  assert.match(reported()[0] ?? '', /^n3 acknowledged entries up to 9 .* replication to it has stopped/);
+  assert.match(
+    reported()[0] ?? '',
+    /^n3 acknowledged entries up to 9 .* replication to it has stopped/,
+  );
   members.pop();
   history.tick();
   assert.deepEqual(reported(), []);
 });
 
-test('a node whose committed entries are contradicted by the leader serves no more', () => {
+test('a node whose committed entries conflict with the leader stops serving', () => {
   const { history, raft, reported } = nodeWith('follower', 9);
   const node = nodeId('n2');
   for (const index of [5, 6]) {
@@ -73,13 +76,13 @@ test('a node whose committed entries are contradicted by the leader serves no mo
   assert.equal(history.isHere, false);
 });
 
-test('what else the core sees is told by others', () => {
+test('other Raft alarms are not handled', () => {
   const { history } = nodeWith('leader', 9);
   const alarm = { kind: 'malformed-message', node: nodeId('n2'), reason: 'x' } as const;
   assert.equal(history.heard(alarm), false);
 });
 
-test('a contradiction is remembered behind a restart, until this node leads', () => {
+test('a conflict is remembered across restarts until the node becomes leader', () => {
   const memory = { missingIndex: 0 };
   const alarm = {
     kind: 'committed-entry-contradicted',

@@ -1,4 +1,4 @@
-// Outcome chains of two nodes that are not at the same entry, and what is told of them.
+// Comparing outcome chains at different indexes, and encoding their notes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { endMarksMax, noteMarksMax, strideMarksMax } from '#consistency/limits.ts';
@@ -20,7 +20,7 @@ test('two nodes are compared at the last index that both know', () => {
     index: 512,
   });
   assert.deepEqual(leader.compare(marksOf([256, 1], [512, 7])), { kind: 'different', index: 512 });
-  // What was different once and is the same later was a snapshot in between.
+  // Chains that match again after differing mean that a snapshot was installed.
   assert.deepEqual(leader.compare(marksOf([256, 9], [600, 4])), { kind: 'same', index: 600 });
   assert.deepEqual(leader.compare(marksOf([255, 1], [601, 4])), { kind: 'unknown' });
   assert.deepEqual(leader.compare(new OutcomeMarks()), { kind: 'unknown' });
@@ -38,7 +38,7 @@ test('a lag of thousands of entries is bridged by every 256th, and memory stays 
   assert.equal(leader.reported.length, noteMarksMax);
 });
 
-test('a database that went back forgets what lies behind it, and a mark replaces its like', () => {
+test('marks after a lowered applied index are dropped, and a mark replaces one at its index', () => {
   const marks = marksOf([256, 1], [300, 2], [512, 3]);
   marks.forgetAfter(300);
   assert.equal(marks.last?.index, 300);
@@ -49,7 +49,7 @@ test('a database that went back forgets what lies behind it, and a mark replaces
   assert.equal(marks.last, undefined);
 });
 
-test('a note is read as it was written; another version, a short chain or noise is no note', () => {
+test('a note round-trips; another version, a short chain or garbage is rejected', () => {
   const note = {
     appliedIndex: 700,
     marks: [

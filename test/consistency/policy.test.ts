@@ -1,11 +1,11 @@
-// What a leader does whose data is not right, and to whom it gives its leadership.
+// How a diverged or damaged leader steps down.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ticksUntilLeaderStops } from '#consistency/limits.ts';
 import { Policy, type PolicyOptions } from '#consistency/policy.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
 
-/** The policy of leader n1, of voters n2 to n4 with logs that grow by name, and what it does. */
+/** The policy of leader n1. The logs of voters n2 to n4 are successively longer. */
 const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {}) => {
   const done: string[] = [];
   const followers = ['n2', 'n3', 'n4'].map((name, at) => ({
@@ -36,20 +36,20 @@ const transferTarget = (heirs: readonly string[], how = {}): string | undefined 
   return done[0];
 };
 
-test('the leadership goes to the longest log of those who may have it', () => {
+test('leadership goes to the candidate with the longest log', () => {
   assert.equal(transferTarget(['n2', 'n3', 'n4']), 'n4');
   assert.equal(transferTarget(['n1', 'n2', 'n3']), 'n3');
   assert.equal(transferTarget(['n1']), undefined);
 });
 
-test('who is quarantined, not there or stands still behind its log is passed over', () => {
+test('quarantined, unreachable and stalled candidates are skipped', () => {
   for (const reason of ['stalled', 'quarantined', 'down']) {
     assert.equal(transferTarget(['n3', 'n4'], { [reason]: 'n4' }), 'n3', reason);
     assert.equal(transferTarget(['n4'], { [reason]: 'n4' }), undefined, reason);
   }
 });
 
-test('a leader that differs hands over first, and stops serving when it leads no more', () => {
+test('a diverged leader transfers leadership before it enters quarantine', () => {
   const { policy, done } = leader();
   policy.act('content', { kind: 'leader-differs', nodes: ['n2', 'n3'] }, 7);
   policy.tick({ kind: 'agree' }, 7);
@@ -58,7 +58,7 @@ test('a leader that differs hands over first, and stops serving when it leads no
   assert.deepEqual(done.slice(2), ['quarantine']);
 });
 
-test('one that finds no heir stops serving all the same', () => {
+test('a diverged leader without a successor still enters quarantine', () => {
   const { policy, done } = leader({ down: 'n2' });
   policy.act('content', { kind: 'leader-differs', nodes: ['n2'] }, 7);
   for (let ticks = 1; ticks < ticksUntilLeaderStops; ticks++) policy.tick({ kind: 'agree' }, 7);
@@ -67,7 +67,7 @@ test('one that finds no heir stops serving all the same', () => {
   assert.deepEqual(done, ['content_differs', 'quarantine']);
 });
 
-test('without a majority there is an alarm, and nobody stops', () => {
+test('without a majority there is an alarm but no quarantine', () => {
   const { policy, done } = leader();
   policy.act('content', { kind: 'no-majority', nodes: ['n2', 'n3'] }, 7);
   for (let ticks = 0; ticks <= ticksUntilLeaderStops; ticks++) policy.tick({ kind: 'agree' }, 7);
@@ -75,7 +75,7 @@ test('without a majority there is an alarm, and nobody stops', () => {
   assert.deepEqual(done, ['content_differs']);
 });
 
-test('a leader whose database is damaged gives way once, and only to one who can take over', () => {
+test('a damaged leader steps down once, and only if another voter can lead', () => {
   const givesWay = (how: Parameters<typeof leader>[0]): readonly string[] => {
     const { policy, done } = leader(how);
     policy.stepDownIfPossible(['n1', 'n2', 'n3'], 'n2', 7);

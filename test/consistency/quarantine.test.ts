@@ -1,4 +1,4 @@
-// The mark of a database that differs, and how often it is replaced.
+// Persistence of the quarantine, and the rate of repair snapshots.
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -37,7 +37,7 @@ const open = (t: TestContext) => {
   };
 };
 
-test('a quarantine survives a restart, and ends with the generation that it is about', (t) => {
+test('a quarantine survives a restart and ends when a snapshot replaces the database', (t) => {
   const { directory, alarms, start } = open(t);
   const quarantine = start();
   assert.equal(quarantine.maySnapshot, false);
@@ -63,7 +63,7 @@ test('a quarantine survives a restart, and ends with the generation that it is a
   assert.ok(existsSync(join(directory, 'db', '00000001', 'quarantine.json')));
 });
 
-test('on a disk without room a quarantine holds, and is written down when there is room', (t) => {
+test('on a full disk a quarantine holds in memory and is saved later', (t) => {
   const { start } = open(t);
   let isFull = true;
   const quarantine = start({
@@ -76,7 +76,7 @@ test('on a disk without room a quarantine holds, and is written down when there 
   quarantine.checked();
   assert.ok(quarantine.checkedMs > 0);
   quarantine.begin('its content differs', 7);
-  // A writer that starts again ends nothing.
+  // A writer restart does not end the quarantine.
   quarantine.replaced();
   assert.equal(quarantine.mark?.index, 7);
   assert.equal(start().mark, undefined);
@@ -85,13 +85,13 @@ test('on a disk without room a quarantine holds, and is written down when there 
   assert.deepEqual(start().mark, quarantine.mark);
 });
 
-test('a mark that cannot be read is a mark', (t) => {
+test('an unreadable mark still means quarantine', (t) => {
   const { directory, start } = open(t);
   writeFileSync(join(directory, 'db', '00000001', 'quarantine.json'), 'half a senten');
   assert.equal(start().mark?.reason, 'its mark cannot be read');
 });
 
-test('a snapshot is asked for every few seconds, and taken once an hour, also after a restart', (t) => {
+test('a snapshot is requested every few seconds but installed once an hour, also across restarts', (t) => {
   const { start, pass } = open(t);
   const quarantine = start();
   quarantine.begin('its content differs', 7);
@@ -113,7 +113,7 @@ test('a snapshot is asked for every few seconds, and taken once an hour, also af
   assert.equal(start().maySnapshot, true);
 });
 
-test('the check of all content is due after its hours, and never with 0', () => {
+test('a content check is due after its interval, and never if that is 0', () => {
   const hour = 3_600_000;
   assert.equal(checkIsDue(1000, 1000 + 168 * hour - 1, 168), false);
   assert.equal(checkIsDue(1000, 1000 + 168 * hour, 168), true);

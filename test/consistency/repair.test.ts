@@ -1,4 +1,4 @@
-// What a quarantined node says and obeys once a snapshot has mended it, on whole loops.
+// A quarantined node after a snapshot has repaired it, with real node loops.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -13,7 +13,7 @@ import type { Transport } from '#transport/transport.ts';
 
 process.umask(0o077);
 
-/** What `to` answers to a call that comes from `from`. */
+/** The reply of `to` to a call from `from`. */
 const ask = <Request, Reply>(
   from: PairedNode,
   to: PairedNode,
@@ -28,7 +28,7 @@ const ask = <Request, Reply>(
   return callPeer({ call }, to.name, agreementCall, request, 0);
 };
 
-/** Whether a follower is quarantined behind its leader's order about the data up to `index`. */
+/** Whether a follower enters quarantine on an order about the data up to `index`. */
 const obeys = async (follower: PairedNode, leader: PairedNode, index: number): Promise<boolean> => {
   const answer = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
   assert.deepEqual(answer, { done: true }, 'or the leader would say it again and again');
@@ -48,7 +48,7 @@ const repaired = async (follower: PairedNode, leader: PairedNode): Promise<void>
   );
 };
 
-test('behind the snapshot that mends a node nothing counts that came of its wrong data', async (t) => {
+test('after a repair snapshot, findings about the old data are ignored', async (t) => {
   const [first, second] = await openNodePair(t);
   await makeLeader(first, second);
   // The first one takes a write and never applies it; the snapshot brings it.

@@ -1,5 +1,4 @@
-// Processes that a node waits for, and that would keep it from the next snapshot, load or
-// checkpoint.
+// Unresponsive child processes must not block the next snapshot, load or checkpoint.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openLoad } from '#backup/load/load-process.ts';
@@ -11,7 +10,7 @@ import { type SnapshotIntakeOptions, SnapshotIntakeProcess } from '#snapshot/sna
 import { intakeStartMs } from '#snapshot/snapshot-rpc.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-test('a snapshot whose process does not get ready is given up', async (t) => {
+test('a snapshot is cancelled if its process does not become ready', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const onFinished = t.mock.fn<SnapshotIntakeOptions['onFinished']>();
   const options = { directory: temporaryDirectory(t), cluster: '', offer: {}, onFinished };
@@ -22,7 +21,7 @@ test('a snapshot whose process does not get ready is given up', async (t) => {
   await intake.ended;
 });
 
-test('a load whose process does not answer fails', async (t) => {
+test('a load whose process does not respond fails', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const opening = openLoad(temporaryDirectory(t));
   t.mock.timers.tick(120_000);

@@ -1,4 +1,4 @@
-// When an entry counts as one that is never applied.
+// Detection of stalled entries.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { stallMs, tickMs } from '#consistency/limits.ts';
@@ -7,7 +7,7 @@ import { logIndex } from '#raft/types.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
-/** A node whose entry 7 is committed and not applied, that looks whenever time passes. */
+/** A node whose entry 7 is committed but not applied. It ticks whenever time advances. */
 const stuckNode = () => {
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
@@ -29,7 +29,7 @@ const stuckNode = () => {
   };
 };
 
-test('an entry that is not applied for seconds is an alarm', () => {
+test('an entry that is not applied for seconds raises an alarm', () => {
   const { stall, alarms, pass } = stuckNode();
   for (let ms = 0; ms < stallMs; ms += tickMs) {
     assert.equal(stall.isStalled, false);
@@ -39,14 +39,14 @@ test('an entry that is not applied for seconds is an alarm', () => {
   assert.match(alarms.standing[0]?.message ?? '', /^entry 7 is committed and is not applied/);
 });
 
-test('the alarm is up within five seconds, however soon behind a look the entry began', () => {
+test('the alarm is raised within five seconds, even for an entry that began just after a tick', () => {
   const { alarms, pass } = stuckNode();
   pass(tickMs - 1);
   for (let ms = 2 * tickMs - 1; ms <= 5000; ms += tickMs) pass(tickMs);
   assert.equal(alarms.standing.length, 1);
 });
 
-test('one that was under way when the machine stood still is none', () => {
+test('suspending the machine during an entry raises no alarm', () => {
   const { stall, alarms, pass } = stuckNode();
   pass(tickMs);
   pass(10 * stallMs);
@@ -54,7 +54,7 @@ test('one that was under way when the machine stood still is none', () => {
   assert.deepEqual(alarms.standing, []);
 });
 
-test('where the disk keeps the database from being written no entry is blamed', () => {
+test('the alarm blames no entry if the disk is failing', () => {
   const { alarms, blame, pass } = stuckNode();
   blame('the database in /data cannot be opened: disk I/O error (SQLITE_IOERR_WRITE)');
   for (let ms = 0; ms <= stallMs; ms += tickMs) pass(tickMs);

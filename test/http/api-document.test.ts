@@ -1,5 +1,5 @@
-// The API document and the server say the same: every documented answer is produced here, and every
-// answer that any test of the API server gets is documented (test-api-server.ts asks).
+// Produces every response that the OpenAPI document lists. The converse, that every response is
+// documented, is checked for all tests by test-api-server.ts.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -47,7 +47,7 @@ database.close();
 
 let texts = 0;
 
-/** A request that succeeds; each with a text that nobody has judged yet. */
+/** A successful request, with a text that is not in the authorization cache. */
 const rightFor = (
   route: RouteInfo,
   method: string,
@@ -81,7 +81,7 @@ const opened = async (context: TestContext, apiServer = {}): Promise<TestApiServ
   const open = await openTestApiServer(context, { apiServer });
   open.backend.cluster = [node];
   open.backend.kill = () => Promise.resolve({ kind: 'done' });
-  // A stream that begins, and ends at its next look.
+  // A stream that ends at its next poll.
   let looks = 0;
   open.backend.changes = (_request, done) => {
     looks += 1;
@@ -95,14 +95,14 @@ const opened = async (context: TestContext, apiServer = {}): Promise<TestApiServ
 
 type Ask = (route: RouteInfo, method: string) => Promise<Answer>;
 
-/** Requests that the gate answers with its codes, each at any route. */
+/** Requests that the plugins refuse on any route. */
 const gateRequests = (
   apiServer: TestApiServer,
   full: TestApiServer,
   throttled: TestApiServer,
 ): Readonly<Record<string, Ask>> => ({
   bad_request: (route, method) => apiServer.send(method, `${route.path}?timeout=x`, { user }),
-  // Where nobody needs credentials, wrong ones are still wrong.
+  // Wrong credentials are refused even on anonymous routes.
   unauthenticated: (route, method) =>
     apiServer.send(method, route.path, route.anonymous ? { user, password: 'no' } : {}),
   permission_denied: (route, method) => apiServer.send(method, route.path, { user: 'nothing' }),
@@ -120,10 +120,10 @@ const gateRequests = (
     }),
 });
 
-/** What names a transaction that was never opened. */
+/** The id of a transaction that does not exist. */
 const someId = `a-${'0'.repeat(32)}`;
 
-/** A path as it is asked: of a transaction that is open, of a file that is there. */
+/** Fills in a path with an open transaction or an existing file. */
 const pathFor = async ({ send }: TestApiServer, { path }: RouteInfo): Promise<string> => {
   if (path.startsWith('/console/:')) return '/console/main.js';
   if (!path.startsWith('/db/transaction/')) return path;
@@ -133,10 +133,10 @@ const pathFor = async ({ send }: TestApiServer, { path }: RouteInfo): Promise<st
 
 const operations = routes.flatMap((route) => route.methods.map((method) => ({ route, method })));
 
-test('every error that the gate is documented to answer, it answers at every route', async (context) => {
+test('every documented plugin error occurs on every route', async (context) => {
   const apiServer = await opened(context, { bodyBytesMax: 1000 });
   const full = await opened(context, { bodyBytesMax: 64 * 1024 * 1024 });
-  // Its clock stands still: who has to wait waits for ever.
+  // The clock is frozen, so throttling never ends.
   const throttled = await openTestApiServer(context, { authNowMs: () => 0 });
   for (let attempt = 0; attempt < 8; attempt++) {
     await throttled.send('GET', '/whoami', { user: 'only-ui', password: `no ${attempt}` });
@@ -144,8 +144,8 @@ test('every error that the gate is documented to answer, it answers at every rou
   const requests = gateRequests(apiServer, full, throttled);
   for (const { route, method } of operations) {
     for (const code of pluginErrors(route)) {
-      // A fault of our own cannot be had by asking; own-faults.test.ts makes them, and
-      // test/security/audit.test.ts an audit log that cannot be written.
+      // Internal errors and audit failures cannot be requested. See plugins/internal-errors.test.ts
+      // and test/security/audit.test.ts.
       if (code === 'internal' || code === 'audit_failed') continue;
       if (isBodyless(method) && /body|queue|media/.test(code)) continue;
       const response = await requests[code]?.(route, method);
@@ -156,11 +156,11 @@ test('every error that the gate is documented to answer, it answers at every rou
   }
 });
 
-test('every error that a route is documented to answer, it answers', async (context) => {
+test('every documented route error occurs', async (context) => {
   const refusing = await opened(context);
   for (const { route, method } of operations) {
     for (const code of route.errors) {
-      // While a file is sent, what may pass is tried again for half a minute.
+      // A file load would retry transient errors for a long time.
       if (route.path === '/boot' && code !== 'no_leader' && code !== 'not_leader') continue;
       refuse(refusing, code);
       const path = route.path.replace('/transaction/:id', `/transaction/${someId}`);
@@ -173,7 +173,7 @@ test('every error that a route is documented to answer, it answers', async (cont
   }
 });
 
-test('every success and redirect that is documented is answered, and no other', async (context) => {
+test('exactly the documented successes and redirects occur', async (context) => {
   const apiServer = await opened(context);
   const follower = await opened(context);
   follower.backend.assumed = { role: 'follower', leader };
@@ -224,7 +224,7 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
   assert.deepEqual([ids.size, there], [operations.length, operations.length]);
 });
 
-test('every reference in /openapi.json leads somewhere', async (context) => {
+test('every reference in /openapi.json resolves', async (context) => {
   const document = await documentOf(context);
   const { schemas } = document['components'] as { readonly schemas: object };
   const pattern = /"\$ref":"#\/components\/schemas\/(\w+)"/g;
@@ -233,7 +233,7 @@ test('every reference in /openapi.json leads somewhere', async (context) => {
   for (const [, name = ''] of references) assert.ok(name in schemas, name);
 });
 
-test('an answer with a key, a type or a media type that the document does not know is a fault', () => {
+test('an undocumented key, type or media type is detected', () => {
   const type = 'application/json; charset=utf-8';
   const asked = (text: string, media = type): string | undefined =>
     undocumented('GET', '/db/query', { status: 200, text, type: media });
@@ -247,7 +247,7 @@ test('an answer with a key, a type or a media type that the document does not kn
   assert.match(asked('{"results":[]}', 'text/plain') ?? '', /of type text\/plain/);
 });
 
-test('a method that no server of ours knows is 405 like any other', async (context) => {
+test('an unusual method is 405', async (context) => {
   const { send } = await openTestApiServer(context);
   const response = await send('QUERY', '/db/query', { user });
   assert.equal(response.status, 405);

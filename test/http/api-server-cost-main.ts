@@ -111,7 +111,7 @@ const roundTrip = (port: number, sent: Buffer): Promise<void> =>
     });
   });
 
-/** Keeps `count` connections busy until `untilMs`; the number of answers. */
+/** Keeps `count` connections busy until `untilMs`; the number of responses. */
 const load = async (sockets: readonly TLSSocket[], untilMs: number): Promise<number> => {
   let responses = 0;
   await Promise.all(

@@ -51,7 +51,7 @@ test('a certificate names a user, who has the permissions of the auth file', asy
   assert.equal(write.status, 403);
 });
 
-test('a certificate whose user the auth file does not list opens nothing', async (context) => {
+test('a certificate of an unlisted user is refused', async (context) => {
   const { send, denials } = await opened(context);
   assert.equal((await send('GET', '/whoami', { identity: identityOf('stranger') })).status, 401);
   assert.deepEqual(
@@ -68,7 +68,7 @@ test('a certificate of another CA is refused, also beside a right password', asy
   assert.equal((await send('GET', '/whoami', { identity, user: 'admin' })).status, 401);
 });
 
-test('without a certificate a password does, and with both the password says who it is', async (context) => {
+test('a password works without a certificate, and takes precedence over one', async (context) => {
   const { send } = await opened(context);
   assert.equal((await send('GET', '/whoami', { user: 'admin' })).status, 200);
   const both = await send('GET', '/whoami', { user: 'nothing', identity: identityOf('admin') });
@@ -77,7 +77,7 @@ test('without a certificate a password does, and with both the password says who
   assert.equal((await send('GET', '/whoami', wrong)).status, 401);
 });
 
-test('REV-01 a certificate that ends while its connection is open names nobody from then on', async (context) => {
+test('REV-01 a certificate that expires on an open connection stops authenticating', async (context) => {
   let wallMs = Date.now();
   const { send } = await opened(context, () => wallMs);
   const identity = identityOf('admin');
@@ -86,12 +86,12 @@ test('REV-01 a certificate that ends while its connection is open names nobody f
   assert.equal((await send('GET', '/whoami', { identity })).status, 401);
 });
 
-test('where the API server is not told to read certificates they say nothing', async (context) => {
+test('certificates are ignored unless enabled', async (context) => {
   const { send } = await openTestApiServer(context);
   assert.equal((await send('GET', '/whoami', { identity: identityOf('admin') })).status, 401);
 });
 
-test('REV-01 REV-02 a denied certificate names nobody, also beside a password, and its open connection is cut', async (context) => {
+test('REV-01 REV-02 a denied certificate is refused even with a password, and its connection is closed', async (context) => {
   let denied = false;
   const { apiServer, port, certificate } = await opened(context, undefined, () => denied);
   const identity = identityOf('admin');

@@ -1,4 +1,4 @@
-// A fresh server of one node for the replay of recorded answers: prints where it is as one line of
+// A fresh server of one node for the replay of recorded responses: prints where it is as one line of
 // JSON, serves until its standard input ends.
 //
 //   node test/http/conformance-server-main.ts CONFIGURATIONS.JSON CONFIGURATION

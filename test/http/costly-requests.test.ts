@@ -1,4 +1,4 @@
-// Single requests that held up an API server, or its queue, or told others too much.
+// Single requests that could block the API server or its queue, or leak information.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -22,7 +22,7 @@ test('pretty is the layout of JSON.stringify, and a large result stays compact',
   assert.match(response.text.slice(0, 30), /^\{"results":\[\{"columns"/);
 });
 
-test('stand-ins change neither what is JSON nor what it says', () => {
+test('number stand-ins preserve the validity and meaning of JSON', () => {
   const parsed = (text: string, numbers?: readonly string[]): unknown => {
     try {
       return JSON.parse(text, (_key, value: unknown) =>
@@ -50,7 +50,7 @@ test('stand-ins change neither what is JSON nor what it says', () => {
   );
 });
 
-test('a full queue of writes that are refused at once is worked off', async () => {
+test('a full queue of synchronously refused writes drains', async () => {
   const depth = 10_000;
   const queue = new WriteQueue({
     ...queueStandard,
@@ -82,7 +82,7 @@ test('only administrators are shown why a queued statement failed', async (t) =>
   assert.doesNotMatch(await shown('only-status'), /secret/);
 });
 
-test('a load of which a part stays is not said to have done nothing', async (t) => {
+test('a partly applied load is not reported as unapplied', async (t) => {
   const { send } = await openTestApiServer(t);
   const body = "BEGIN; CREATE TABLE k(a); COMMIT; ATTACH 'x' AS y";
   const response = await send('POST', '/db/load', {
@@ -93,7 +93,7 @@ test('a load of which a part stays is not said to have done nothing', async (t) 
   assert.match(response.text, /"applied":"unknown"/);
 });
 
-test('a stranger gets no long path into the logs', async (t) => {
+test('an unauthenticated client cannot put a long path into the logs', async (t) => {
   const { send, denials, audited } = await openTestApiServer(t);
   await send('DELETE', `/queries/a#${'a'.repeat(5000)}`);
   assert.equal(denials.length, 1);

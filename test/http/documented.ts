@@ -1,5 +1,4 @@
-// Whether an answer is one that the API document tells of, body and all; asked of every answer that
-// a test gets.
+// Validates responses against the OpenAPI document. Every response in the HTTP tests is checked.
 import { Ajv2020, type ValidateFunction } from 'ajv/dist/2020.js';
 import { apiDocument } from '#http/openapi/document.ts';
 import type { RouteInfo } from '#http/openapi/route-schema.ts';
@@ -27,14 +26,14 @@ export const routeOf = (method: string, path: string): RouteInfo | undefined => 
 export const codeOf = (text: string): string | undefined =>
   /^\{"error":"(?:[^"\\]|\\.)*","code":"(\w+)"/.exec(text)?.[1];
 
-/** An answer, as far as the document speaks of it. */
+/** The parts of a response that the document describes. */
 export interface Documentable {
   readonly status: number;
   readonly text: string;
   readonly type: string;
 }
 
-/** What of an answer is not documented, as a sentence; undefined when all of it is. */
+/** Describes what is undocumented about a response, or returns undefined. */
 export const undocumented = (
   method: string,
   path: string,
@@ -49,7 +48,7 @@ export const undocumented = (
     return `${method} ${path} answered ${status}: ${text.slice(0, 200)}`;
   }
   const codes = errorsByStatus(route).get(status);
-  // The answer to a HEAD says no code.
+  // A response to HEAD has no body, and so no code.
   const known = codes?.some((one) => one === code || (method === 'HEAD' && text === '')) === true;
   if (!known && !plain) return `${method} ${path} answered ${status} ${code ?? ''}`;
   return bodyFault(route, method, path, response);

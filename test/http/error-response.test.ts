@@ -1,4 +1,4 @@
-// Codes to statuses: the page for users and the server must say the same.
+// Error statuses and bodies.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -15,13 +15,13 @@ test('the statuses of docs/ERRORS.md are the ones that are sent', () => {
   }
 });
 
-test('an error that is none of the catalogue is not described to clients', () => {
+test('an uncoded error is not described to clients', () => {
   const response = errorResponseFrom(new TypeError('x of undefined'));
   assert.equal(response.code, 'internal');
   assert.doesNotMatch(response.message, /undefined/);
 });
 
-test('an error body says what to do, what became of the data and how to find it in the log', () => {
+test('an error body has the hint, `applied` and the request id', () => {
   const error = new CodedError('queue_full', 'Full', { hint: 'Wait', applied: 'no' });
   assert.equal(
     codedBody(errorResponseFrom(error), 'id-1').toString(),

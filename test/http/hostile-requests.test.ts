@@ -1,5 +1,4 @@
-// Requests that no honest client sends, byte by byte over TLS: none is answered with 200, and the
-// server goes on.
+// Hostile raw requests over TLS. None may succeed or harm the server.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
@@ -18,10 +17,7 @@ const credentials = `Authorization: ${basic('admin', testPassword)}\r\n`;
 
 const inFlight = 'stockade_http_requests_in_flight';
 
-/**
- * Sends bytes on a connection of its own and gives what came back until it closed, or was silent
- * for so long.
- */
+/** Sends bytes on a new connection. Returns what arrives until it closes or stays silent. */
 const exchange = (
   apiServer: TestApiServer,
   bytes: string | Buffer,
@@ -52,7 +48,7 @@ const exchange = (
 
 const statusOf = (text: string): number => Number(/^HTTP\/1\.1 (\d+)/.exec(text)?.[1] ?? 0);
 
-/** Opens an API server whose administrator is known to it already. */
+/** Opens an API server with the administrator's login already cached. */
 const opened = async (context: TestContext): Promise<TestApiServer> => {
   const apiServer = await openTestApiServer(context);
   await apiServer.send('GET', '/whoami', { user: 'admin' });
@@ -66,7 +62,7 @@ const stillServes = async (apiServer: TestApiServer): Promise<void> => {
   );
 };
 
-test('SMUG-01..15 messages with two readings are refused and their connection is closed', async (context) => {
+test('SMUG-01..15 ambiguous messages are refused and their connection is closed', async (context) => {
   const apiServer = await opened(context);
   const post = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
   const get = `GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: a\r\n${credentials}`;
@@ -190,7 +186,7 @@ test('SMUG-18 nothing is served over HTTP/1.1 without a Host, over HTTP/2 bytes,
   await stillServes(apiServer);
 });
 
-test('HOST-01..04 only names of the list are answered to; forwarded headers say nothing', async (context) => {
+test('HOST-01..04 only listed hosts are served, and forwarding headers are ignored', async (context) => {
   const apiServer = await openTestApiServer(context, {
     apiServer: { hosts: (host) => host === 'db.example.com' },
   });
@@ -259,7 +255,7 @@ test('BIG-01 a body beyond the limit is refused, announced, in chunks, or with a
   await stillServes(apiServer);
 });
 
-test('bodies that one user announces and never sends take no place from others', async (context) => {
+test('bodies that one user announces but never sends do not block others', async (context) => {
   const apiServer = await openTestApiServer(context, {
     apiServer: { bodyBytesMax: apiServerInFlightBytesMax / 4 },
   });
@@ -285,7 +281,7 @@ test('bodies that one user announces and never sends take no place from others',
   assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
 });
 
-test('a body in thousands of chunks of a byte is refused before it is there, a short one is read', async (context) => {
+test('a body of thousands of one-byte chunks is refused early, and a short one is read', async (context) => {
   const apiServer = await opened(context);
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Transfer-Encoding: chunked\r\n\r\n`;
   const inBytes = (text: string): string =>
@@ -343,14 +339,14 @@ test('PP-04 columns with the names of JavaScript’s own properties are data', a
   assert.match(response.text, new RegExp(`"rows":\\[\\{${keys}\\}\\]`));
 });
 
-test('PP-05 a user of such a name has no permission that nobody gave', async (context) => {
+test('PP-05 a user named after a JavaScript property gains no permissions', async (context) => {
   const apiServer = await opened(context);
   for (const user of ['constructor', '__proto__', 'toString']) {
     assert.equal((await apiServer.send('GET', '/whoami', { user })).status, 401, user);
   }
 });
 
-test('LEAK-01..05 strangers learn neither program nor version nor anything of the inside', async (context) => {
+test('LEAK-01..05 unauthenticated clients learn neither product, version nor internals', async (context) => {
   const apiServer = await opened(context);
   for (const [method, path] of [
     ['GET', '/whoami'],
@@ -377,8 +373,8 @@ test('a client that hangs up in the middle of a body costs nothing but its conne
   assert.deepEqual(apiServer.faults, []);
 });
 
-test('a client that hangs up while its password is looked at leaves nothing behind', async (context) => {
-  // The body that it announces takes all the room that there is.
+test('a client that disconnects during its password check leaks nothing', async (context) => {
+  // The announced body would use the whole memory budget.
   const apiServer = await openTestApiServer(context, {
     apiServer: { bodyBytesMax: apiServerInFlightBytesMax },
   });
@@ -405,7 +401,7 @@ test('a client that hangs up while its password is looked at leaves nothing behi
   assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
 });
 
-test('a fault of our own is a 500 that says nothing, and is reported', async (context) => {
+test('an internal error is logged and returns 500 without details', async (context) => {
   const apiServer = await opened(context);
   apiServer.backend.status = () => Promise.reject(new Error('secret detail'));
   const response = await apiServer.send('GET', '/status', { user: 'admin' });
@@ -426,7 +422,7 @@ test('a fault of our own is a 500 that says nothing, and is reported', async (co
   assert.equal(apiServer.faults.length, 2);
 });
 
-test('what never comes to a route is answered with a code and a request id, too', async (context) => {
+test('errors before routing also have a code and a request id', async (context) => {
   const apiServer = await opened(context);
   for (const [bytes, status] of [
     ['garbage\r\n\r\n', 400],

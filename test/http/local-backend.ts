@@ -1,6 +1,5 @@
-// A backend of one node in one process: the real writer and the real reader, without Raft.
-// Writes and transactions go through the real sequencer. What a test
-// wants to be otherwise (no leader, a follower, a refusal) it sets on the object.
+// A single-node backend in one process, with the real writer, reader and sequencer but no Raft.
+// Tests set its fields to simulate a follower, a missing leader or a refusal.
 
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { openBackup } from '#backup/backup-process.ts';
@@ -23,10 +22,9 @@ import { Transactions } from '#transactions/transactions.ts';
 import { capturing } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';
 
-/** What the backend says of itself; a test may replace any of it. */
+/** The part of the view that a test overrides. */
 export type LocalView = Partial<NodeView>;
 
-/** See above. */
 export class LocalBackend implements Backend {
   readonly directory: string;
   readonly #captures: boolean;
@@ -39,27 +37,27 @@ export class LocalBackend implements Backend {
   /** The age of the view. */
   unheardMs = 0;
   readonly electionMs = 600;
-  /** Taken instead of the outcomes of writes that are applied, one each. */
+  /** Replace the outcomes of the next applied writes, one each. */
   readonly lostOutcomes: BackendRefusal[] = [];
-  /** Taken instead of doing what was asked, as long as it is set. */
+  /** While set, returned instead of performing a call. */
   refusal: BackendRefusal | undefined;
-  /** Taken instead of a write, as long as it is set. */
+  /** While set, returned instead of performing a write. */
   refuseProposals: BackendRefusal | undefined;
   /** Reads that are answered as if their deadline had passed. */
   readsTimeOut = false;
-  /** The schema that reads say they were done in, by the true one. */
+  /** Maps the real schema index of a read to the reported one. */
   readsInSchema: ((schemaIndex: number) => number) | undefined;
   /** The leader's side of forwarding: another API server's `serveForwarded`. */
   leaderApiServer: ((bytes: Buffer, done: (reply: Uint8Array) => void) => void) | undefined;
   cluster: readonly ClusterNode[] = [];
   statusPart: Record<string, unknown> = {};
-  /** What the API servers of this node count. */
+  /** The metrics of this node's API servers. */
   apiServerSamples: () => readonly (readonly Sample[])[] = () => [];
   readersKilled = 0;
   readers = 1;
-  /** What reading the auth file again does. */
+  /** Implements reloading the auth file. */
   onReloadUsers: () => UsersReply = () => ({ kind: 'kept', code: 'not_ready', message: 'not set' });
-  /** Wishes for another leader. */
+  /** Requested leadership transfers. */
   readonly stepDowns: { readonly to: string; readonly waitMs: number }[] = [];
   /** Members that were to be removed. */
   readonly removed: string[] = [];
@@ -243,9 +241,7 @@ export class LocalBackend implements Backend {
 
   nodes: Backend['nodes'] = () => Promise.resolve(this.cluster);
 
-  /**
-   * What this node's API servers have under way, and what becomes of the wish to end some of it.
-   */
+  /** Implement listing and killing running requests. */
   running: () => readonly RunningQuery[] = () => [];
   end: (id: string) => KillResult = () => 'unknown';
   queries: Backend['queries'] = () => Promise.resolve(this.running());
@@ -257,7 +253,7 @@ export class LocalBackend implements Backend {
     return Promise.resolve({ kind: 'refused', code, message: authorization, applied: 'no' });
   };
 
-  /** Requests of which a reader was to end what it does. */
+  /** The ids of cancelled requests. */
   readonly cancelled: string[] = [];
   cancel: Backend['cancel'] = (requestId) => {
     this.cancelled.push(requestId);

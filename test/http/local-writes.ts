@@ -58,7 +58,7 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
       writeMemoryBytes: 2 ** 30,
       transactionBlockMs: 5000,
     },
-    // Time stands still, so that a slow machine causes neither debts nor evictions.
+    // Time is frozen, so that a slow machine causes neither debts nor evictions.
     clock: { wallMs: () => Date.now(), monotonicMs: () => 0 },
     random: cryptoRandom,
     log: { warn: () => undefined },

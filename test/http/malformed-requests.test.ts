@@ -1,5 +1,5 @@
-// Every route with values that nobody should send, in every parameter, in the path and in the body:
-// an answer always, never a fault of our own, and what is refused is refused with a code.
+// Sends invalid values in every parameter, path and body of every route. Each refusal must have a
+// code, and none may be an internal error.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type ParameterName, parameterList } from '#http/openapi/parameters.ts';
@@ -17,7 +17,7 @@ import {
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };
 
-/** As they stand in a query string. */
+/** Already encoded for a query string. */
 const values = [
   '',
   '%',
@@ -55,13 +55,13 @@ const sane = (method: string, what: string, { status, text }: Answer): void => {
   assert.notEqual(codeOf(text), 'internal', said);
 };
 
-/** What a route would take, so that the value alone is wrong. */
+/** A valid body, so that only the tested value is wrong. */
 const bodyFor = (route: RouteInfo, method: string): Sent =>
   isBodyless(method) || route.accepts === 'file'
     ? { user }
     : { user, headers: json, body: '["SELECT 1"]' };
 
-test('no value of a parameter or in a path brings a route to a fault of its own', async (context) => {
+test('no parameter or path value causes an internal error', async (context) => {
   const apiServer = await opened(context);
   for (const { route, method } of operations) {
     const names: readonly ParameterName[] = route.parameters;
@@ -79,7 +79,7 @@ test('no value of a parameter or in a path brings a route to a fault of its own'
   }
 });
 
-test('no body brings a route to a fault of its own', async (context) => {
+test('no body causes an internal error', async (context) => {
   const apiServer = await opened(context);
   for (const { route, method } of operations) {
     if (isBodyless(method)) continue;

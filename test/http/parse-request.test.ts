@@ -1,4 +1,4 @@
-// Bodies to statements: what is bound as what, and everything that is refused.
+// Parsing request bodies into statements and parameters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -51,7 +51,7 @@ test('positional and named parameters may stand side by side', () => {
   ]);
 });
 
-test('values without a name in front of them have no places of their own', () => {
+test('positional values before any named one need no explicit positions', () => {
   for (const body of ['[["?",1,2]]', '[["?",1,{"a":2}]]', '[["?",{},1]]', '[["?",{"a":2}]]']) {
     assert.equal(only(body).places, undefined, body);
   }
@@ -81,7 +81,7 @@ test('BIG-04 a number written as an integer of 64 bits is that INTEGER, any othe
   for (const [json, value] of cases) assert.equal(bound(json), value, json);
 });
 
-test('numbers are the same beside a neighbour that needs exactness and without one', () => {
+test('a number parses the same whether or not another needs a stand-in', () => {
   const scalar = fc.oneof(
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map((value) => [String(value), value]),
     fc
@@ -118,7 +118,7 @@ test('texts of the form X’hex’ and arrays of bytes are BLOBs', () => {
   }
 });
 
-test('bodies that are no requests are refused in rqlite’s words', () => {
+test("invalid bodies are refused with rqlite's messages", () => {
   const cases: readonly (readonly [string, string])[] = [
     ['', 'invalid JSON body'],
     ['[', 'invalid JSON body'],
@@ -165,7 +165,7 @@ test('BIG-04 a named parameter given twice is refused, within an object and acro
   assert.deepEqual(only('[["?",{"a":1}],["?",{"a":2}]]').named, [['a', 1n]]);
 });
 
-test('BIG-02 nesting without end is refused, with and without large numbers', () => {
+test('BIG-02 excessive nesting is refused, with and without large numbers', () => {
   const deep = (inner: string): string => `${'['.repeat(7000)}${inner}${']'.repeat(7000)}`;
   assert.equal(faultOf(deep('')), 'invalid request');
   assert.match(faultOf(deep('12345678901234567')), /invalid/);

@@ -82,7 +82,7 @@ test('an integer has 64 bits', () => {
   assert.equal(read('trailing_logs=9223372036854775807').trailingLogs, Number.MAX_SAFE_INTEGER);
 });
 
-test('flags are true by being there, whatever they say', () => {
+test('a flag is true if present, whatever its value', () => {
   for (const query of ['pretty', 'pretty=', 'pretty=yes', 'pretty=false', 'x&pretty']) {
     assert.equal(read(query).pretty, true, query);
   }
@@ -96,7 +96,7 @@ test('PP-06 the first of several values counts, and odd keys are only keys', () 
   assert.equal(Object.hasOwn(Object.prototype, 'q'), false);
 });
 
-test('levels are read without regard to case; what is none is weak', () => {
+test('levels ignore case, and unknown levels mean weak', () => {
   assert.equal(read('level=STRONG').level, 'strong');
   assert.equal(read('level=auto').level, 'auto');
   for (const query of ['level=', 'level=nonsense', 'level=weak', 'x']) {
@@ -104,7 +104,7 @@ test('levels are read without regard to case; what is none is weak', () => {
   }
 });
 
-test('values that are not valid are said in rqlite’s words', () => {
+test("invalid values get rqlite's messages", () => {
   const cases: readonly (readonly [string, string | RegExp])[] = [
     ['timeout=x', 'timeout is not a valid duration'],
     ['timeout=', 'timeout is not a valid duration'],
@@ -128,7 +128,7 @@ test('BIG-09 a query string of a thousand keys is refused', () => {
   assert.equal(parametersFrom(query), 'more than 64 query parameters');
 });
 
-test('times are kept between nothing and less than an idle connection lives', () => {
+test('timeouts are clamped between zero and the idle timeout', () => {
   assert.equal(read('timeout=-1s').timeoutMs, 0);
   assert.equal(read('timeout=5h').timeoutMs, 110_000);
   assert.equal(read('db_timeout=0').dbTimeoutMs, undefined);

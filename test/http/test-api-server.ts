@@ -59,7 +59,7 @@ export const testUsers = [
 /** Reads a file of the web console. */
 export const readConsoleFile = (path: string): Promise<string> => readFile(path, 'utf8');
 
-/** An answer with its body as text and, where it is JSON, parsed. */
+/** A response with its body as text and, where it is JSON, parsed. */
 export interface Answer {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
@@ -81,7 +81,6 @@ export interface Sent {
 export const basic = (user: string, password: string): string =>
   `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 
-/** An API server with its parts. */
 export interface TestApiServer {
   readonly apiServer: ApiServer;
   readonly auth: Auth;
@@ -97,16 +96,16 @@ export interface TestApiServer {
   readonly send: (method: string, path: string, sent?: Sent) => Promise<Answer>;
 }
 
-/** What a test wants to be otherwise. */
+/** Overrides of the defaults. */
 export interface TestApiServerOptions {
   readonly apiServer?: Partial<ApiServerOptions>;
   readonly authFile?: string;
   readonly foreignKeys?: boolean;
   readonly captures?: boolean;
   readonly anonymousPermissions?: readonly Permission[];
-  /** The audit log cannot be written, as long as it says so. */
+  /** While set, audit writes fail. */
   readonly auditFails?: () => boolean;
-  /** Unless false, the test password stands for its hash, which costs more than most tests. */
+  /** Unless false, the password is stored unhashed, since bcrypt costs more than most tests. */
   readonly plaintextPasswords?: boolean;
   readonly authNowMs?: () => number;
   /** The time of day by which tokens expire. */
@@ -244,10 +243,10 @@ const send = (
   });
 };
 
-/** The JSON of an answer. */
+/** The JSON of a response. */
 export const jsonOf = (response: Answer): unknown => JSON.parse(response.text);
 
-/** What an API server proposes from now on, as the log would have it. */
+/** Records the commands that an API server proposes. */
 export const proposedTo = (backend: LocalBackend): Command[] => {
   const commands: Command[] = [];
   const { propose } = backend;

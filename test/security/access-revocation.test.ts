@@ -1,5 +1,4 @@
-// What a reload of the auth file takes away is gone at once, also on connections that are open and
-// for answers that are on their way; and a reload is taken as a whole or not at all.
+// A reload of the auth file is atomic and revokes access immediately, also on open connections.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
@@ -31,14 +30,11 @@ const bot = {
 const ada = { username: 'ada', password, perms: ['query'] };
 const fileOf = (...users: readonly object[]): string => JSON.stringify([admin, ...users]);
 
-/**
- * An API server whose time stands still: on a slow machine, too, no connection is idle for too
- * long.
- */
+/** The clock is frozen, so that no connection times out on a slow machine. */
 const opened = (context: TestContext, options: TestApiServerOptions): Promise<TestApiServer> =>
   openTestApiServer(context, { ...options, apiServer: { nowMs: () => 0 } });
 
-/** A connection that has been answered once and stays open. */
+/** An open connection that has served one request. */
 const connected = async (
   context: TestContext,
   { port, certificate }: TestApiServer,
@@ -60,9 +56,9 @@ const connected = async (
 
 const cutBy = async (apiServer: TestApiServer, text: string): Promise<number> => {
   apiServer.writeAuthFile(text);
-  const answer = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
-  assert.equal(answer.status, 200, answer.text);
-  const { connections_cut: cut } = jsonOf(answer) as { connections_cut: number };
+  const response = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
+  assert.equal(response.status, 200, response.text);
+  const { connections_cut: cut } = jsonOf(response) as { connections_cut: number };
   return cut;
 };
 
@@ -81,7 +77,7 @@ test('AZ-04 a new password ends the connections that the old one opened', async 
   await closed;
 });
 
-test('one token is taken away: its connection ends, that of the other token goes on', async (context) => {
+test('revoking a token closes only its own connection', async (context) => {
   const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
   const gone = await connected(context, apiServer, `Bearer ${one.token}`);
   const stays = await connected(context, apiServer, `Bearer ${two.token}`);
@@ -94,7 +90,7 @@ test('one token is taken away: its connection ends, that of the other token goes
   assert.equal((await apiServer.send('GET', '/whoami', { headers: still })).status, 200);
 });
 
-test('a change of permissions or an added token ends nobody’s connection', async (context) => {
+test('changing permissions or adding a token closes no connection', async (context) => {
   const apiServer = await opened(context, { authFile: fileOf(ada) });
   const { socket } = await connected(context, apiServer, basic('ada', testPassword));
   assert.equal(await cutBy(apiServer, fileOf({ ...ada, perms: [], tokens: [listed(one)] })), 0);
@@ -106,15 +102,15 @@ test('AUTH-10 POST /auth/reload of a file that is refused changes nothing and sa
   const { socket } = await connected(context, apiServer, basic('ada', testPassword));
   for (const text of ['[]', '[{"username": "eve"}]', fileOf(ada).slice(0, -5), fileOf(ada, ada)]) {
     apiServer.writeAuthFile(text);
-    const answer = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
-    assert.equal(answer.status, 422, text);
-    assert.match(answer.text, /"error":"line \d+: .*"code":"auth_file_invalid".*"applied":"no"/);
+    const response = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
+    assert.equal(response.status, 422, text);
+    assert.match(response.text, /"error":"line \d+: .*"code":"auth_file_invalid".*"applied":"no"/);
   }
   assert.equal(socket.destroyed, false);
   assert.equal((await apiServer.send('GET', '/whoami', { user: 'ada' })).status, 200);
 });
 
-test('a token that expires while its connection is open proves nothing from then on', async (context) => {
+test('a token that expires on an open connection stops authenticating', async (context) => {
   let wallMs = Date.parse(expires) - 1;
   const authFile = fileOf({ ...bot, tokens: [listed(one)] });
   const { send } = await opened(context, { authFile, authWallMs: () => wallMs });
@@ -125,7 +121,7 @@ test('a token that expires while its connection is open proves nothing from then
 });
 
 for (const path of ['/db/execute', '/db/load']) {
-  test(`AZ-04 a body for ${path} that still arrives when rights are taken away is cut`, async (context) => {
+  test(`AZ-04 an upload to ${path} is aborted when permissions are revoked`, async (context) => {
     const apiServer = await opened(context, {
       authFile: fileOf({ ...ada, perms: ['execute', 'load'] }),
     });

@@ -1,4 +1,4 @@
-// What of requests is in the audit log, and what happens while it cannot be written.
+// Which requests are audited, and what happens while the log cannot be written.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { eventually } from '#test/e2e/support/cluster.ts';
@@ -9,9 +9,7 @@ import {
   testUsers,
 } from '#test/http/test-api-server.ts';
 
-/**
- * An API server whose time stands still: what comes again is one line, however slow the machine is.
- */
+/** The clock is frozen, so that repeats are aggregated even on a slow machine. */
 const opened = (context: TestContext, options: TestApiServerOptions = {}): Promise<TestApiServer> =>
   openTestApiServer(context, { ...options, apiServer: { nowMs: () => 0, ...options.apiServer } });
 
@@ -62,7 +60,7 @@ test('AUD-01 backups and loads have lines too: done, failed and denied', async (
   ]);
 });
 
-test('AUD-01 data itself has no lines: it is in the Raft log with user and request', async (context) => {
+test('AUD-01 data requests are not audited, since the Raft log records them', async (context) => {
   const { send, audited } = await opened(context);
   const user = 'reader-writer';
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t (a)"]' });
@@ -74,7 +72,7 @@ test('AUD-01 data itself has no lines: it is in the Raft log with user and reque
   );
 });
 
-test('AUD-05 under `refuse` nothing is administered that cannot be kept; reads and data go on', async (context) => {
+test('AUD-05 under `refuse`, unauditable administration fails while data requests continue', async (context) => {
   let fails = true;
   const { send, backend } = await opened(context, { auditFails: () => fails });
   const leader = await send('POST', '/leader', { user: 'admin' });
@@ -84,10 +82,10 @@ test('AUD-05 under `refuse` nothing is administered that cannot be kept; reads a
   assert.equal((await send('GET', '/status', { user: 'admin' })).status, 200);
   const write = { user: 'admin', body: '["CREATE TABLE t (a)"]' };
   assert.equal((await send('POST', '/db/execute', write)).status, 200);
-  // Whoever comes new changes nothing while nobody could say that it was there.
+  // A client whose login cannot be recorded may not write.
   const fresh = { user: 'reader-writer', body: '["INSERT INTO t VALUES (1)"]' };
   assert.equal((await send('POST', '/db/execute', fresh)).status, 503);
-  // Nor by asking again, or behind a read.
+  // Retrying or reading first does not help.
   assert.equal((await send('GET', '/whoami', { user: fresh.user })).status, 200);
   assert.equal((await send('POST', '/db/execute', fresh)).status, 503);
   fails = false;
@@ -96,7 +94,7 @@ test('AUD-05 under `refuse` nothing is administered that cannot be kept; reads a
   assert.equal((await send('POST', '/db/execute', fresh)).status, 200);
 });
 
-test('AUD-05 under `alarm` everything goes on', async (context) => {
+test('AUD-05 under `alarm` everything continues', async (context) => {
   const { send, backend } = await opened(context, {
     apiServer: { audit: { refuse: false, record: (_event, done) => setImmediate(done, false) } },
   });
@@ -104,7 +102,7 @@ test('AUD-05 under `alarm` everything goes on', async (context) => {
   assert.equal(backend.stepDowns.length, 1);
 });
 
-test('AUD-02 a flood of denials is a line and a number, whatever names and paths it tries', async (context) => {
+test('AUD-02 a flood of denials is aggregated, whatever names and paths it uses', async (context) => {
   const { send, audited, apiServer } = await opened(context);
   for (let count = 0; count < 60; count++) {
     await send('GET', `/status?${count}`, { user: `guess-${count}`, password: '' });
@@ -117,7 +115,7 @@ test('AUD-02 a flood of denials is a line and a number, whatever names and paths
   assert.equal(counted?.repeated, 119);
 });
 
-test('AUD-03 what the rules of a user forbid is in the audit log too', async (context) => {
+test('AUD-03 denials by table rules are audited', async (context) => {
   const [admin] = testUsers;
   const clerk = { ...admin, username: 'clerk', perms: ['query'], tables: { read: ['orders'] } };
   const { send, audited } = await opened(context, {
@@ -155,13 +153,13 @@ test('LEAK-06 AUD-08 a token or password sent as the user name is not logged', a
   assert.doesNotMatch(JSON.stringify([audited, denials]), /stk_|my-secret/);
 });
 
-test('AUD-01 a removal says of whom', async (context) => {
+test('AUD-01 a removal records the member', async (context) => {
   const { send, audited } = await opened(context);
   await send('DELETE', '/remove', { user: 'admin', body: '{"id":"n7"}' });
   assert.equal(audited.find(({ event }) => event === 'administered')?.detail, 'n7');
 });
 
-test('AUD-03 a queued write that is forbidden behind its answer has a line', async (context) => {
+test('AUD-03 a queued write that is denied after its response is audited', async (context) => {
   const [admin] = testUsers;
   const clerk = { ...admin, username: 'clerk', perms: ['execute'], tables: { write: ['orders'] } };
   const { send, audited } = await openTestApiServer(context, {

@@ -1,5 +1,5 @@
-// LST-01: whatever dials looks at the server the same way. Every hostile server against links,
-// snapshots and a joining node's first contact: not a byte is said to it.
+// LST-01: every outgoing connection verifies the server in the same way. Peer links, snapshots and
+// joins send no data to any hostile server.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
@@ -18,7 +18,7 @@ import { cluster } from '../tls/hostile-certificates.ts';
 import { openNode, peerCa, until } from '../transport/nodes.ts';
 import { hostile, issue, nodeBase } from './hostile-leaves.ts';
 
-/** What dials: whether it says a single byte to a server, and why not. */
+/** A kind of outgoing connection. */
 interface Dialling {
   readonly name: string;
   readonly alpn: string;
@@ -94,7 +94,7 @@ const dialling: readonly Dialling[] = [
   },
 ];
 
-/** A server that shows this, and how many bytes were said to it by whoever knows a key. */
+/** A server that presents this certificate and counts the application bytes it receives. */
 const serverOf = async (
   options: TlsOptions,
 ): Promise<{ port: number; heard: () => number; close: () => void }> => {
@@ -104,7 +104,7 @@ const serverOf = async (
     socket.on('data', (bytes) => {
       heard += bytes.length;
     });
-    // First contact of a joining node: the true CA, which anybody can show.
+    // A joining node first sees the real CA certificate, which any server can present.
     if (
       socket.alpnProtocol === 'stockade-join/1' &&
       socket.getPeerX509Certificate() === undefined
@@ -129,7 +129,7 @@ const hostileServers: typeof hostile = [
 
 for (const { name, alpn, dial } of dialling) {
   for (const [what, make] of hostileServers) {
-    test(`LST-01 TLS-05 ${what}: ${name} says nothing to a server like this`, async () => {
+    test(`LST-01 TLS-05 ${what}: ${name} sends nothing to a server like this`, async () => {
       const { certificate, key } = make(nodeBase);
       const server = await serverOf({
         cert: certificate,
@@ -147,7 +147,7 @@ for (const { name, alpn, dial } of dialling) {
     });
   }
 
-  test(`LST-01 TLS-10 ${name} says nothing to a server that chooses no protocol of ours`, async () => {
+  test(`LST-01 TLS-10 ${name} sends nothing to a server that chooses no protocol of ours`, async () => {
     const { certificate, key } = issue(nodeBase);
     const server = await serverOf({
       cert: certificate,

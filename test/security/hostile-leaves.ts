@@ -1,5 +1,4 @@
-// Leaf certificates that must open nothing, whoever they are shown to: each is in order but for one
-// thing. One table for all listeners and all that dials.
+// Leaf certificates with one defect each, for testing all listeners and diallers.
 import { createAuthority } from '#certs-tool/pki/authority.ts';
 import {
   bitString,
@@ -27,7 +26,7 @@ import { peerCa } from '../transport/nodes.ts';
 
 export const clientCa = createAuthority({ kind: 'client', cluster });
 
-/** Who may come in: the base that each case changes in one way. */
+/** The valid certificate from which each case is derived. */
 export interface Base {
   readonly authority: typeof peerCa;
   readonly kind: 'node' | 'user';
@@ -72,7 +71,7 @@ const behind = (base: Base, above: Leaf): Leaf => {
 
 const wrongKind = (base: Base): string => uriOf('n2', base.kind === 'node' ? 'user' : 'node');
 
-/** Certificates that must open nothing, whoever they are shown to. */
+/** Certificates that every endpoint must reject. */
 export const hostile: readonly (readonly [string, (base: Base) => Leaf])[] = [
   [
     'TLS-14 expired',

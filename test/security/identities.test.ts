@@ -1,5 +1,5 @@
-// Generated: every route times every permission times every kind of identity. What a route answers
-// depends on the permissions of whoever is proved, and on nothing else about the proof.
+// Every combination of route, permission and kind of credential. The response must depend only on
+// the permissions of the authenticated user.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
@@ -34,7 +34,9 @@ const certificateOf = (user: string, authority = testAuthority): Sent => {
   const { certificate, key } = issueUser({ authority, cluster: testCluster, name });
   return { identity: { cert: certificate, key } };
 };
-/** The API server below trusts it too, as a careless operator's would: the kind alone must do. */
+/**
+ * The API server trusts this CA too, as if misconfigured, so the certificate's kind must decide.
+ */
 const peerAuthority = createAuthority({ kind: 'peer', cluster: testCluster });
 const nodeCertificate = (authority = peerAuthority): Sent => {
   const name = nodeNameFrom('n1');
@@ -87,7 +89,7 @@ const opened = (context: TestContext, entries: readonly object[]): Promise<TestA
 const bodyFor = (route: RouteInfo, method: string): Sent =>
   method === 'POST' && route.path.startsWith('/db/') ? { body: '["SELECT 1"]' } : {};
 
-/** Walks the table and says what was not as it must be. */
+/** Tries every combination and returns the mismatches. */
 const faultsOf = async (
   { send, backend }: TestApiServer,
   permissions: readonly Permission[],
@@ -100,14 +102,14 @@ const faultsOf = async (
     const who = sent(permission);
     for (const route of routes) {
       for (const method of route.methods) {
-        const answer = await send(method, route.path, { ...bodyFor(route, method), ...who });
+        const response = await send(method, route.path, { ...bodyFor(route, method), ...who });
         const may = route.permissions.every(
           (needed) => needed === permission || permission === 'all',
         );
-        const denied = [401, 403].includes(answer.status) ? answer.status : 0;
+        const denied = [401, 403].includes(response.status) ? response.status : 0;
         const expected = proves ? (may ? 0 : 403) : 401;
         if (denied !== expected) {
-          faults.push(`${kind} with ${permission}: ${method} ${route.path}: ${answer.status}`);
+          faults.push(`${kind} with ${permission}: ${method} ${route.path}: ${response.status}`);
         }
       }
     }
@@ -141,7 +143,7 @@ test('AZ-01 a password, a token and a certificate open exactly the routes of the
   }
 });
 
-test('AZ-01 ID-08 an expired or revoked token, a node, a stranger open no route at all', async (context) => {
+test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use no route', async (context) => {
   const apiServer = await opened(
     context,
     made.map(({ entry }) => entry),
@@ -179,7 +181,7 @@ test('AZ-01 ID-08 an expired or revoked token, a node, a stranger open no route 
   }
 });
 
-test('AZ-01 whatever proves a user proves nobody from an address that is not allowed', async (context) => {
+test('AZ-01 no credential works from a disallowed address', async (context) => {
   const elsewhere = made.map(({ entry }) => ({ ...entry, allow_from: ['192.0.2.0/24', '::1'] }));
   const apiServer = await opened(context, elsewhere);
   for (const [kind, who] of [
@@ -196,26 +198,26 @@ test('AZ-01 whatever proves a user proves nobody from an address that is not all
   assert.equal((await apiServer.send('GET', '/status', { user: 'admin' })).status, 200);
 });
 
-/** What a stranger gets: whether the node is ready, and where a console would be. */
+/** What an unauthenticated client gets: readiness, and redirects to the console. */
 const strangersGet: Readonly<Record<string, number>> = {
   '/readyz': 200,
   '/': 302,
   '/console': 301,
 };
 
-test('AZ-01 no credentials open /readyz only, and there only whether; two paths lead to the console, which stays shut', async (context) => {
+test('AZ-01 without credentials only the readiness status and the console redirects are available', async (context) => {
   const apiServer = await opened(context, []);
   for (const route of routes) {
     for (const method of route.methods) {
-      const answer = await apiServer.send(method, route.path, bodyFor(route, method));
-      assert.equal(answer.status, strangersGet[route.path] ?? 401, route.path);
-      if (answer.status > 300 && answer.status < 400)
-        assert.match(answer.text, /^(<a href="\/console\/">[A-Za-z ]+<\/a>\.\n\n)?$/);
+      const response = await apiServer.send(method, route.path, bodyFor(route, method));
+      assert.equal(response.status, strangersGet[route.path] ?? 401, route.path);
+      if (response.status > 300 && response.status < 400)
+        assert.match(response.text, /^(<a href="\/console\/">[A-Za-z ]+<\/a>\.\n\n)?$/);
     }
   }
 });
 
-test('AUTH-09 a token and Basic credentials at once, or two of one kind, are no credentials', async (context) => {
+test('AUTH-09 a request with two sets of credentials is refused', async (context) => {
   const apiServer = await opened(
     context,
     made.map(({ entry }) => entry),
@@ -223,8 +225,8 @@ test('AUTH-09 a token and Basic credentials at once, or two of one kind, are no 
   const { valid } = tokensOf('all');
   const { Authorization = '' } = bearer(valid).headers ?? {};
   for (const value of [`${Authorization}, ${Authorization}`, `Basic ${valid}`, `bearer${valid}`]) {
-    const answer = await apiServer.send('GET', '/whoami', { headers: { Authorization: value } });
-    assert.equal(answer.status, 401, value);
+    const response = await apiServer.send('GET', '/whoami', { headers: { Authorization: value } });
+    assert.equal(response.status, 401, value);
   }
   const lower = await apiServer.send('GET', '/whoami', {
     headers: { Authorization: `bearer  ${valid}` },

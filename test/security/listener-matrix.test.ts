@@ -1,6 +1,5 @@
-// LST-01: no listener is built otherwise than the others. Every hostile client certificate,
-// protocol and version at the peer port, the API and the join listener, because a check that one of
-// them forgot is the classic.
+// LST-01: all listeners make the same checks. Every hostile certificate, protocol and TLS version
+// is tried against the peer port, the API and the join listener.
 import assert from 'node:assert/strict';
 import { createServer as createHttps, request } from 'node:https';
 import { type AddressInfo, connect as connectPlain } from 'node:net';
@@ -19,7 +18,7 @@ import { dialAs } from '../transport/fake-peer.ts';
 import { openNode, peerCa, until } from '../transport/nodes.ts';
 import { type Base, clientCa, hostile, issue, nodeBase, userBase } from './hostile-leaves.ts';
 
-/** As an attacker shows it: no rule of this side may keep anything back. */
+/** Disables local restrictions, as an attacker would. */
 const shown = ({ certificate, key }: Leaf): ConnectionOptions => ({
   cert: certificate,
   key,
@@ -28,13 +27,13 @@ const shown = ({ certificate, key }: Leaf): ConnectionOptions => ({
   host: '127.0.0.1',
 });
 
-/** A listener: how a client is let in by it, and what it is told apart by. */
-interface Door {
+/** A listener under test. */
+interface Endpoint {
   readonly name: string;
   readonly base: Base;
   readonly alpn: string;
   readonly port: number;
-  /** Whether this client got what only somebody known gets. */
+  /** Whether the client was treated as authenticated. */
   letsIn(client: ConnectionOptions): Promise<boolean>;
   close(): Promise<void> | void;
 }
@@ -59,17 +58,17 @@ const api = createHttps(
       key: apiPair.key,
       clientCa: clientCa.certificate,
     }),
-    // A machine that stands still is no client that is refused.
+    // A timeout on a slow machine must not count as a refusal.
     handshakeTimeout: patienceMs,
   },
-  (asked, answer) => {
+  (asked, response) => {
     const identity = identifyUser(asked.socket as TLSSocket, cluster);
-    answer.end(identity.kind);
+    response.end(identity.kind);
   },
 );
 await new Promise<void>((resolve) => api.listen(0, '127.0.0.1', resolve));
 
-/** Says something and gives what comes back until the end. */
+/** Sends bytes and returns everything received until the connection closes. */
 const said = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
   new Promise((resolve) => {
     const heard: Buffer[] = [];
@@ -86,7 +85,7 @@ const said = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
     socket.once('secureConnect', () => socket.end(bytes));
   });
 
-const peerDoor: Door = {
+const peerDoor: Endpoint = {
   name: 'the peer port',
   base: nodeBase,
   alpn: 'stockade-peer/1',
@@ -102,7 +101,7 @@ const peerDoor: Door = {
   close: () => node.transport.close(),
 };
 
-const apiDoor: Door = {
+const apiDoor: Endpoint = {
   name: 'the API',
   base: userBase,
   alpn: 'http/1.1',
@@ -112,12 +111,12 @@ const apiDoor: Door = {
       const { host: _host, ...rest } = client;
       const asked = request(
         { ...rest, host: '127.0.0.1', port: apiDoor.port, agent: false, path: '/' },
-        (answer) => {
+        (response) => {
           let text = '';
-          answer.on('data', (chunk: Buffer) => {
+          response.on('data', (chunk: Buffer) => {
             text += chunk.toString();
           });
-          answer.on('end', () => resolve(text === 'user'));
+          response.on('end', () => resolve(text === 'user'));
         },
       );
       asked.on('error', () => resolve(false));
@@ -128,8 +127,8 @@ const apiDoor: Door = {
   },
 };
 
-/** What a certificate says counts for nothing here: without a token nobody is asked. */
-const joinDoor: Door = {
+/** The join listener ignores certificates and requires a token. */
+const joinDoor: Endpoint = {
   name: 'the join listener',
   base: nodeBase,
   alpn: 'stockade-join/1',
@@ -142,67 +141,71 @@ const joinDoor: Door = {
   close: () => joinListener.close(),
 };
 
-const doors = [peerDoor, apiDoor, joinDoor];
+const endpoints = [peerDoor, apiDoor, joinDoor];
 after(async () => {
-  for (const door of doors) await door.close();
+  for (const endpoint of endpoints) await endpoint.close();
 });
 
-const clientOf = (door: Door, leaf: Leaf): ConnectionOptions => ({
+const clientOf = (endpoint: Endpoint, leaf: Leaf): ConnectionOptions => ({
   ...shown(leaf),
-  ALPNProtocols: [door.alpn],
+  ALPNProtocols: [endpoint.alpn],
 });
 
-for (const door of [peerDoor, apiDoor]) {
-  test(`LST-01 ${door.name} lets in who is in order: the refusals below are no accident`, async () => {
-    assert.equal(await door.letsIn(clientOf(door, issue(door.base))), true);
+for (const endpoint of [peerDoor, apiDoor]) {
+  test(`LST-01 ${endpoint.name} accepts a valid client, so the refusals below are meaningful`, async () => {
+    assert.equal(await endpoint.letsIn(clientOf(endpoint, issue(endpoint.base))), true);
   });
 }
 
-for (const door of doors) {
+for (const endpoint of endpoints) {
   for (const [what, make] of hostile) {
-    test(`LST-01 ${what}: a client certificate like this opens nothing at ${door.name}`, async () => {
-      assert.equal(await door.letsIn(clientOf(door, make(door.base))), false);
+    test(`LST-01 ${what}: ${endpoint.name} rejects this client certificate`, async () => {
+      assert.equal(await endpoint.letsIn(clientOf(endpoint, make(endpoint.base))), false);
     });
   }
 
-  test(`LST-01 TLS-01 bytes that are no TLS get an alert at most at ${door.name}, and the end`, async () => {
+  test(`LST-01 TLS-01 ${endpoint.name} closes a non-TLS connection with at most an alert`, async () => {
     for (const noise of [
       Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
       Buffer.alloc(500, 0x41),
     ]) {
       const heard = await new Promise<Buffer>((resolve) => {
         const chunks: Buffer[] = [];
-        const socket = connectPlain(door.port, '127.0.0.1');
+        const socket = connectPlain(endpoint.port, '127.0.0.1');
         socket.on('data', (chunk) => chunks.push(chunk));
         socket.on('error', () => undefined);
         socket.on('close', () => resolve(Buffer.concat(chunks)));
         socket.write(noise);
       });
       const isHttp = heard.toString('latin1').startsWith('HTTP/1.1 400');
-      assert.ok(heard.length === 0 || heard[0] === 21 || (door === apiDoor && isHttp));
+      assert.ok(heard.length === 0 || heard[0] === 21 || (endpoint === apiDoor && isHttp));
     }
   });
 
-  test(`LST-01 TLS-03 old versions of TLS are refused at ${door.name}`, async () => {
+  test(`LST-01 TLS-03 old versions of TLS are refused at ${endpoint.name}`, async () => {
     const versions =
-      door === apiDoor ? (['TLSv1', 'TLSv1.1'] as const) : (['TLSv1.1', 'TLSv1.2'] as const);
+      endpoint === apiDoor ? (['TLSv1', 'TLSv1.1'] as const) : (['TLSv1.1', 'TLSv1.2'] as const);
     for (const version of versions) {
-      const old = { minVersion: version, maxVersion: version, port: door.port };
-      const client = { ...clientOf(door, issue(door.base)), ...old };
+      const old = { minVersion: version, maxVersion: version, port: endpoint.port };
+      const client = { ...clientOf(endpoint, issue(endpoint.base)), ...old };
       assert.deepEqual(await said(client, Buffer.from('x')), Buffer.alloc(0), version);
     }
   });
 
-  test(`LST-01 TLS-10 another protocol is refused at ${door.name}`, async () => {
-    const client = { ...clientOf(door, issue(door.base)), ALPNProtocols: ['h2'], port: door.port };
+  test(`LST-01 TLS-10 another protocol is refused at ${endpoint.name}`, async () => {
+    const client = {
+      ...clientOf(endpoint, issue(endpoint.base)),
+      ALPNProtocols: ['h2'],
+      port: endpoint.port,
+    };
     assert.deepEqual(await said(client, Buffer.from('x')), Buffer.alloc(0));
   });
 
-  test(`LST-01 TLS-11 TLS-13 TLS-28 ${door.name} resumes no session and renegotiates nothing`, async () => {
-    for (const maxVersion of door === apiDoor
+  test(`LST-01 TLS-11 TLS-13 TLS-28 ${endpoint.name} resumes no session and renegotiates nothing`, async () => {
+    for (const maxVersion of endpoint === apiDoor
       ? (['TLSv1.2', 'TLSv1.3'] as const)
       : (['TLSv1.3'] as const)) {
-      const base = { ...clientOf(door, issue(door.base)), maxVersion, port: door.port };
+      const base = { ...clientOf(endpoint, issue(endpoint.base)), maxVersion, port: endpoint.port };
       const dial = (
         session?: Buffer,
       ): Promise<{
@@ -243,7 +246,7 @@ for (const door of doors) {
   });
 }
 
-test('TLS-02 no setting means plaintext: none is named so, and what is invented is refused', () => {
+test('TLS-02 no setting enables plaintext, and unknown settings are refused', () => {
   for (const { key } of settings) {
     assert.doesNotMatch(key, /^(?:peer|http|join)\..*(?:tls|plain|insecure|verify)/i);
   }

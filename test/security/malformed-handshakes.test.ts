@@ -1,7 +1,6 @@
-// Handshakes that no TLS stack sends: a recorded ClientHello, changed by a seeded mutator, and
-// records and messages out of order. Nothing of ours parses TLS, so what is to be shown is that a
-// refusal costs one connection, that nobody gets in, and that the port goes on. The outside run of
-// tlsfuzzer is in docs/security.
+// Mutated ClientHellos and misordered TLS records. OpenSSL does the parsing, so these tests show
+// that each costs one connection, none is accepted and the port keeps working. For tlsfuzzer, see
+// docs/security.
 import assert from 'node:assert/strict';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
@@ -14,7 +13,7 @@ import { closeAll, connectAll, materialOf, openNode, still, until } from '../tra
 const seed = 20_261_125;
 const mutantsOfHello = 300;
 
-/** The bytes that a client of ours sends first. */
+/** Records a real ClientHello. */
 const recordedHello = (): Promise<Buffer> =>
   new Promise((resolve) => {
     const server = createServer((socket) => {
@@ -44,7 +43,7 @@ const changeCipherSpec = 20;
 const alert = 21;
 const applicationData = 23;
 
-/** Shapes by hand: order, lengths, kinds. */
+/** Hand-written cases with wrong order, lengths or types. */
 const shapesOf = (hello: Buffer): readonly Buffer[] => {
   const body = hello.subarray(5);
   const typesOfMessages = [0, 1, 2, 4, 5, 8, 11, 13, 15, 20, 24, 254, 255];
@@ -78,7 +77,7 @@ const shapesOf = (hello: Buffer): readonly Buffer[] => {
   ];
 };
 
-/** One change, or a few: a byte, a length, a cut, a piece twice, a piece gone. */
+/** Changes a byte or length, truncates, or duplicates or removes a range. */
 const mutantOf = (hello: Buffer, random: Random): Buffer => {
   let bytes = Buffer.from(hello);
   for (let changes = 1 + random.below(4); changes > 0; changes--) {
@@ -105,7 +104,7 @@ const mutantOf = (hello: Buffer, random: Random): Buffer => {
   return bytes;
 };
 
-/** Sends bytes, says that no more come, and gives what the port said until it hung up. */
+/** Sends bytes, half-closes, and returns everything received. */
 const said = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
   new Promise((resolve) => {
     const socket = connect({ port, host: '127.0.0.1', localAddress: from });
@@ -116,7 +115,7 @@ const said = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
     socket.end(bytes);
   });
 
-/** Kinds of the records in an answer, as far as they are whole. */
+/** The types of the complete records in a response. */
 const kindsIn = (bytes: Buffer): readonly number[] => {
   const kinds: number[] = [];
   for (let at = 0; at + 5 <= bytes.length; at += 5 + bytes.readUInt16BE(at + 3)) {
@@ -125,7 +124,7 @@ const kindsIn = (bytes: Buffer): readonly number[] => {
   return kinds;
 };
 
-/** What a port may say before it knows somebody: its side of a handshake, or an alert. */
+/** Before authentication a port may send only handshake records and alerts. */
 const sayable = [changeCipherSpec, alert, handshake, applicationData];
 
 const attack = async (port: number): Promise<number> => {
@@ -138,20 +137,20 @@ const attack = async (port: number): Promise<number> => {
   const abreast = 20;
   for (let at = 0; at < cases.length; at += abreast) {
     const batch = cases.slice(at, at + abreast).map(async (bytes, count) => {
-      const answer = await said(port, bytes, `127.8.0.${count + 1}`);
-      const kinds = kindsIn(answer);
+      const response = await said(port, bytes, `127.8.0.${count + 1}`);
+      const kinds = kindsIn(response);
       const odd = kinds.filter((kind) => !sayable.includes(kind));
       assert.deepEqual(odd, [], `case ${at + count} of seed ${seed}: ${bytes.toString('hex')}`);
-      assert.ok(answer.length < 8192, `case ${at + count}: a handshake at most`);
+      assert.ok(response.length < 8192, `case ${at + count}: a handshake at most`);
     });
     await Promise.all(batch);
   }
   return cases.length;
 };
 
-test('TLS-30 the peer port refuses malformed handshakes by the hundreds, lets nobody in and goes on', async (t) => {
-  // A second passes at each look at the clock, so that its limits refuse none of these: TLS is to
-  // do it. Afterwards time stands still, and no link is taken for dead.
+test('TLS-30 the peer port refuses hundreds of malformed handshakes and keeps working', async (t) => {
+  // Each clock reading advances a second, so that TLS and not the rate limit refuses these.
+  // Afterwards the clock is frozen, so that no link times out.
   let [nowMs, isAttacked] = [0, true];
   const monotonicMs = (): number => {
     if (isAttacked) nowMs += 1000;
@@ -180,7 +179,7 @@ test('TLS-30 the peer port refuses malformed handshakes by the hundreds, lets no
   }
 });
 
-test('TLS-30 the API refuses malformed handshakes by the hundreds and goes on', async (t) => {
+test('TLS-30 the API refuses hundreds of malformed handshakes and keeps working', async (t) => {
   const apiServer = await openTestApiServer(t);
   await attack(apiServer.port);
   assert.equal((await apiServer.send('GET', '/whoami', { user: 'admin' })).status, 200);

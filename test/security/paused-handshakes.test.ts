@@ -1,5 +1,5 @@
-// A process that stood still for longer than a handshake may take: what came meanwhile is read
-// before anybody is cut off, at the API, at the peer port and where a node dials.
+// After a process was paused past the handshake timeout, it reads pending input before closing
+// connections. Covers the API, the peer port and the dialler.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -18,19 +18,19 @@ const standStill = (): void => {
   Atomics.wait(cell, 0, 0, handshakeTimeoutMs + 100);
 };
 
-test('a client of the API whose handshake was under way is served', async (t) => {
+test('a client of the API whose handshake was in progress is served', async (t) => {
   const { port, certificate } = await openTestApiServer(t);
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   t.after(() => socket.destroy());
-  // In TLS 1.3 the client is done first: the server has not read its last word yet.
+  // In TLS 1.3 the client finishes first, so the server has not read its Finished message yet.
   await once(socket, 'secureConnect');
   standStill();
   socket.write('GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n');
-  const [answer] = (await once(socket, 'data')) as [Buffer];
-  assert.match(answer.toString(), /^HTTP\/1\.1 200 /);
+  const [response] = (await once(socket, 'data')) as [Buffer];
+  assert.match(response.toString(), /^HTTP\/1\.1 200 /);
 });
 
-test('a node that dialled the peer port is let in, and nobody is told as refused', async () => {
+test('an incoming peer is accepted, and no refusal is reported', async () => {
   const node = await openNode('n1', still);
   try {
     const { certificate, key, ca } = materialOf('n2');
@@ -48,13 +48,13 @@ test('a node that dialled the peer port is let in, and nobody is told as refused
   }
 });
 
-test('a node does not give up the peer that it dials', async () => {
+test('an outgoing peer connection is not abandoned', async () => {
   const { ALPNProtocols: _names, ...options } = peerServerOptions(materialOf('n2'));
   let stalls = 0;
   let heard = 0;
   const server = createServer({
     ...options,
-    // Called while the one that dials waits for an answer.
+    // Called while the one that dials waits for a response.
     ALPNCallback: ({ protocols }) => {
       if (stalls === 0) standStill();
       stalls += 1;

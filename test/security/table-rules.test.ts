@@ -1,5 +1,4 @@
-// Which tables a user may read and write, whatever form the statement has: through the whole API
-// server, with the real guard and the real SQLite behind it.
+// Per-user table rules against every form of statement, through the API server and real SQLite.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { openTestApiServer, type TestApiServer, testUsers } from '#test/http/test-api-server.ts';
@@ -131,9 +130,9 @@ test('AZ-01 no form of query reaches a table that the rules of its user do not l
   for (const text of forbidden) {
     for (const user of ['clerk', 'blind']) {
       const body = JSON.stringify([text]);
-      const answer = await send('POST', '/db/query', { user, body });
-      assert.equal(answer.status, 403, `${user}: ${text}: ${answer.text}`);
-      assert.match(answer.text, /"code":"permission_denied"/);
+      const response = await send('POST', '/db/query', { user, body });
+      assert.equal(response.status, 403, `${user}: ${text}: ${response.text}`);
+      assert.match(response.text, /"code":"permission_denied"/);
       const unified = await send('POST', '/db/request', { user, body });
       assert.equal(unified.status, 403, `${user}, unified: ${text}`);
     }
@@ -147,8 +146,8 @@ test('AZ-01 no form of write reaches a table that the rules of its user do not l
   for (const text of [...forbiddenWrites, 'SELECT v FROM secret']) {
     for (const user of ['clerk', 'blind']) {
       for (const path of ['/db/execute', '/db/request', '/db/execute?queue&wait']) {
-        const answer = await send('POST', path, { user, body: JSON.stringify([text]) });
-        assert.equal(answer.status, 403, `${user} ${path}: ${text}: ${answer.text}`);
+        const response = await send('POST', path, { user, body: JSON.stringify([text]) });
+        assert.equal(response.status, 403, `${user} ${path}: ${text}: ${response.text}`);
       }
     }
   }
@@ -174,13 +173,13 @@ test('what the rules list can be read and written, and names of subqueries are n
     ['/db/execute?queue&wait', 'INSERT INTO plain VALUES (2)'],
     ['/db/request', 'SELECT * FROM orders'],
   ] as const) {
-    const answer = await send('POST', path, { user: 'clerk', body: JSON.stringify([text]) });
-    assert.equal(answer.status, 200, `${text}: ${answer.text}`);
-    assert.doesNotMatch(answer.text, /error/, text);
+    const response = await send('POST', path, { user: 'clerk', body: JSON.stringify([text]) });
+    assert.equal(response.status, 200, `${text}: ${response.text}`);
+    assert.doesNotMatch(response.text, /error/, text);
   }
 });
 
-test('one verdict serves all users: what one may is not what another may', async (context) => {
+test('users share cached authorizations but not their table rules', async (context) => {
   const { send, backend } = await opened(context);
   const body = '["SELECT v FROM secret"]';
   const sent = (user: string): Promise<number> =>
@@ -193,7 +192,7 @@ test('one verdict serves all users: what one may is not what another may', async
   assert.equal(backend.calls.authorize, authorized, 'the authorization was remembered');
 });
 
-test('AZ-04 rules that a reload tightens hold for the next request, remembered verdicts or not', async (context) => {
+test('AZ-04 rules tightened by a reload apply to the next request, even for cached texts', async (context) => {
   const { send, auth, writeAuthFile } = await opened(context);
   const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
   assert.equal((await send('POST', '/db/query', sent)).status, 200);
@@ -206,21 +205,21 @@ test('AZ-04 rules that a reload tightens hold for the next request, remembered v
   assert.equal((await send('POST', '/db/query', sent)).status, 403);
 });
 
-test('rows read under another schema than the judged one are not given out', async (context) => {
+test('rows are withheld if the schema changed after authorization', async (context) => {
   const { send, backend } = await opened(context);
   const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
   // The node is slow to say so, but the readers see a newer schema at every read.
   const { schemaIndex } = backend.view;
   backend.readsInSchema = (index) => index + 1;
-  const answer = await send('POST', '/db/query', sent);
-  assert.equal(answer.status, 409);
-  assert.match(answer.text, /"code":"schema_changed"/);
+  const response = await send('POST', '/db/query', sent);
+  assert.equal(response.status, 409);
+  assert.match(response.text, /"code":"schema_changed"/);
   assert.equal((await send('POST', '/db/query', { ...sent, user: 'admin' })).status, 200);
   backend.readsInSchema = undefined;
   assert.equal(backend.view.schemaIndex, schemaIndex);
 });
 
-test('AZ-01 what the guard cannot prepare or name is not run', async (context) => {
+test('AZ-01 a statement that the authorizer cannot prepare or attribute is not run', async (context) => {
   const { send } = await opened(context);
   for (const text of [
     "SELECT 1 FROM main.'_stockade_meta'; SELECT * FROM secret",
@@ -230,8 +229,8 @@ test('AZ-01 what the guard cannot prepare or name is not run', async (context) =
   ]) {
     for (const user of ['clerk', 'admin']) {
       for (const path of ['/db/query', '/db/query?level=none', '/db/request']) {
-        const answer = await send('POST', path, { user, body: JSON.stringify([text]) });
-        assert.match(answer.text, /no such table|statement_refused/, `${user} ${path}: ${text}`);
+        const response = await send('POST', path, { user, body: JSON.stringify([text]) });
+        assert.match(response.text, /no such table|statement_refused/, `${user} ${path}: ${text}`);
       }
     }
   }

@@ -1,10 +1,10 @@
-// An API server that stops: who is about to ask on an open connection is answered, and told to go.
+// Requests that arrive on open connections during shutdown.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { idleConnectionMs } from '#http/limits.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
-test('a request on a connection that was idle when the API server began to stop is answered, as the last one', async (context) => {
+test('a connection that was idle at shutdown is served one last request', async (context) => {
   const { apiServer, send } = await openTestApiServer(context);
   const user = 'admin';
   const before = await send('GET', '/db/query?q=SELECT+1', { user });
@@ -16,13 +16,13 @@ test('a request on a connection that was idle when the API server began to stop 
   await assert.rejects(send('GET', '/readyz'), { code: 'ECONNREFUSED' });
 });
 
-test('a request that lies unread because the process was held up is answered, not cut off', async (context) => {
+test('a request left unread while the process was paused is served', async (context) => {
   const { apiServer, send } = await openTestApiServer(context);
   const user = 'admin';
   await send('GET', '/db/query?q=SELECT+1', { user });
   const closed = apiServer.close(60_000);
   const last = send('GET', '/db/query?q=SELECT+1', { user });
-  // It has left with this; nothing is read meanwhile, for longer than idle connections have.
+  // The request has been sent. Block the event loop past the idle grace period.
   await new Promise<void>((resolve) => process.nextTick(resolve));
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * idleConnectionMs);
   assert.equal((await last).status, 200);

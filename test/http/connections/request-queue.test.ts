@@ -1,4 +1,4 @@
-// Requests that are sent on one connection without waiting for answers, byte by byte over TLS.
+// Pipelined requests over TLS.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
@@ -32,7 +32,7 @@ const inFlight = async ({ apiServer }: TestApiServer, count: number): Promise<bo
     .samples()
     .some(({ name, value }) => name === 'stockade_http_requests_in_flight' && value === count);
 
-test('a pipelined write whose text is known overtakes none that has to be judged first', async (t) => {
+test('a cached pipelined write does not overtake one that needs authorization', async (t) => {
   const apiServer = await openTestApiServer(t);
   await run(apiServer, 'CREATE TABLE t(a)');
   const known = "INSERT INTO t VALUES('known')";
@@ -57,7 +57,7 @@ test('pipelined requests that still wait when their connection ends are not run,
   assert.deepEqual(apiServer.faults, []);
 });
 
-test('a request that waits behind a stream is not run with rights that were taken away meanwhile', async (t) => {
+test('a request queued behind a stream does not run with permissions revoked meanwhile', async (t) => {
   const apiServer = await openTestApiServer(t, { captures: true });
   await run(apiServer, 'CREATE TABLE t(a)');
   const allow = (perms: readonly string[]): void => {

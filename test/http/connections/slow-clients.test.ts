@@ -1,4 +1,4 @@
-// Clients that do not take their answers: they cost a bounded amount of memory for a bounded time.
+// Clients that do not read their responses hold bounded memory for a bounded time.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
@@ -16,7 +16,7 @@ import {
 const mib = 1024 * 1024;
 const big = (bytes: number): string => `/db/query?q=SELECT+hex(zeroblob(${bytes / 2}))`;
 
-/** Asks and never reads the answer. */
+/** Asks and never reads the response. */
 const askAndLeave = async (apiServer: TestApiServer, path: string): Promise<TLSSocket> => {
   const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
@@ -28,7 +28,7 @@ const askAndLeave = async (apiServer: TestApiServer, path: string): Promise<TLSS
   return socket;
 };
 
-test('DOS-09 results that nobody takes are bounded; small answers go on', async (context) => {
+test('DOS-09 unread results are bounded, and small responses are still sent', async (context) => {
   const apiServer = await openTestApiServer(context);
   await apiServer.send('GET', '/whoami', { user: 'admin' });
   const reads = (): number => apiServer.backend.calls.read;
@@ -48,7 +48,7 @@ test('DOS-09 results that nobody takes are bounded; small answers go on', async 
   for (const socket of sockets) socket.destroy();
 });
 
-test('DOS-09 results that one user does not take leave room for those of others', async (context) => {
+test("DOS-09 one user's unread results leave memory for other users", async (context) => {
   const apiServer = await openTestApiServer(context);
   await apiServer.send('GET', '/whoami', { user: 'admin' });
   const sockets: TLSSocket[] = [];
@@ -64,7 +64,7 @@ test('DOS-09 results that one user does not take leave room for those of others'
   for (const socket of sockets) socket.destroy();
 });
 
-test('DOS-09 a client slower than any honest link is cut off, a quick one is not', (context) => {
+test('DOS-09 a client below the minimum rate is disconnected, a fast one is not', (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
   let nowMs = 0;
   const unsent = new UnsentResponses(() => nowMs);
@@ -92,10 +92,10 @@ test('DOS-09 a client slower than any honest link is cut off, a quick one is not
   assert.deepEqual(destroyed, ['slow']);
 });
 
-test('DOS-03 headers that come byte by byte are cut off when their time is over, whoever sends them', async (context) => {
+test('DOS-03 slowly sent headers time out', async (context) => {
   const { certificate, port, apiServer } = await openTestApiServer(context);
   const { server } = apiServer;
-  // The server's own limit is what is shown, in a time that a test can wait.
+  // Shorten the server's timeout for the test.
   assert.equal(server.headersTimeout, headersTimeoutMs);
   server.headersTimeout = 500;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
@@ -107,7 +107,7 @@ test('DOS-03 headers that come byte by byte are cut off when their time is over,
   socket.on('data', (chunk: Buffer) => {
     text += chunk.toString();
   });
-  // What drips into the closed connection is an error, and nothing but its end.
+  // Writes to the closed connection are expected to fail.
   socket.on('error', () => socket.destroy());
   await new Promise((resolve) => socket.once('close', resolve));
   assert.ok(text === '' || text.startsWith('HTTP/1.1 408'), text);

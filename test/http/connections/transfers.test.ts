@@ -15,7 +15,7 @@ const inFlight = (apiServer: TestApiServer, count: number): Promise<unknown> =>
 
 const last = 'Connection: close\r\n';
 
-test('DOS-04 DOS-09 a stalled upload is closed, while transfers that keep the minimum rate go on', async (t) => {
+test('DOS-04 DOS-09 a stalled upload is closed, while transfers that keep the minimum rate continue', async (t) => {
   let now = 0;
   const apiServer = await openTestApiServer(t, { apiServer: { nowMs: () => now } });
   const [stalled, steady, reader] = [

@@ -1,5 +1,5 @@
-// The web console in a real browser: that the server lets its own page do everything the page
-// offers, that the page's policy stands in nobody's way, and that data stays data.
+// The console in a real browser: its features work under its content security policy, and data is
+// never interpreted as markup.
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -128,7 +128,7 @@ SELECT * FROM t; SELECT nonsense`);
   assert.deepEqual(Object.keys(kept as object), ['stockade-history']);
 });
 
-test('who holds `ui` alone is told in words what is missing, in every part of the page', {
+test('a user with only `ui` sees the missing permission on every tab', {
   skip,
 }, async (context) => {
   const { browser } = await opened(context, 'only-ui');

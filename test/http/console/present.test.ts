@@ -1,4 +1,4 @@
-// What the console shows of answers, in which words, and what it offers to whom.
+// How the console formats responses.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { historyIn, remember } from '#http/console/history.js';
@@ -39,7 +39,7 @@ test('a long BLOB and a long text are cut in the table, with their length; the t
   assert.equal(cell.whole, text);
 });
 
-test('rows beyond those that are shown are counted, and the note says that they are', () => {
+test('rows beyond the display limit are counted in the note', () => {
   const rows = JSON.stringify(Array.from({ length: rowsShownMax + 1 }, (_, at) => [at]));
   const { views } = resultsOf(`[{"columns":["a"],"types":["integer"],"values":${rows}}]`);
   const [view] = views;
@@ -62,7 +62,7 @@ test('a result keeps 64-bit integers, and columns of one name beside each other'
   assert.equal(view.note, '1 row, 0.5 ms');
 });
 
-test('a write says what it changed, a failed statement why, each at its place', () => {
+test('each write shows its changes, and each failed statement its error', () => {
   const { views, fault } = resultsOf(
     '[{"last_insert_id":9223372036854775807,"rows_affected":2},{"error":"no such table: x"},{}]',
   );
@@ -74,7 +74,7 @@ test('a write says what it changed, a failed statement why, each at its place', 
   assert.equal(fault, '');
 });
 
-test('a refusal is a sentence with its code and request, and says what became of the data', () => {
+test('an error shows its message, code, request id and whether it was applied', () => {
   const body = { error: 'This user lacks it', code: 'permission_denied', requestId: 'a-1' };
   const text = JSON.stringify({ ...body, applied: 'no' });
   assert.equal(
@@ -87,7 +87,7 @@ test('a refusal is a sentence with its code and request, and says what became of
   assert.match(faultText({ status: 500, text: '' }), /no details/);
 });
 
-test('a write that was done and cannot be shown is no failure without words', () => {
+test('an applied write without a result is explained', () => {
   const { views, fault } = resultsView({
     status: 200,
     text: '{"results":[],"error":"too large","code":"result_too_large","requestId":"a","applied":"yes"}',
@@ -96,7 +96,7 @@ test('a write that was done and cannot be shown is no failure without words', ()
   assert.match(fault, /too large\. The change was made\./);
 });
 
-test('statements go where the user may send them, or nowhere', () => {
+test('the endpoint is chosen by permissions', () => {
   assert.equal(dataPath(['all']), '/db/request');
   assert.equal(dataPath(['query', 'execute', 'ui']), '/db/request');
   assert.equal(dataPath(['query']), '/db/query');
@@ -104,14 +104,14 @@ test('statements go where the user may send them, or nowhere', () => {
   assert.equal(dataPath(['ui']), undefined);
 });
 
-test('a name becomes SQL with its quotes doubled, and a file is what its first bytes say', () => {
+test('identifiers are quoted, and files are classified by their first bytes', () => {
   assert.equal(quotedName('a"b'), '"a""b"');
   assert.equal(kindOfFile(Buffer.from('SQLite format 3\0')), 'database');
   assert.equal(kindOfFile(Buffer.from('SELECT 1')), 'sql');
   assert.equal(kindOfFile(Buffer.alloc(0)), 'sql');
 });
 
-test('the lag of a node is what the leader has applied before it; without a word it is not known', () => {
+test('lag is measured against the leader, and is unknown without a report', () => {
   const nodes = {
     nodes: [
       {
@@ -168,7 +168,7 @@ const storage = (text: string | null = null) => ({
   },
 });
 
-test('the history is bounded, newest first, without doubles, and survives nonsense in the storage', () => {
+test('the history is bounded, newest first, has no duplicates and tolerates corrupt storage', () => {
   const session = storage();
   for (let at = 0; at < 60; at++) remember(session, `SELECT ${at}`);
   remember(session, 'SELECT 30');
@@ -189,14 +189,14 @@ test('the history is bounded, newest first, without doubles, and survives nonsen
   remember(full, 'SELECT 1');
 });
 
-test('only what is a read for certain counts as one', () => {
+test('only certain reads count as reads', () => {
   assert.ok(areReads(['SELECT 1', 'values (1)', 'EXPLAIN DELETE FROM t']));
   for (const text of ['INSERT INTO t SELECT 1', 'WITH x AS (SELECT 1) DELETE FROM t', 'SELECTED']) {
     assert.ok(!areReads(['SELECT 1', text]), text);
   }
 });
 
-test('a moment is shown to the minute, and what is none as it stands', () => {
+test('times are shown to the minute, and other values unchanged', () => {
   assert.equal(momentText('2027-11-23T13:54:21.000Z'), '2027-11-23 13:54 UTC');
   assert.equal(momentText('never'), 'never');
 });

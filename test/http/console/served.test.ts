@@ -1,5 +1,4 @@
-// The web console as a browser gets it: its files and nothing else, with the headers of a page, for
-// those who hold `ui`.
+// Serving the console: its files, headers and the permission `ui`.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -68,7 +67,7 @@ test('CON-01 every file of the console comes as it is, with its type, its hash a
   assert.equal(tags.size, consoleFileNames.length);
 });
 
-test('the API’s own answers keep their policy, which allows nothing, and are kept by nobody', async (context) => {
+test('API responses keep their restrictive policy and are not cacheable', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const path of ['/whoami', '/console/nothing.js', '/console']) {
     const { headers } = await send('GET', path, { user: 'admin' });
@@ -77,7 +76,7 @@ test('the API’s own answers keep their policy, which allows nothing, and are k
   }
 });
 
-test('a browser that has a file’s version is told so without its bytes, and only then', async (context) => {
+test('only a matching ETag yields 304', async (context) => {
   const { send } = await openTestApiServer(context);
   const ask = (match: string, method = 'GET') =>
     send(method, '/console/main.js', { user: 'only-ui', headers: { 'If-None-Match': match } });
@@ -99,7 +98,7 @@ test('a browser that has a file’s version is told so without its bytes, and on
   assert.equal(stranger.status, 401);
 });
 
-test('HEAD has the headers of GET and no body, and the connection goes on', async (context) => {
+test('HEAD has the headers of GET and no body, and the connection continues', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const path of ['/console/', '/console/console.css', '/', '/console']) {
     const head = await send('HEAD', path, { user: 'only-ui' });
@@ -113,7 +112,7 @@ test('HEAD has the headers of GET and no body, and the connection goes on', asyn
   }
 });
 
-test('`/` and `/console` lead to the console, whoever asks, and say nothing of this program', async (context) => {
+test('`/` and `/console` redirect any client without identifying the server', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const [path, status] of [
     ['/', 302],
@@ -131,7 +130,7 @@ test('`/` and `/console` lead to the console, whoever asks, and say nothing of t
   }
 });
 
-test('without credentials the browser is asked for them, without `ui` it is told, other methods are none', async (context) => {
+test('the console refuses missing credentials, a missing `ui` and other methods', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const path of ['/console/', '/console/main.js', '/console/nothing.js']) {
     const stranger = await send('GET', path);
@@ -149,7 +148,7 @@ test('without credentials the browser is asked for them, without `ui` it is told
   assert.equal((await send('POST', '/', { user: 'admin' })).status, 405);
 });
 
-test('AZ-02 no path but those of the list is a file of the console', async (context) => {
+test('AZ-02 only listed files are served', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   for (const path of [
     '/console/index.html',
@@ -191,7 +190,7 @@ test('AZ-02 no path but those of the list is a file of the console', async (cont
   assert.equal(backend.calls.read, 0);
 });
 
-test('who holds `ui` alone gets the page and nothing of the cluster or its data', async (context) => {
+test('a user with only `ui` gets the page but no cluster state or data', async (context) => {
   const { send } = await openTestApiServer(context);
   const own = await send('GET', '/whoami', { user: 'only-ui' });
   assert.deepEqual(jsonOf(own), { user: 'only-ui', permissions: ['ui'] });
@@ -204,7 +203,7 @@ test('who holds `ui` alone gets the page and nothing of the cluster or its data'
   }
 });
 
-test('CORS-07 the page may ask and write at whatever address the browser used, other pages may not even ask', async (context) => {
+test('CORS-07 same-origin requests work at any address, and cross-site reads and writes are refused', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const ask = async (method: string, path: string, headers: Record<string, string>) => {
     const body = method === 'GET' ? {} : { body: '["SELECT 1"]' };
@@ -231,18 +230,18 @@ test('CORS-07 the page may ask and write at whatever address the browser used, o
     const sent = { Host: 'n1.example:4001', ...headers };
     const what = JSON.stringify(headers);
     assert.equal(await ask('POST', '/db/request', sent), 403, what);
-    // It cannot read the answer, but it could measure how long the answer takes.
+    // It cannot read the response, but it could measure how long the response takes.
     assert.equal(await ask('POST', '/db/query', sent), 403, what);
     assert.equal(await ask('GET', '/db/query?q=SELECT+1', sent), 403, what);
     assert.equal(await ask('GET', '/db/backup', sent), 403, what);
     assert.equal(await ask('GET', '/db/changes', sent), 403, what);
-    // A link to the console from elsewhere is what links are for.
+    // Links from other sites must work.
     assert.equal(await ask('GET', '/console/', sent), 200, what);
   }
   assert.deepEqual({ ...backend.calls }, before);
 });
 
-test('CON-02 no file has a script, a style or a handler written into it, nor loads from elsewhere', () => {
+test('CON-02 no file has inline scripts, styles or handlers, or loads external resources', () => {
   const page = textOf('index.html');
   assert.doesNotMatch(page, /<style|\sstyle\s*=|\son\w+\s*=|javascript:|<form|<iframe|<base/i);
   assert.deepEqual(page.match(/<script[^>]*>(?!<\/script>)/g), null, 'a script with text in it');
@@ -264,7 +263,7 @@ test('CON-02 no file has a script, a style or a handler written into it, nor loa
   assert.doesNotMatch(textOf('icon.svg'), /script|href|\bon\w+=/i);
 });
 
-test('CON-03 the scripts make no HTML and no code of texts, and keep nothing but the history', () => {
+test('CON-03 the scripts never turn text into HTML or code, and store only the history', () => {
   const makesHtml =
     /innerHTML|outerHTML|insertAdjacent|document\.write|DOMParser|createContextualFragment|srcdoc|\bstyle\b\s*[.=]/;
   const makesCode = /\beval\b|\bFunction\s*\(|setTimeout\(\s*['"`]|import\s*\(/;
@@ -292,7 +291,7 @@ test('every script parses, and imports files of the list only', () => {
   }
 });
 
-test('every part of the page that a script looks for is there', () => {
+test('every element that a script refers to exists', () => {
   const page = textOf('index.html');
   const ids = new Set([...page.matchAll(/ id="([\w-]+)"/g)].map(([, id]) => id));
   const wanted = scripts.flatMap((name) =>

@@ -1,4 +1,4 @@
-// The editor's text falls into statements as it does at the terminal.
+// The console splits statements as the shell does.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { splitSql } from '#cli/shell/split-sql.ts';

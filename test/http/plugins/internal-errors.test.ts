@@ -1,4 +1,4 @@
-// What a fault of our own in a callback of the backend costs: its request, and nobody else's.
+// An internal error fails only its own request.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { caught } from '#http/service/data-request.ts';
@@ -9,7 +9,7 @@ import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
 const user = 'admin';
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
 
-/** An answer that no backend gives, and whoever works it off falls over. */
+/** An invalid backend reply, which makes its handler throw. */
 const broken = JSON.parse('null') as never;
 
 type Method = 'propose' | 'read' | 'authorize' | 'readIndex' | 'forward' | 'whenApplied';
@@ -24,7 +24,7 @@ const breakMethod = (backend: LocalBackend, method: Method): (() => void) => {
   return () => Object.assign(backend, { [method]: whole });
 };
 
-test('a callback that throws is a 500 for its own request, is logged, and the API server goes on', async (context) => {
+test('a callback that throws is a 500 for its own request, is logged, and the API server continues', async (context) => {
   const { send, backend, faults } = await openTestApiServer(context);
   const read = '/db/query?q=SELECT+1';
   for (const [method, path, body, applied] of [

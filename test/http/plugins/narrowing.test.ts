@@ -1,5 +1,4 @@
-// What binds a user beyond its permissions: a token that opens less than its user may do, and a
-// deadline for its reads. Neither is got round by asking another node.
+// Restricted tokens and per-user read deadlines, which also apply through forwarding.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
@@ -38,7 +37,7 @@ const pair = async (
   return { follower, leading };
 };
 
-test('AZ-04 a token opens what both it and its user hold, and nothing that only one of them holds', async (context) => {
+test("AZ-04 a token grants the intersection of its own and its user's permissions", async (context) => {
   const narrow = withToken('app', ['query', 'execute', 'status'], ['query', 'admin']);
   const whole = withToken('whole', ['all'], ['status', 'all']);
   const part = withToken('part', ['all'], ['status']);
@@ -60,7 +59,7 @@ test('AZ-04 a token opens what both it and its user hold, and nothing that only 
   );
 });
 
-test('LIM-01 the reads of a user with a deadline run no longer, whatever they ask for, at any node', async (context) => {
+test("LIM-01 a user's read deadline applies on every node and cannot be raised", async (context) => {
   const [tight] = testUsers.filter(({ username }) => username === 'only-query');
   const user = 'tight';
   const { follower, leading } = await pair(context, [

@@ -5,7 +5,7 @@ import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 const page = 'https://app.example.com';
 
-test('CORS-05 pages of an allowed origin may ask and write, exactly that origin and without cookies', async (context) => {
+test('CORS-05 exactly the allowed origin may read and write, without cookies', async (context) => {
   const { send } = await openTestApiServer(context, { apiServer: { allowOrigins: [page] } });
   const preflight = await send('OPTIONS', '/db/execute', { headers: { Origin: page } });
   assert.equal(preflight.status, 204);
@@ -51,8 +51,8 @@ test('CORS-06 an origin that only resembles an allowed one gets nothing', async 
   assert.equal(unknown.status, 404);
 });
 
-test('with rqlite’s status codes everything that is turned away for who sent it is 401', async (context) => {
-  // The clock stands still: who has to wait still has to when the next request comes.
+test("with rqlite's status codes every denial is 401", async (context) => {
+  // The clock is frozen, so throttling lasts until the next request.
   const { send } = await openTestApiServer(context, {
     apiServer: { alwaysUnauthorized: true },
     authNowMs: () => 0,

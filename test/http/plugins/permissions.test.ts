@@ -1,4 +1,4 @@
-// Who may call what: generated from the table of routes, so that a new route cannot be forgotten.
+// Route permissions. The cases are generated from the route list, so new routes are covered.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Permission, permissionNames } from '#auth/principal.ts';
@@ -6,7 +6,7 @@ import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { methodsByPath, routes } from '#test/http/route-list.ts';
 import { jsonOf, openTestApiServer, type Sent, testUsers } from '#test/http/test-api-server.ts';
 
-/** What each route needs, written down once more: the table of the routes must agree with it. */
+/** An independent statement of what each route requires. */
 const needed: Readonly<Record<string, readonly Permission[]>> = {
   '/db/execute': ['execute'],
   '/db/query': ['query'],
@@ -40,7 +40,7 @@ const needed: Readonly<Record<string, readonly Permission[]>> = {
   '/console/:id': ['ui'],
 };
 
-/** Answered without credentials too, and how. */
+/** The responses of anonymous routes. */
 const openPaths = new Map([
   ['/readyz', 200],
   ['/', 302],
@@ -61,7 +61,7 @@ test('every route is in the list of permissions, and the other way round', () =>
   assert.deepEqual([...methodsByPath.keys()].sort(), Object.keys(needed).sort());
 });
 
-test('AZ-01 every route opens to exactly the permissions it names', async (context) => {
+test('AZ-01 every route requires exactly its declared permissions', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.cluster = [
     {
@@ -98,7 +98,7 @@ test('AZ-01 every route opens to exactly the permissions it names', async (conte
   }
 });
 
-test('AZ-01 a wrong password opens no route, not even one that nobody needs credentials for', async (context) => {
+test('AZ-01 a wrong password is refused even on anonymous routes', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const route of routes) {
     for (const method of route.methods) {
@@ -118,7 +118,7 @@ test('both permissions together open /db/request', async (context) => {
   assert.equal((await send('POST', '/db/request', sent)).status, 200);
 });
 
-test('AZ-02 paths that only look like a route are no route, and methods it has not are refused', async (context) => {
+test('AZ-02 look-alike paths and unsupported methods are refused', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   for (const path of [
     '//db/query?q=SELECT+1',
@@ -154,7 +154,7 @@ test('AZ-02 paths that only look like a route are no route, and methods it has n
   assert.equal(backend.calls.read, 0);
 });
 
-test('AZ-03 who may only query neither copies, loads nor administers, and each attempt is told and audited', async (context) => {
+test('AZ-03 a query-only user cannot back up, load or administer, and each attempt is audited', async (context) => {
   const { send, audited, denials, backend } = await openTestApiServer(context);
   const attempts = [
     ['GET', '/db/backup'],
@@ -183,7 +183,7 @@ test('AZ-03 who may only query neither copies, loads nor administers, and each a
   assert.equal(backend.calls.propose, 0);
 });
 
-test('AZ-04 what a reload takes away is gone at the next request of an open connection', async (context) => {
+test('AZ-04 a permission removed by a reload is gone at the next request of an open connection', async (context) => {
   const { send, auth, writeAuthFile } = await openTestApiServer(context);
   const sent = { user: 'reader-writer', body: '["SELECT 1"]' };
   assert.equal((await send('POST', '/db/request', sent)).status, 200);
@@ -218,7 +218,7 @@ test('AZ-06 anonymous requests get what the user * was given, and no more', asyn
   assert.equal((await send('GET', '/db/query?q=SELECT+1', wrong)).status, 401);
 });
 
-test('AUD-01 whoever is turned away is reported with name, address, route and reason', async (context) => {
+test('AUD-01 a denial is reported with user, address, route and reason', async (context) => {
   const { send, denials } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user: 'only-query', body: '["SELECT 1"]' });
   await send('GET', '/status?key=x', { user: 'nobody' });
@@ -234,7 +234,7 @@ test('AUD-01 whoever is turned away is reported with name, address, route and re
 });
 
 test('BF-01 a guesser is told to wait, and for how long', async (context) => {
-  // The clock stands still: the second is not over, however long the next guess takes.
+  // The clock is frozen: the second is not over, however long the next guess takes.
   const { send } = await openTestApiServer(context, {
     authNowMs: () => 0,
     plaintextPasswords: false,
@@ -247,7 +247,7 @@ test('BF-01 a guesser is told to wait, and for how long', async (context) => {
   assert.equal(response.headers['retry-after'], '1');
 });
 
-test('BF-06 unknown users and wrong passwords are answered alike', async (context) => {
+test('BF-06 unknown users and wrong passwords get the same response', async (context) => {
   const { send } = await openTestApiServer(context, { plaintextPasswords: false });
   const responses = [
     await send('GET', '/whoami', { user: 'admin', password: 'wrong' }),

@@ -1,4 +1,5 @@
-// Who is refused while a body is still being sent learns why, and is not listened to for ever.
+// A client that is refused during an upload receives the error, and the rest of its body is
+// discarded for a bounded time.
 import assert from 'node:assert/strict';
 import { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
@@ -14,7 +15,7 @@ import { BodyDiscarder } from '#http/plugins/bodies.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 
-/** A client that announced a body beyond the bound, and has its answer before it sent any of it. */
+/** A client that announced an oversized body and was refused before sending it. */
 const refused = async (
   t: TestContext,
   bytes: number,
@@ -35,7 +36,7 @@ const refused = async (
   return { socket, sinceMs };
 };
 
-test('the rest of a refused body is taken: a reset would reach clients before the answer', async (t) => {
+test('the rest of a refused body is read, so that no reset overtakes the response', async (t) => {
   const body = Buffer.alloc(3 * 1024 * 1024, 0x20);
   for (;;) {
     const { socket, sinceMs } = await refused(t, body.length);
@@ -43,14 +44,14 @@ test('the rest of a refused body is taken: a reset would reach clients before th
       socket.on('error', resolve);
       socket.write(body, resolve);
     });
-    // This process stood still for longer than anybody is listened to: that shows nothing.
+    // If this process was paused past the time limit, the attempt is inconclusive.
     if (fault && performance.now() - sinceMs >= unreadBodyMsMax) continue;
     assert.equal(fault ?? undefined, undefined);
     return;
   }
 });
 
-test('DOS-04 who goes on and on sending is disconnected', async (t) => {
+test('DOS-04 a client that keeps sending is disconnected', async (t) => {
   const { socket } = await refused(t, 999_999_999);
   socket.on('error', () => undefined);
   await eventually('it is disconnected', async () => {
@@ -59,7 +60,7 @@ test('DOS-04 who goes on and on sending is disconnected', async (t) => {
   });
 });
 
-test('BIG-01 a refused body is taken chunk by chunk, with turns of the loop between', async () => {
+test('BIG-01 discarding a body yields to the event loop between chunks', async () => {
   const message = new IncomingMessage(new Socket());
   for (let chunk = 0; chunk < 10; chunk++) message.push(Buffer.alloc(unreadBytesPerMs));
   message.complete = true;
@@ -72,7 +73,7 @@ test('BIG-01 a refused body is taken chunk by chunk, with turns of the loop betw
   await passed;
 });
 
-test('behind a flood its sender has bodies pass slowly, and quickly again later', (t) => {
+test('after a flood, the bodies of that user are discarded slowly for a while', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   let now = 0;
   const unread = new BodyDiscarder(() => now);

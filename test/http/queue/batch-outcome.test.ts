@@ -18,7 +18,7 @@ test('the time without a leader does not count against a batch', () => {
   assert.deepEqual(attempts.record(failed('not_ready'), 71_000, 71_000), failed('not_ready'));
 });
 
-test('a batch in doubt is not sent again behind a pause in which its key may have gone', () => {
+test('a batch in doubt is not retried after its key may have expired', () => {
   const lost = failed('unreachable', 'unknown');
   assert.equal(new Attempts().record(lost, 0, 30_000), undefined);
   assert.deepEqual(new Attempts().record(lost, 0, 7_200_000), lost);
@@ -30,7 +30,7 @@ test('a batch in doubt is not sent again behind a pause in which its key may hav
   assert.deepEqual(probed, failed('statement_refused', 'unknown'));
 });
 
-test('an entry that ended midway is not said to have done nothing', () => {
+test('a partly applied entry is not reported as unapplied', () => {
   const appliedOf = (error: string, index: number, transaction = false): string | false => {
     const end = batchOutcomeFrom(resultsReply(Buffer.alloc(0), index, error), transaction);
     return end.kind === 'failed' && end.fault.applied;

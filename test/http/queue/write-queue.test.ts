@@ -1,4 +1,4 @@
-// Queued writes over HTTP: numbers, order, waiting, faults, whose statements they are, the end.
+// Queued writes over HTTP: sequence numbers, order, waiting, failures, users and shutdown.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { type QueueFailure, type QueueSettings, queueStandard } from '#http/queue/write-queue.ts';
@@ -16,7 +16,7 @@ const first = 1_700_000_000_000_000_001n;
 
 interface QueueApiServer extends TestApiServer {
   readonly failed: readonly QueueFailure[];
-  /** Queues statements; the answer's text. */
+  /** Queues statements; the response's text. */
   readonly queue: (body: string, query?: string) => Promise<string>;
   readonly rows: () => Promise<string>;
 }
@@ -56,7 +56,7 @@ const refusal = (code: BackendRefusal['code']): BackendRefusal => ({
   applied: 'no',
 });
 
-test('a queued write is answered with its number, in digits, before it is done', async (context) => {
+test('a queued write returns its exact sequence number before it runs', async (context) => {
   const { queue, rows, backend, send } = await queueApiServer(context, {
     timeoutMs: 60_000,
     batch: 3,
@@ -78,14 +78,14 @@ test('a queued write is answered with its number, in digits, before it is done',
   assert.equal(await rows(), values('1,2,3'));
 });
 
-test('a batch is written when its time is over, however small it is', async (context) => {
+test('a small batch is written when its timeout expires', async (context) => {
   const { queue, rows } = await queueApiServer(context, { timeoutMs: 10 });
   const response = await queue('["INSERT INTO t VALUES(1)"]', '&wait&timings');
   assert.match(response, /^\{"results":\[\],"time":[\d.e-]+,"sequence_number":\d{19}\}$/);
   assert.equal(await rows(), values('1'));
 });
 
-test('bodies that cannot be read are 400 and not swallowed; none at all only marks with wait', async (context) => {
+test('a malformed body is 400, and an empty request is accepted only with wait', async (context) => {
   const { send, rows, queue } = await queueApiServer(context);
   for (const body of ['bad', '[]', '', '[1]', '{"a":1}', '["SELECT 1"] x']) {
     const response = await send('POST', '/db/execute?queue', { user, body });
@@ -123,7 +123,7 @@ test('a full queue is 429 with Retry-After after a bounded wait, and nothing of 
   assert.equal(full.headers['retry-after'], '1');
   const { code, applied } = jsonOf(full) as Record<string, string>;
   assert.deepEqual([code, applied], ['queue_full', 'no']);
-  // The clock stands still: the next one waits for as long as the one before it takes.
+  // The clock is frozen: the next one waits for as long as the one before it takes.
   stoppedMs = performance.now();
   const late = queue('["INSERT INTO t VALUES(4)"]', '&wait');
   backend.refusal = undefined;
@@ -131,7 +131,7 @@ test('a full queue is 429 with Retry-After after a bounded wait, and nothing of 
   assert.equal(await rows(), values('1,2,4'));
 });
 
-test('a wait that is over is 408 with rqlite’s words, and the write stays in the queue', async (context) => {
+test('an expired wait is 408 as in rqlite, and the write stays queued', async (context) => {
   const { send, backend, queue, rows } = await queueApiServer(context);
   backend.refusal = refusal('not_ready');
   const response = await send('POST', '/db/execute?queue&wait&timeout=20ms', {
@@ -147,7 +147,7 @@ test('a wait that is over is 408 with rqlite’s words, and the write stays in t
   assert.equal(await rows(), values('1'));
 });
 
-test('a refused statement fails its own write only, is in the status, and the queue goes on', async (context) => {
+test('a refused statement fails its own write only, is in the status, and the queue continues', async (context) => {
   const { send, queue, failed, rows } = await queueApiServer(context, {
     batch: 3,
     timeoutMs: 60_000,
@@ -169,7 +169,7 @@ test('a refused statement fails its own write only, is in the status, and the qu
   );
 });
 
-test('who waits for a write that is refused gets the refusal', async (context) => {
+test('a client that waits for a refused write gets the refusal', async (context) => {
   const { send } = await queueApiServer(context);
   const response = await send('POST', '/db/execute?queue&wait', {
     user,
@@ -179,7 +179,7 @@ test('who waits for a write that is refused gets the refusal', async (context) =
   assert.equal((jsonOf(response) as { code: string }).code, 'statement_refused');
 });
 
-test('an error of a statement is told to its own write, and other writes of the batch are done', async (context) => {
+test('a statement error fails only its own write', async (context) => {
   const { queue, failed, rows } = await queueApiServer(context, { batch: 3, timeoutMs: 60_000 });
   await queue('["INSERT INTO t VALUES(1)"]');
   const bad = queue('["INSERT INTO t VALUES(1)","INSERT INTO t VALUES(2)"]', '&wait');
@@ -196,7 +196,7 @@ test('an error of a statement is told to its own write, and other writes of the 
   );
 });
 
-test('with queue.transaction a write is done as a whole or not at all, others are not lost', async (context) => {
+test('with queue.transaction each write is atomic, and others are not lost', async (context) => {
   const settings = { batch: 3, timeoutMs: 60_000, transaction: true };
   const { queue, failed, rows } = await queueApiServer(context, settings);
   await queue('["INSERT INTO t VALUES(1)"]');
@@ -208,7 +208,7 @@ test('with queue.transaction a write is done as a whole or not at all, others ar
   assert.equal(failed[0]?.applied, 'no');
 });
 
-test('a write with transaction is done as a whole or not at all, whatever goes before and after', async (context) => {
+test('a write with transaction is atomic regardless of its neighbours', async (context) => {
   const { queue, rows, failed } = await queueApiServer(context, { timeoutMs: 60_000, batch: 4 });
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)","INSERT INTO t VALUES(1)"]', '&transaction');
@@ -241,7 +241,7 @@ test('a batch whose leader was lost is sent again, and applied once', async (con
   assert.equal(await rows(), values('0,7'));
 });
 
-test('a batch that may have been applied is neither taken apart nor said to be not applied', async (context) => {
+test('a batch that may have been applied is neither split nor reported as unapplied', async (context) => {
   const { queue, backend, failed, rows } = await queueApiServer(context, {
     timeoutMs: 60_000,
     batch: 2,
@@ -256,7 +256,7 @@ test('a batch that may have been applied is neither taken apart nor said to be n
   assert.equal(await rows(), values('0,1'));
 });
 
-test('a refused write takes no other with it when their leader was lost before it had them', async (context) => {
+test('a refused write fails no others when the leader was lost before receiving the batch', async (context) => {
   const { queue, backend, failed, rows } = await queueApiServer(context, {
     timeoutMs: 60_000,
     batch: 2,
@@ -275,7 +275,7 @@ test('a refused write takes no other with it when their leader was lost before i
   assert.equal(await rows(), values('1'));
 });
 
-test('a batch waits for a leader however long, and is not sent for ever in doubt', async (context) => {
+test('a batch waits indefinitely for a leader, but retries in doubt are bounded', async (context) => {
   let laterMs = 0;
   const { queue, backend, failed, rows } = await queueApiServer(
     context,
@@ -343,7 +343,7 @@ test('AZ-05 a follower’s batches hold one user each, and the leader decides wh
   assert.match(rows.text, /"values":\[\[1\],\[3\]\]/);
 });
 
-test('what is queued is written when the API server closes, and nothing new is taken', async (context) => {
+test('closing drains the queue and refuses new writes', async (context) => {
   const { apiServer, queue, backend } = await queueApiServer(context, { timeoutMs: 60_000 });
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
@@ -352,7 +352,7 @@ test('what is queued is written when the API server closes, and nothing new is t
   assert.equal(backend.view.appliedIndex, before + 1);
 });
 
-test('a queue that cannot be emptied before the grace is over says what was lost', async (context) => {
+test('writes left after the grace period are reported as lost', async (context) => {
   const { apiServer, queue, backend, failed } = await queueApiServer(context, { batch: 1 });
   backend.refusal = refusal('not_ready');
   await queue('["INSERT INTO t VALUES(1)"]');
@@ -367,7 +367,7 @@ test('a queue that cannot be emptied before the grace is over says what was lost
   );
 });
 
-test('a write that is refused behind the grace, having been tried before, is said to be lost too', async (context) => {
+test('a retried write that is refused after the grace period is reported as lost', async (context) => {
   const { apiServer, queue, backend, failed } = await queueApiServer(context, { batch: 1 });
   const tried: (() => void)[] = [];
   backend.authorize = (_request, done) => tried.push(() => done(refusal('not_ready')));
@@ -388,13 +388,13 @@ test('a write that is refused behind the grace, having been tried before, is sai
   await closed;
 });
 
-test('a text that failed halfway is not said to have done nothing', async (context) => {
+test('a text that failed halfway is not reported as unapplied', async (context) => {
   const { queue, failed, rows } = await queueApiServer(context, { batch: 1 });
   await queue('["INSERT INTO t VALUES(1); INSERT INTO t VALUES(1)"]', '&wait');
   assert.deepEqual([await rows(), failed[0]?.applied], [values('1'), 'unknown']);
 });
 
-test('a transaction whose rows cannot be shown is not done again', async (context) => {
+test('a transaction with an oversized result is not repeated', async (context) => {
   const { queue, rows } = await queueApiServer(context, {
     batch: 2,
     timeoutMs: 60_000,

@@ -1,5 +1,4 @@
-// Routes that are asked now and then: status, nodes, leader, readyz, whoami; and the headers of
-// all.
+// Status and administration routes, and the headers common to all responses.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -45,7 +44,7 @@ test('/leader without a leader is 503', async (context) => {
   assert.equal((jsonOf(response) as { code: string }).code, 'no_leader');
 });
 
-test('/status holds the node’s part and the API server’s own behind `store`', async (context) => {
+test("/status has the API server's section after `store`", async (context) => {
   const { send, backend, port } = await openTestApiServer(context);
   backend.statusPart = { os: {}, store: { raft: { state: 'Leader' }, b: 1, a: [1] }, build: {} };
   const whole = jsonOf(await send('GET', '/status', { user })) as Record<string, unknown>;
@@ -63,7 +62,7 @@ test('/status holds the node’s part and the API server’s own behind `store`'
   assert.match((await send('GET', '/status?pretty', { user })).text, /^\{\n {4}"os": \{\},\n/);
 });
 
-test('/readyz has rqlite’s lines for those who may know, and one word for strangers', async (context) => {
+test("/readyz shows rqlite's details only to authorized users", async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const ready = async (query = ''): Promise<readonly [number, string, string]> => {
     const known = await send('GET', `/readyz${query}`, { user: 'only-ready' });
@@ -110,7 +109,7 @@ test('/whoami tells a user its name and permissions', async (context) => {
   assert.equal(response.text, '{"user":"reader-writer","permissions":["execute","query"]}');
 });
 
-test('answers of data and of ordinary routes carry the same headers', async (context) => {
+test('responses of data and of ordinary routes carry the same headers', async (context) => {
   const { send } = await openTestApiServer(context);
   const names = async (path: string): Promise<readonly string[]> => {
     const response = await send('GET', path, { user });
@@ -126,7 +125,7 @@ test('answers of data and of ordinary routes carry the same headers', async (con
   );
 });
 
-test('every answer carries the security headers and an id of its own', async (context) => {
+test('every response carries the security headers and an id of its own', async (context) => {
   const { send } = await openTestApiServer(context);
   const ids = new Set<string>();
   for (const [method, path] of [
@@ -172,7 +171,7 @@ test('POST /leader hands the leadership to the named node, or to any, and may wa
   }
 });
 
-test('POST /leader with a body that is no wish for a node is 400 and hands nothing over', async (context) => {
+test('POST /leader with an invalid body is 400 and transfers nothing', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   for (const body of [
     '{bad',
@@ -189,7 +188,7 @@ test('POST /leader with a body that is no wish for a node is 400 and hands nothi
   assert.equal(backend.stepDowns.length, 0);
 });
 
-test('POST /leader says why there is no other leader; a node that does not lead names who does', async (context) => {
+test('POST /leader reports a failed transfer, and a follower names the leader', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.refusal = {
     kind: 'refused',
@@ -226,7 +225,7 @@ interface LockFile {
   >;
 }
 
-test('/licenses names every package that a server holds, as the lock file has them', async (context) => {
+test('/licenses lists every runtime package of the lock file', async (context) => {
   const { send } = await openTestApiServer(context);
   const lock = JSON.parse(
     readFileSync(new URL('../../../package-lock.json', import.meta.url), 'utf8'),
@@ -251,7 +250,7 @@ test('/status names the origins that are allowed, when there are any', async (co
   assert.equal(response.text, '"https://a.example,https://b.example:8443"');
 });
 
-test('/consistency: GET tells what is known, POST checks first and is for administrators', async (context) => {
+test('GET /consistency reports, and POST runs a check and requires an administrator', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const known = await send('GET', '/consistency', { user: 'only-status' });
   assert.equal(known.text, '{"leader":"n1"}');
@@ -269,7 +268,7 @@ test('/consistency: GET tells what is known, POST checks first and is for admini
   assert.equal((await send('GET', '/consistency', { user })).status, 503);
 });
 
-test('DELETE /remove removes the named member, with an empty answer as rqlite gives it', async (context) => {
+test('DELETE /remove removes the named member, with an empty response as rqlite gives it', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const response = await send('DELETE', '/remove', { user, body: '{"id":"n3"}' });
   assert.deepEqual([response.status, response.text], [200, '']);
@@ -277,7 +276,7 @@ test('DELETE /remove removes the named member, with an empty answer as rqlite gi
   assert.deepEqual(backend.removed, ['n3']);
 });
 
-test('DELETE /remove reads what curl sends when it is told no content type', async (context) => {
+test("DELETE /remove accepts curl's default content type", async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const headers = { 'content-type': 'application/x-www-form-urlencoded' };
   const body = '{"id":"n3"}';
@@ -324,7 +323,7 @@ test('DELETE /remove says what the cluster refused; with redirect a follower nam
   assert.equal(backend.removed.length, asked);
 });
 
-test('POST /reap writes back the WAL once and says so, and a second one finds nothing', async (context) => {
+test('POST /reap reports one checkpoint, and none when repeated', async (context) => {
   const { send } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const first = await send('POST', '/reap', { user });

@@ -1,5 +1,4 @@
-// GET /db/backup: what comes is whole, is the users' data and nothing else, and costs no more than
-// a few chunks of memory, whoever fetches it.
+// GET /db/backup: completeness, content and memory use.
 import assert from 'node:assert/strict';
 import { readdirSync, writeFileSync } from 'node:fs';
 import { request as httpsRequest, type RequestOptions } from 'node:https';
@@ -75,7 +74,7 @@ const filled = async (context: TestContext): Promise<TestApiServer> => {
   return apiServer;
 };
 
-test('a backup opens in plain SQLite, is sound, and holds nothing of this program', async (context) => {
+test('a backup is a valid SQLite database without internal tables', async (context) => {
   const apiServer = await filled(context);
   for (const path of [
     '/db/backup',
@@ -98,7 +97,7 @@ test('a backup opens in plain SQLite, is sound, and holds nothing of this progra
   assert.ok(compact.bytes.length < plain.bytes.length / 2);
 });
 
-test('compressed, as SQL and for some tables: each as it was asked for', async (context) => {
+test('a backup can be compressed, a SQL dump, or limited to some tables', async (context) => {
   const apiServer = await filled(context);
   const packed = await fetched(apiServer, '/db/backup?compress');
   assert.equal(packed.type, 'application/octet-stream');
@@ -114,7 +113,7 @@ test('compressed, as SQL and for some tables: each as it was asked for', async (
   );
 });
 
-test('a follower redirects when asked to, or catches up with the leader first; noleader asks nobody', async (context) => {
+test('a follower redirects on request, or catches up first unless noleader is given', async (context) => {
   const apiServer = await filled(context);
   apiServer.backend.assumed = {
     role: 'follower',
@@ -136,7 +135,7 @@ test('a follower redirects when asked to, or catches up with the leader first; n
   assert.equal((await fetched(apiServer, '/db/backup?noleader&fmt=sql')).status, 200);
 });
 
-test('a backup of a node that cannot reach its leader, or not in time, is none', async (context) => {
+test('a backup fails if the node cannot catch up with its leader in time', async (context) => {
   const apiServer = await filled(context);
   apiServer.backend.readIndex = (_kind, _ms, done) =>
     done({ kind: 'refused', code: 'unreachable', message: 'it is away', applied: 'no' });
@@ -147,7 +146,7 @@ test('a backup of a node that cannot reach its leader, or not in time, is none',
   assert.equal(late.status, 504);
 });
 
-test('vacuum goes with a file only, and a full house is a 429', async (context) => {
+test('vacuum requires the file format, and too many backups are 429', async (context) => {
   const apiServer = await filled(context);
   for (const path of ['/db/backup?fmt=sql&vacuum', '/db/backup?fmt=delete&vacuum']) {
     const response = await apiServer.send('GET', path, { user: 'only-backup' });
@@ -177,7 +176,7 @@ const endless = (): { readonly source: ByteSource; made: number; released: boole
   return Object.assign(state, { source: { bytes: undefined, chunks: chunks(), release } });
 };
 
-test('DOS-30 a client that takes nothing gets no more than a few chunks, and gone it costs nothing', async (context) => {
+test('DOS-30 a client that does not read holds only a few chunks, released on disconnect', async (context) => {
   const apiServer = await openTestApiServer(context);
   const state = endless();
   apiServer.backend.backup = () => Promise.resolve(state.source);
@@ -198,7 +197,7 @@ test('DOS-30 a client that takes nothing gets no more than a few chunks, and gon
     await new Promise((resolve) => setTimeout(resolve, 100));
     return rests;
   });
-  // What sockets and their ends hold between them on loopback, not what is in the database.
+  // Bounded by the socket buffers, not by the size of the database.
   assert.ok(state.made < 24, `${state.made} MiB were made`);
   assert.equal(state.released, false);
   incoming.destroy();
@@ -206,7 +205,7 @@ test('DOS-30 a client that takes nothing gets no more than a few chunks, and gon
   await eventually('the source is released', async () => state.released);
 });
 
-test('a backup that breaks on the way ends in a broken connection, never in a shorter file', async (context) => {
+test('a failure during a backup breaks the connection instead of truncating the file', async (context) => {
   const apiServer = await openTestApiServer(context);
   for (const bytes of [undefined, 3 * 1024 * 1024]) {
     let released = false;

@@ -1,4 +1,4 @@
-// GET /db/changes: what comes, from where on, to whom, and how a stream ends.
+// GET /db/changes: content, resumption, permissions and termination.
 
 import assert from 'node:assert/strict';
 import { request as httpsRequest } from 'node:https';
@@ -15,7 +15,7 @@ import {
   testUsers,
 } from '#test/http/test-api-server.ts';
 
-/** An open stream: what came of it so far. */
+/** An open stream and what it has received. */
 interface Stream {
   readonly status: () => number;
   readonly text: () => string;
@@ -80,7 +80,7 @@ const write = async (apiServer: TestApiServer, ...statements: readonly string[])
 const capturing = (context: TestContext, authFile?: string): Promise<TestApiServer> =>
   openTestApiServer(context, { captures: true, ...(authFile === undefined ? {} : { authFile }) });
 
-test('a stream tells of what was written before and after it began, and goes on where its client was', async (t) => {
+test('a stream delivers earlier and later changes, and can be resumed', async (t) => {
   const apiServer = await capturing(t);
   await write(
     apiServer,
@@ -150,7 +150,7 @@ test('AZ-01 a stream holds only the tables that are asked for and that its user 
   assert.ok(!narrow.text().includes('secret'));
 });
 
-test('where nothing is captured, and from an index that is gone, a stream is refused with its code', async (t) => {
+test('a stream is refused if capture is off or its start is no longer retained', async (t) => {
   const off = await openTestApiServer(t);
   const refused = await off.send('GET', '/db/changes', { user: 'only-changes' });
   assert.equal(refused.status, 404);
@@ -179,7 +179,7 @@ test('ID-02 a stream ends when its user is removed, and all end with the API ser
   assert.match(other.text(), /event: error\ndata: .*"code":"shutting_down"/);
 });
 
-test('DOS-08 one user opens so many streams of changes and no more, and what is closed makes room', async (t) => {
+test('DOS-08 streams per user are limited, and closing one frees its slot', async (t) => {
   const apiServer = await capturing(t);
   const streams = Array.from({ length: 16 }, () => open(t, apiServer, '/db/changes'));
   await until(() => streams.every((stream) => stream.status() === 200));
@@ -226,7 +226,7 @@ for (const end of ['its rights are taken away', 'its token expires']) {
   });
 }
 
-test('a stream of a quiet table beside busy ones says that it lives, and ends with its client', async (t) => {
+test('a stream of an idle table sends keep-alives while others are busy, and ends with its client', async (t) => {
   let laterMs = 0;
   const apiServer = await openTestApiServer(t, {
     captures: true,

@@ -1,4 +1,4 @@
-// The three routes for data over real HTTPS, real SQLite behind them.
+// The data routes over real HTTPS and SQLite.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { apiServerInFlightBytesMax } from '#limits.ts';
@@ -50,7 +50,7 @@ test('requests without valid credentials reach neither database nor route', asyn
   });
 });
 
-test('/db/sql shows statements as they stand, runs none, and names what can never run', async (context) => {
+test('/db/sql returns statements unchanged, runs none, and reports invalid ones', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const sql = async (body: string, query = ''): Promise<string> =>
     (await send('POST', `/db/sql${query}`, { user: 'only-query', body })).text;
@@ -80,7 +80,7 @@ test('GET /db/sql takes its statement from q, and without one is 400', async (co
   assert.match(none.text, /"error":"query not specified"/);
 });
 
-test('a db_timeout that is over before anything can begin is told at once, and nothing is done', async (context) => {
+test('an impossibly short db_timeout fails immediately without running anything', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const user = 'admin';
   for (const path of ['/db/execute', '/db/query', '/db/request']) {
@@ -95,7 +95,7 @@ test('a db_timeout that is over before anything can begin is told at once, and n
   assert.equal(none.text, '{"results":[]}');
 });
 
-test('linearizable_timeout bounds the waiting for the database, not that for who leads', async (context) => {
+test('linearizable_timeout limits the wait for apply, not the leadership check', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const asked: number[] = [];
   const readIndex = backend.readIndex;
@@ -111,9 +111,9 @@ test('linearizable_timeout bounds the waiting for the database, not that for who
   assert.deepEqual(asked, [1000, 5000]);
 });
 
-test('bodies in chunks take no more room than they have, once they are there', async (context) => {
+test('a chunked body reserves only its actual size', async (context) => {
   const { send, backend, apiServer } = await openTestApiServer(context, {
-    // Whoever waits for a leader waits until there is one.
+    // Keep the requests waiting until there is a leader.
     apiServer: { bodyBytesMax: apiServerInFlightBytesMax / 4, nowMs: () => 0 },
   });
   const sent = {

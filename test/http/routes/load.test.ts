@@ -1,5 +1,4 @@
-// POST /db/load and /boot at one API server: files and texts, and everything that is wrong with
-// either.
+// POST /db/load and /boot with valid and invalid files and SQL text.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { request as httpsRequest } from 'node:https';
@@ -41,7 +40,7 @@ const file = (t: TestContext, sql: string): Buffer => readFileSync(fileOf(t, sql
 const uploads = (apiServer: TestApiServer): readonly string[] =>
   readdirSync(join(apiServer.backend.directory, 'uploads'));
 
-test('a file takes the place of the database; users of the old one get the new one', async (t) => {
+test('a file replaces the database for all users', async (t) => {
   const apiServer = await openTestApiServer(t);
   await apiServer.send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE old(x)"]' });
   const response = await load(
@@ -56,7 +55,7 @@ test('a file takes the place of the database; users of the old one get the new o
   assert.deepEqual(uploads(apiServer), []);
 });
 
-test('a file is told by its first bytes, in chunks of any size, and is taken by Content-Length or without', async (t) => {
+test('a file is recognized in chunks of any size, with or without Content-Length', async (t) => {
   const apiServer = await openTestApiServer(t);
   const bytes = file(t, 'CREATE TABLE n(x); INSERT INTO n VALUES (zeroblob(5000))');
   const outgoing = httpsRequest({
@@ -86,7 +85,7 @@ test('a file is told by its first bytes, in chunks of any size, and is taken by 
   assert.equal(await ask(apiServer, 'SELECT length(x) FROM n'), '[[5000]]');
 });
 
-test('LOAD-05 what is refused says why, changed nothing and leaves nothing on the disk', async (t) => {
+test('LOAD-05 a refused load gives a reason, changes nothing and leaves no files', async (t) => {
   const apiServer = await openTestApiServer(t);
   await load(apiServer, 'CREATE TABLE old(x)');
   const { appliedIndex } = apiServer.backend.view;
@@ -148,7 +147,7 @@ test('text without a transaction is done up to the first statement that fails', 
   assert.equal(await ask(apiServer, 'SELECT count(*), max(a) FROM t'), '[[3000,1]]');
 });
 
-test('SQL-01 the guard judges each statement of a text, also in one too long for one entry', async (t) => {
+test('SQL-01 each statement is authorized, also in a text too long for one entry', async (t) => {
   const apiServer = await openTestApiServer(t);
   const padding = `INSERT INTO t VALUES('${'x'.repeat(1000)}');`.repeat(4400);
   for (const bad of [
@@ -205,7 +204,7 @@ test('a second file at the same time is a 429', async (t) => {
   assert.equal(response.status, 429);
 });
 
-test('a follower sends the steps of a file, and a text, to the leader, which asks its own auth file', async (t) => {
+test('a follower forwards loads to the leader, which checks its own auth file', async (t) => {
   const leader = await openTestApiServer(t);
   const follower = await openTestApiServer(t);
   follower.backend.assumed = {

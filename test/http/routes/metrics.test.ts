@@ -1,4 +1,4 @@
-// /metrics: the text format by its rules, and the numbers of an API server that was used.
+// /metrics: the exposition format and the API server's counters.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -23,7 +23,7 @@ test('families are named with help and type, labels and help are escaped', () =>
   );
 });
 
-test('what several API servers counted is added up by name and labels', () => {
+test('samples of several API servers are summed by name and labels', () => {
   const one = { name: 'n', labels: { route: '/a', status: '200' }, value: 1 };
   const same = { name: 'n', labels: { status: '200', route: '/a' }, value: 2 };
   const other = { name: 'n', labels: { route: '/b', status: '200' }, value: 5 };
@@ -33,7 +33,7 @@ test('what several API servers counted is added up by name and labels', () => {
   );
 });
 
-test('a histogram holds in each bucket what the smaller ones hold, too; its lines keep their order', () => {
+test('histogram buckets are cumulative and ordered', () => {
   const histogram = new Histogram([0.1, 1]);
   for (const value of [0.1, 0.5, 7, -3]) histogram.observe(value);
   const text = exposition(

@@ -1,5 +1,4 @@
-// What is under way is shown to those who may see it and ended by those who may; nobody's values
-// are shown to anybody.
+// Listing and killing running requests, and the redaction of their SQL.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ReadReply } from '#http/backend.ts';
@@ -22,7 +21,7 @@ const listed = async ({ send }: TestApiServer): Promise<readonly Listed[]> => {
   return (jsonOf(response) as { readonly queries: readonly Listed[] }).queries;
 };
 
-/** The one request that is under way, once it has come so far. */
+/** Waits for the only running request to reach a state. */
 const listedAs = async (apiServer: TestApiServer, state: string): Promise<Listed> => {
   for (;;) {
     const [one] = await listed(apiServer);
@@ -49,7 +48,7 @@ const heldApiServer = async (
   };
 };
 
-test('a read that runs is listed by the id of its request, and ended for its client by a coded error', async (context) => {
+test('a running read is listed by request id, and killing it returns a coded error', async (context) => {
   const { apiServer, answerReads } = await heldApiServer(context);
   const read = apiServer.send('POST', '/db/query', {
     user: 'only-query',
@@ -71,7 +70,7 @@ test('a read that runs is listed by the id of its request, and ended for its cli
   assert.equal(codeOf(again.text), 'not_found');
 });
 
-test('a write that is ended while it is judged never reaches the log', async (context) => {
+test('a write killed during authorization never reaches the log', async (context) => {
   const apiServer = await openTestApiServer(context);
   let authorized: (() => void) | undefined;
   const { authorize } = apiServer.backend;
@@ -93,7 +92,7 @@ test('a write that is ended while it is judged never reaches the log', async (co
   assert.equal(apiServer.backend.calls.propose, 0);
 });
 
-test('a write that the node has cannot be ended by the API server, and says so', async (context) => {
+test('the API server refuses to kill a proposed write', async (context) => {
   const apiServer = await openTestApiServer(context);
   let proposed: (() => void) | undefined;
   const { propose } = apiServer.backend;
@@ -128,7 +127,7 @@ test('a request that the leader runs is listed at both nodes under one id, and e
   assert.equal(codeOf(response.text), 'killed');
 });
 
-test('AUD-01 the end of a request is in the audit log before it is done, with its id and who did it', async (context) => {
+test('AUD-01 a kill is audited beforehand, with request id and user', async (context) => {
   const apiServer = await openTestApiServer(context);
   await apiServer.send('DELETE', '/queries/one-7', { user: 'only-kill' });
   await apiServer.send('DELETE', '/queries/one-7', { user: 'only-status' });
@@ -152,7 +151,7 @@ test('other methods of a path with an id are 405 and name the right one; a longe
   assert.equal((await send('DELETE', '/queries/x/y', { user })).status, 404);
 });
 
-test('LEAK-01 a request that takes long is told with its text, without values; a quick one is not', async (context) => {
+test('LEAK-01 only slow requests are logged, with their values redacted', async (context) => {
   const slow: SlowRequest[] = [];
   let now = 0;
   const apiServer = await openTestApiServer(context, {

@@ -141,7 +141,7 @@ test('after OR ROLLBACK no later statement of the transaction runs', async (cont
   assert.equal(await rows('SELECT v FROM t'), '[["first"]]');
 });
 
-test('a commit that is sent again is answered as the first time, with and without a key', async (context) => {
+test('a repeated commit gets the original response, with and without a key', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const keyed = { headers: { 'Idempotency-Key': 'k-1' } };
   const plain = await open();
@@ -162,7 +162,7 @@ test('a commit that is sent again is answered as the first time, with and withou
   assert.equal(await rows('SELECT v FROM t'), '[["first"],["plain"],["key"]]');
 });
 
-test('whoever did not open it has no transaction of that id, and can neither use nor end it', async (context) => {
+test('another user can neither use nor end a transaction', async (context) => {
   const password = hashPassword(testPassword, 10);
   const authFile = JSON.stringify([
     { username: 'ada', password, perms: ['all'] },
@@ -182,7 +182,7 @@ test('whoever did not open it has no transaction of that id, and can neither use
   ended(await commit(id, { user: 'eve' }), 'transaction_ended');
 });
 
-test('forbidden statements and malformed ids are refused, and the transaction goes on', async (context) => {
+test('forbidden statements and malformed ids are refused, and the transaction continues', async (context) => {
   const { open, run, send } = await openWithTable(context);
   const id = await open();
   for (const [statement, code] of [
@@ -226,7 +226,7 @@ test('AZ-01 the table rules of a user hold in a transaction as in every request'
   }
 });
 
-test('a step whose results are too large says so, and the transaction goes on', async (context) => {
+test('a step whose results are too large says so, and the transaction continues', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
   const large = await run(id, [
@@ -279,7 +279,7 @@ test('a view from an earlier step does not lead to the internal tables', async (
   assert.match((await run(id, ['SELECT * FROM t'])).text, /statement_refused|no such table/);
 });
 
-test('a deferred constraint that fails at COMMIT is said, and nothing is applied', async (context) => {
+test('a deferred constraint failure is reported at commit, and nothing is applied', async (context) => {
   const steps = stepsOf(await openTestApiServer(context, { foreignKeys: true }));
   const { open, run, commit, execute, rows } = steps;
   await execute(
@@ -298,7 +298,7 @@ test('a deferred constraint that fails at COMMIT is said, and nothing is applied
   assert.equal(await rows('SELECT count(*) FROM c'), '[[0]]');
 });
 
-test('results come in every form that a request knows', async (context) => {
+test('all result formats work in a transaction', async (context) => {
   const { open, run, commit, execute } = await openWithTable(context);
   await execute('CREATE TABLE bin(b BLOB, id)');
   const id = await open();

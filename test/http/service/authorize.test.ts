@@ -1,4 +1,4 @@
-// Judging: what is remembered, what is asked again, and what may go into the log.
+// Request authorization: caching, and which texts may enter the log.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -62,7 +62,7 @@ test('a text that cannot be prepared now is not run when it can be at apply', as
   assert.ok(!proposed.includes('INSERT INTO later VALUES(1)'));
 });
 
-test('a text used before and behind a change of the schema is judged at each place', async (context) => {
+test('a text used before and after a schema change is authorized at each position', async (context) => {
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend, () => {});
   const insert = 'INSERT INTO t VALUES(1)';
@@ -77,7 +77,7 @@ test('a text used before and behind a change of the schema is judged at each pla
   assert.deepEqual(run.slice(1), ['CREATE TABLE t(a)', insert]);
 });
 
-test('a trigger made in the request cannot hide behind a verdict from before it', async (context) => {
+test('a trigger created in the request is not hidden by a cached result', async (context) => {
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend, () => {});
   const request = requestOf(
@@ -91,7 +91,7 @@ test('a trigger made in the request cannot hide behind a verdict from before it'
   assert.equal(backend.calls.authorize, 2);
 });
 
-test('verdicts behind a change of the schema are not remembered for requests without it', async (context) => {
+test('results that depend on the DDL of a request are not cached', async (context) => {
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend, () => {});
   await authorized(authorizer, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
@@ -99,7 +99,7 @@ test('verdicts behind a change of the schema are not remembered for requests wit
   assert.equal(faulty, true);
 });
 
-test('a value behind names is bound at its place', async (context) => {
+test('a positional value after named ones is bound at its position', async (context) => {
   const { send } = await openTestApiServer(context);
   const write = async (body: string): Promise<string> =>
     (await send('POST', '/db/execute', { user: 'admin', body })).text;
@@ -109,13 +109,13 @@ test('a value behind names is bound at its place', async (context) => {
     `[["${insert}", {"y": 1}, 2, 3, {"x": 4}], ["${insert}", 5, {"x": 6, "y": 7}, 8, 9]]`,
   );
   const found = await send('POST', '/db/query', { user: 'admin', body: '["SELECT * FROM t"]' });
-  // By rqlite's driver: values count from the place where they stand, names go where they are.
+  // As in rqlite's driver, named parameters count when positional ones are numbered.
   assert.match(found.text, /"values":\[\[null,4,3,1\],\[5,6,null,7\]\]/);
   const short = await write(`[["${insert}", {"x": 1}, 2]]`);
   assert.match(short, /not enough args to execute query: want 4 got 2/);
 });
 
-test('a queued change of the schema that fails takes no later write with it', async (context) => {
+test('a failed queued schema change does not fail later writes', async (context) => {
   const { send } = await openTestApiServer(context);
   const write = (query: string, text: string) =>
     send('POST', `/db/execute${query}`, { user: 'admin', body: JSON.stringify([text]) });
@@ -125,7 +125,7 @@ test('a queued change of the schema that fails takes no later write with it', as
   assert.match((await write('', 'DELETE FROM twice')).text, /"rows_affected":3/);
 });
 
-test('odd parameters are errors, not the end of a writer', async (context) => {
+test('invalid parameters are errors and do not crash the writer', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const [body, response] of [
     ['[["SELECT :a, @a", 1, 2]]', /different values/],

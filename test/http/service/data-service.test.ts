@@ -1,4 +1,4 @@
-// Where a request is served: here, at the leader, or nowhere; at each level of consistency.
+// Routing and forwarding of requests at each consistency level.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ApiServerOptions } from '#http/api-server.ts';
@@ -15,7 +15,7 @@ const user = 'admin';
 const one = '/db/query?q=SELECT+1';
 const oneResult = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}';
 
-/** It goes slowly, so that a request looks for a leader for half a minute. */
+/** A slow clock, so that a request waits half a minute for a leader. */
 const slowClock = { nowMs: (): number => performance.now() / 10 };
 
 /** A follower, and the API server of its leader, which has users of its own. */
@@ -51,7 +51,7 @@ test('a write at a follower is done by the leader, and says who served it', asyn
   assert.equal(leading.backend.calls.propose, 1);
 });
 
-test('a write whose LIMIT nothing orders is done and warned of, at the leader and through a follower', async (context) => {
+test('a write with an unordered LIMIT succeeds with a warning, also when forwarded', async (context) => {
   const { follower, leading } = await pair(context);
   const unordered = 'INSERT INTO t SELECT a FROM t LIMIT 1';
   await leading.send('POST', '/db/execute', {
@@ -118,7 +118,7 @@ test('a forwarded request that meets no leader is not passed on', async (context
   assert.equal(leading.backend.calls.forward, 0);
 });
 
-test('bytes that are no forwarded request are answered with an error, not with a crash', async (context) => {
+test('a malformed forwarded request gets an error reply', async (context) => {
   const { leading } = await pair(context);
   for (const bytes of [Buffer.alloc(0), Buffer.from('nonsense'), Buffer.alloc(100, 0xff)]) {
     const reply = await new Promise<Uint8Array>((resolve) => {
@@ -172,7 +172,7 @@ const changing: BackendRefusal = {
   applied: 'no',
 };
 
-test('a write at a leader that is handing over is done by whoever leads then', async (context) => {
+test('a write during a leadership transfer is executed by the new leader', async (context) => {
   const { follower: resigning, leading } = await pair(context, testUsers, slowClock);
   await leading.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const leaderThen = resigning.backend.assumed;
@@ -201,7 +201,7 @@ test('a write that the leader refuses because it hands over is forwarded again, 
   assert.equal(read.text, oneResult);
 });
 
-test('a write of which it is not known whether it was applied is never sent again', async (context) => {
+test('a write with an unknown outcome is never retried', async (context) => {
   const { follower, leading } = await pair(context);
   leading.backend.refuseProposals = { ...changing, code: 'leadership_lost', applied: 'unknown' };
   const response = await follower.send('POST', '/db/execute', {
@@ -254,7 +254,7 @@ test('a read that outlives its deadline is rqlite’s error at each of its state
   );
 });
 
-test('a statement that the guard refuses refuses the whole request, and nothing is done', async (context) => {
+test('a statement that the authorizer refuses refuses the whole request, and nothing is done', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const response = await send('POST', '/db/execute', {
     user,
@@ -277,7 +277,7 @@ test('a statement that cannot be prepared is an error at its place; the others r
   );
 });
 
-test('known texts are judged once, and again when the schema has changed', async (context) => {
+test('known texts are authorized once, and again when the schema has changed', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const insert = { user, body: '[["INSERT INTO t VALUES(?)",1]]' };
@@ -289,12 +289,12 @@ test('known texts are judged once, and again when the schema has changed', async
   assert.equal(backend.calls.authorize, before + 3);
 });
 
-test('a schema that changes between verdict and apply is judged again, and the write is done', async (context) => {
+test('a write is authorized again if the schema changes before it is applied', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const insert = { user, body: '[["INSERT INTO t VALUES(?)",1]]' };
   await send('POST', '/db/execute', insert);
-  // Another API server's DDL: this one still holds verdicts for the schema before.
+  // DDL through another API server leaves this one's cache out of date.
   backend.assumed = { schemaIndex: 1 };
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE u(a)"]' });
   const response = await send('POST', '/db/execute', insert);
@@ -316,7 +316,7 @@ test('a schema that never stops changing ends in 409 with nothing applied', asyn
   assert.match(count.text, /"values":\[\[0\]\]/);
 });
 
-test('what the node refuses comes back with its code and with what became of the data', async (context) => {
+test('a refusal by the node keeps its code and `applied`', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const cases: readonly (readonly [BackendRefusal['code'], BackendRefusal['applied'], number])[] = [
     ['queue_full', 'no', 429],
@@ -378,7 +378,7 @@ test('a write that is done but has no result is a success with an error, also wh
   }
 });
 
-test('a node whose data differs reads nothing at any level, and still passes on to its leader', async (context) => {
+test('a quarantined node serves no reads but still forwards', async (context) => {
   const { follower } = await pair(context);
   await follower.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   follower.backend.assumed = { ...follower.backend.assumed, quarantined: true };
@@ -387,7 +387,7 @@ test('a node whose data differs reads nothing at any level, and still passes on 
   assert.equal(codeOf(refusal.text), 'replica_differs');
   assert.equal((await follower.send('GET', one, { user })).text, oneResult);
   assert.equal(follower.backend.calls.read, 0);
-  // As a leader that found no heir yet.
+  // A leader that has no successor yet.
   follower.backend.assumed = { quarantined: true };
   for (const level of ['weak', 'linearizable', 'strong', 'none']) {
     const response = await follower.send('GET', `${one}&level=${level}`, { user });

@@ -29,20 +29,20 @@ const count = async ({ send }: TestApiServer): Promise<string> =>
 
 const one = /"values":\[\[1\]\]/;
 
-test('a write sent again under its key is answered as the first time and applied once', async (context) => {
+test('a repeated write gets the original response and is applied once', async (context) => {
   const apiServer = await openWithTable(context);
   const path = '/db/execute?raft_index';
   const first = await apiServer.send('POST', path, keyed(insert));
   assert.match(first.text, /"values":\[\[1\]\]\}\],"raft_index":2\}$/);
   const second = await apiServer.send('POST', path, keyed(insert));
   assert.deepEqual([second.status, second.text], [200, first.text]);
-  // How long it may take and how the answer is laid out are no part of what is asked.
+  // Timeouts and formatting are not part of the digest.
   const pretty = await apiServer.send('POST', '/db/execute?timeout=1s&pretty', keyed(insert));
   assert.match(pretty.text, /"values": \[\n/);
   assert.match(await count(apiServer), one);
 });
 
-test('two that are under way at once are one write', async (context) => {
+test('concurrent requests with one key are applied once', async (context) => {
   const apiServer = await openWithTable(context);
   const sent = Array.from({ length: 20 }, () =>
     apiServer.send('POST', '/db/execute', keyed(insert)),
@@ -79,7 +79,7 @@ test('each user has keys of its own', async (context) => {
   assert.match(other.text, /"values":\[\[2\]\]/);
 });
 
-test('a key that is none is 400, and so is one for a queued write', async (context) => {
+test('an invalid key, or a key on a queued write, is 400', async (context) => {
   const apiServer = await openWithTable(context);
   for (const key of ['', 'a b', 'x'.repeat(129), '\u00e9']) {
     const response = await apiServer.send('POST', '/db/execute', keyed(insert, key));
@@ -94,7 +94,7 @@ test('a key that is none is 400, and so is one for a queued write', async (conte
   assert.match(await count(apiServer), /"values":\[\[0\]\]/);
 });
 
-test('reads take no key: nothing is remembered of them', async (context) => {
+test('reads ignore the key', async (context) => {
   const apiServer = await openWithTable(context);
   const read = '["SELECT count(*) FROM t"]';
   for (const path of ['/db/query', '/db/request']) {
@@ -104,14 +104,14 @@ test('reads take no key: nothing is remembered of them', async (context) => {
   }
 });
 
-test('a write whose table is gone by now is still answered as the first time', async (context) => {
+test('a repeated write gets the original response even after its table was dropped', async (context) => {
   const apiServer = await openWithTable(context);
   const first = await apiServer.send('POST', '/db/execute', keyed(insert));
   await apiServer.send('POST', '/db/execute', { user, body: '["DROP TABLE t"]' });
   assert.equal((await apiServer.send('POST', '/db/execute', keyed(insert))).text, first.text);
 });
 
-test('results that were not kept are a success that says so', async (context) => {
+test('a repeat whose results were not stored is reported as applied', async (context) => {
   const apiServer = await openWithTable(context);
   const long = `[["INSERT INTO t(v) VALUES(?) RETURNING v", "${'x'.repeat(300)}"]]`;
   await apiServer.send('POST', '/db/execute', keyed(long));
@@ -123,7 +123,7 @@ test('results that were not kept are a success that says so', async (context) =>
   );
 });
 
-test('what is not known of a write can be asked again with its key, and only then is that said', async (context) => {
+test('an unknown outcome suggests a retry only if the write has a key', async (context) => {
   const apiServer = await openWithTable(context);
   apiServer.backend.refuseProposals = {
     kind: 'refused',
@@ -140,7 +140,7 @@ test('what is not known of a write can be asked again with its key, and only the
   assert.doesNotMatch(without.text, /Idempotency-Key/);
 });
 
-test('a follower passes the key on: the leader knows what went through another node', async (context) => {
+test('a follower forwards the key', async (context) => {
   const leader = await openWithTable(context);
   const follower = await openTestApiServer(context);
   follower.backend.assumed = { role: 'follower' };

@@ -1,4 +1,4 @@
-// The last step of a load that comes in chunks: when it is refused, and when its answer is lost.
+// The last step of a load that comes in chunks: when it is refused, and when its response is lost.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { errorResponse } from '#http/error-response.ts';
@@ -7,7 +7,7 @@ import { LoadReplication } from '#http/service/load.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
-test('a text whose last step is refused leaves nothing that keeps the next load out', async (t) => {
+test('a refused last step does not block the next load', async (t) => {
   const apiServer = await openTestApiServer(t);
   const { backend } = apiServer;
   const propose = backend.propose.bind(backend);
@@ -25,7 +25,7 @@ test('a text whose last step is refused leaves nothing that keeps the next load 
   assert.equal(again.status, 200, again.text);
 });
 
-test('a file whose last answer was lost, and that replicas have forgotten, may be loaded', async () => {
+test('a load whose last reply was lost and which replicas have forgotten has an unknown outcome', async () => {
   const replies: DataReply[] = [
     resultsReply(Buffer.alloc(0), 1),
     { kind: 'error', response: errorResponse('leadership_lost', 'lost', 'unknown') },
@@ -44,7 +44,7 @@ test('a file whose last answer was lost, and that replicas have forgotten, may b
   await assert.rejects(sending, { code: 'result_lost', details: { applied: 'unknown' } });
 });
 
-test('a text whose result was lost is not called applied: a statement may have ended it', async (t) => {
+test('SQL text whose result was lost is not reported as applied', async (t) => {
   const { send, backend } = await openTestApiServer(t);
   const lost = { code: 'result_lost', message: 'it was applied', applied: 'yes' } as const;
   backend.refuseProposals = { kind: 'refused', ...lost };

@@ -30,7 +30,7 @@ test('data older than freshness allows is refused at level none, except at the l
   assert.equal(await asked('freshness=10ms'), stale, 'a leader whose process stands still');
 });
 
-test('a weak read asks a majority once its leader has stood still for an election', async (context) => {
+test('a weak read confirms leadership if the leader has stalled for an election timeout', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   assert.equal((await send('GET', one, { user })).text, oneResult);
   assert.equal(backend.calls.readIndex, 0);
@@ -39,7 +39,7 @@ test('a weak read asks a majority once its leader has stood still for an electio
   assert.equal(backend.calls.readIndex, 1);
 });
 
-test('a weak read of a new leader waits for what it has inherited, and reads when that is overdue', async (context) => {
+test('a weak read on a new leader waits a bounded time for inherited entries', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.assumed = { inheritedIndex: 9 };
   const waited = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
@@ -52,7 +52,7 @@ test('a weak read of a new leader waits for what it has inherited, and reads whe
   assert.equal((await response).text, oneResult);
 });
 
-test('a read that its leader leaves without an answer for seconds is sent to the next', async (context) => {
+test('a read is retried on the next leader if the old one stays silent', async (context) => {
   let laterMs = 0;
   const { send, backend } = await openTestApiServer(context, {
     apiServer: { nowMs: () => performance.now() / 10 + laterMs },

@@ -18,7 +18,7 @@ test('an ANALYZE has one result', async (context) => {
   assert.match(await sent('/db/execute', 'ANALYZE nope'), /no such table: nope/);
 });
 
-test('no verdict outlives its database', async (context) => {
+test('replacing the database clears the authorization cache', async (context) => {
   const { sent, backend } = await opened(context);
   const authorized = async (): Promise<number> => {
     const before = backend.calls.authorize;

@@ -50,7 +50,7 @@ export class Hasher {
     done: (result: HashResult) => void,
   ): void {
     const jobs = this.#waiting.get(address) ?? [];
-    if (this.isFull && !this.#makeRoomFor(address)) {
+    if (this.isFull && !this.#evictFor(address)) {
       setImmediate(done, 'busy');
       return;
     }
@@ -92,7 +92,7 @@ export class Hasher {
   }
 
   /** Evicts the newest job of a source with failures in favour of a source without any. */
-  #makeRoomFor(address: string): boolean {
+  #evictFor(address: string): boolean {
     if (this.#hasFailed(address)) return false;
     const suspect = [...this.#waiting.keys()].findLast((other) => this.#hasFailed(other));
     if (suspect === undefined) return false;

@@ -1,28 +1,28 @@
-// Where captured changes are posted, and how: settings under `cdc.`, checked together.
+// Declares and validates the webhook settings under `cdc.`.
 
 import type { Setting } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
 
-/** A webhook. Paths, not what the files hold: keys are read by the process that posts. */
+/** Secrets appear only as paths. The sender process reads the files. */
 export interface WebhookSettings {
   readonly endpoint: string;
-  /** Empty: none is told. */
+  /** Sent as `service_id` unless empty. */
   readonly serviceId: string;
   readonly rowIdsOnly: boolean;
   /** A regular expression for names of tables; empty: all. */
   readonly tableFilter: string;
   readonly tls: {
-    /** Paths of PEM files; empty: the authorities of the system, no certificate of our own. */
+    /** Paths of PEM files. If empty, the system CAs and no client certificate are used. */
     readonly ca: string;
     readonly certificate: string;
     readonly key: string;
     /** Empty: the host of the endpoint. */
     readonly serverName: string;
   };
-  /** Path of a file with a key for signatures; empty: there are none. */
+  /** The file with the signing key; empty for unsigned requests. */
   readonly signatureKeyFile: string;
-  /** Path of a file with a token for an Authorization header; empty: there is none. */
+  /** The file with the bearer token, or empty. */
   readonly bearerFile: string;
   /** Entries in one request, at most. */
   readonly maxBatchSize: number;
@@ -33,7 +33,7 @@ export interface WebhookSettings {
     readonly minBackoffMs: number;
     readonly maxBackoffMs: number;
   };
-  /** How often other nodes are told what was sent. */
+  /** How often the leader broadcasts the high-water mark. */
   readonly highWatermarkIntervalMs: number;
 }
 
@@ -60,7 +60,7 @@ const wholeOf = (
 
 const hourMs = 3_600_000;
 
-/** Their part of the table of settings. */
+/** The webhook's entries in the settings table. */
 export const webhookSettings: readonly Setting[] = [
   textOf('cdc.endpoint', 'https:// address that the leader posts changes to; empty: to none.'),
   textOf('cdc.serviceId', 'Told to the receiver as service_id; empty: nothing is.'),
@@ -102,7 +102,7 @@ const invalid = (message: string, hint: string): CodedError =>
 const endpointFrom = (text: string, insecure: boolean): string => {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url === undefined || url.hash !== '') {
-    throw invalid('cdc.endpoint is no address', 'As in https://events.example.com/changes.');
+    throw invalid('cdc.endpoint must be a URL', 'For example https://events.example.com/changes.');
   }
   if (url.username !== '' || url.password !== '') {
     throw invalid('cdc.endpoint holds a password', 'Put a token into a file: cdc.bearerFile.');
@@ -115,7 +115,7 @@ const endpointFrom = (text: string, insecure: boolean): string => {
   );
 };
 
-/** Undefined: nothing is posted. @throws CodedError `config_invalid` */
+/** Returns undefined if no endpoint is set. @throws CodedError `config_invalid` */
 export const webhookFrom = (text: (key: string) => string): WebhookSettings | undefined => {
   if (text('cdc.endpoint') === '') return undefined;
   if (text('cdc.enabled') !== 'true') {
@@ -126,7 +126,10 @@ export const webhookFrom = (text: (key: string) => string): WebhookSettings | un
   try {
     new RegExp(tableFilter, 'u');
   } catch {
-    throw invalid('cdc.tableFilter is no regular expression', 'As in ^(orders|customers)$.');
+    throw invalid(
+      'cdc.tableFilter is not a regular expression',
+      'For example ^(orders|customers)$.',
+    );
   }
   const [certificate, key] = [text('cdc.tls.certificate'), text('cdc.tls.key')];
   if ((certificate === '') !== (key === '')) {

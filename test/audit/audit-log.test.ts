@@ -33,10 +33,10 @@ const recorded = (audit: AuditLog, user: string): Promise<boolean> =>
 test('an event reported as durable is in the file', async (context) => {
   const { path, open, lines } = opened(context);
   const audit = open();
-  const answers = await Promise.all(
+  const results = await Promise.all(
     Array.from({ length: 500 }, (_, at) => recorded(audit, `user-${at}`)),
   );
-  assert.ok(answers.every(Boolean));
+  assert.ok(results.every(Boolean));
   assert.equal(lines().length, 500);
   await audit.close({ event: 'stop' });
   assert.match(lines().at(-1) ?? '', /"event":"stop"/);

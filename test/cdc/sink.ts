@@ -19,7 +19,7 @@ export interface SinkRequest {
 }
 
 /** A scripted response. */
-export interface SinkAnswer {
+export interface SinkResponse {
   readonly status: number;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
@@ -35,7 +35,7 @@ export interface Sink {
   /** All requests, and those that were answered with 2xx. */
   readonly requests: SinkRequest[];
   readonly taken: SinkRequest[];
-  response: () => SinkAnswer;
+  response: () => SinkResponse;
 }
 
 /** Starts a receiver that is closed when the test ends. */
@@ -43,7 +43,7 @@ export const openSink = async (context: TestContext): Promise<Sink> => {
   const { cert, key, ca } = testCertificate();
   const requests: SinkRequest[] = [];
   const taken: SinkRequest[] = [];
-  const sink = { url: '', ca, requests, taken, response: (): SinkAnswer => ({ status: 200 }) };
+  const sink = { url: '', ca, requests, taken, response: (): SinkResponse => ({ status: 200 }) };
   const server = createServer({ cert, key }, (incoming, outgoing) => {
     const chunks: Buffer[] = [];
     incoming.on('data', (chunk: Buffer) => chunks.push(chunk));

@@ -195,7 +195,7 @@ test('settings that would send rows or keys in the clear, or contradict each oth
     /not https/,
   );
   assert.match(refused({ [endpoint]: 'https://user:secret@events.example' }), /password/);
-  assert.match(refused({ [endpoint]: 'events' }), /no address/);
+  assert.match(refused({ [endpoint]: 'events' }), /must be a URL/);
   const good = { [endpoint]: 'https://events.example/x' };
   assert.equal(refused(good), '');
   assert.match(refused({ ...good, 'cdc.enabled': 'false' }), /cdc.enabled/);

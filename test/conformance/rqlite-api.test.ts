@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import {
-  type Answer,
   openTestApiServer,
   type TestApiServer,
+  type TestResponse,
   testPassword,
 } from '#test/http/test-api-server.ts';
 import type { LocalBackend } from '../http/local-backend.ts';
@@ -180,7 +180,7 @@ const credentials = (
 const pathOf = ({ path }: Step['request']): string =>
   path.replace(/(?<=\?queue&wait&timeout=)\d+m?s/, '60s');
 
-const send = (apiServer: TestApiServer, scenario: Scenario, step: Step): Promise<Answer> => {
+const send = (apiServer: TestApiServer, scenario: Scenario, step: Step): Promise<TestResponse> => {
   const { request } = step;
   const { text, base64 } = request.body ?? {};
   const body = base64 === undefined ? text : Buffer.from(base64, 'base64');
@@ -189,14 +189,14 @@ const send = (apiServer: TestApiServer, scenario: Scenario, step: Step): Promise
   return apiServer.send(request.method, path, body === undefined ? sent : { ...sent, body });
 };
 
-const headerOf = (response: Answer, name: string): string | null => {
+const headerOf = (response: TestResponse, name: string): string | null => {
   const value = response.headers[name];
   if (value === undefined) return null;
   if (name === 'x-rqlite-version') return '$string';
   return String(value).replace(advertised, '{{leader.address}}');
 };
 
-const differencesOf = (step: Step, response: Answer): readonly Difference[] => {
+const differencesOf = (step: Step, response: TestResponse): readonly Difference[] => {
   const found: Difference[] = [];
   const compare = (what: string, recorded: Difference['recorded'], actual: typeof recorded) => {
     if (recorded !== actual) found.push({ what, recorded, actual });

@@ -6,7 +6,7 @@ import { type ComparisonResult, compareReplicas } from '#consistency/comparison.
 import { reportOf } from '#consistency/content-check.ts';
 
 /** Nodes by their content, `?` if unknown. Upper case are voters, lower case learners; A leads. */
-const judged = (holds: Readonly<Record<string, string>>): ComparisonResult => {
+const compare = (holds: Readonly<Record<string, string>>): ComparisonResult => {
   const names = Object.keys(holds);
   return compareReplicas({
     self: 'A',
@@ -63,7 +63,7 @@ const cases: readonly (readonly [string, Readonly<Record<string, string>>, Compa
 
 for (const [name, holds, expected] of cases) {
   test(`when ${name} the result is ${expected.kind}`, () => {
-    assert.deepEqual(judged(holds), expected);
+    assert.deepEqual(compare(holds), expected);
   });
 }
 
@@ -116,15 +116,15 @@ test('a damaged replica differs from readable ones, but not from other damaged o
     d: { content: undefined, reason: 'reading failed: malformed (SQLITE_CORRUPT)' },
     u: { content: undefined, reason: 'it did not respond' },
   };
-  const verdictOn = (...nodes: readonly (keyof typeof kinds)[]): string => {
+  const resultFor = (...nodes: readonly (keyof typeof kinds)[]): string => {
     const parts = new Map(nodes.map((kind, at) => [`n${at + 1}`, kinds[kind]]));
     return reportOf('n1', [...parts.keys()], parts, 9).result.kind;
   };
-  assert.equal(verdictOn('s', 's', 'd'), 'followers-differ');
-  assert.equal(verdictOn('d', 's', 's'), 'leader-differs');
-  assert.equal(verdictOn('s', 'u', 'd'), 'no-majority');
-  assert.equal(verdictOn('d', 'd', 'd'), 'agree');
-  assert.equal(verdictOn('s', 's', 'u'), 'agree');
+  assert.equal(resultFor('s', 's', 'd'), 'followers-differ');
+  assert.equal(resultFor('d', 's', 's'), 'leader-differs');
+  assert.equal(resultFor('s', 'u', 'd'), 'no-majority');
+  assert.equal(resultFor('d', 'd', 'd'), 'agree');
+  assert.equal(resultFor('s', 's', 'u'), 'agree');
   const parts = new Map(Object.entries({ n1: kinds.d, n2: kinds.s }));
   const { result, nodes } = reportOf('n1', ['n1'], parts, 9);
   assert.equal(result.kind, 'no-majority', 'the only voter stops no sound read replica');

@@ -17,21 +17,21 @@ process.umask(0o077);
 const ask = <Request, Reply>(
   from: PairedNode,
   to: PairedNode,
-  agreementCall: ConsistencyCall<Request, Reply>,
+  peerCall: ConsistencyCall<Request, Reply>,
   request: Request,
 ): Promise<Reply | undefined> => {
   const call: Transport['call'] = (_to, method, payload, _deadlineMs, done) =>
-    to.raftNode.onCall(from.name, method, Buffer.from(payload), (answer) => {
-      assert.ok(answer !== 'declined');
-      done({ kind: 'reply', payload: Buffer.from(answer) });
+    to.raftNode.onCall(from.name, method, Buffer.from(payload), (response) => {
+      assert.ok(response !== 'declined');
+      done({ kind: 'reply', payload: Buffer.from(response) });
     });
-  return callPeer({ call }, to.name, agreementCall, request, 0);
+  return callPeer({ call }, to.name, peerCall, request, 0);
 };
 
 /** Whether a follower enters quarantine on an order about the data up to `index`. */
 const obeys = async (follower: PairedNode, leader: PairedNode, index: number): Promise<boolean> => {
-  const answer = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
-  assert.deepEqual(answer, { done: true }, 'or the leader would say it again and again');
+  const response = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
+  assert.deepEqual(response, { done: true }, 'or the leader would say it again and again');
   return follower.raftNode.view().quarantined;
 };
 
@@ -44,7 +44,7 @@ const repaired = async (follower: PairedNode, leader: PairedNode): Promise<void>
   assert.equal(
     follower.raftNode.view().generation,
     generation + 1,
-    'API servers forget their verdicts',
+    'API servers clear their authorization caches',
   );
 };
 
@@ -80,8 +80,8 @@ test('after a repair snapshot, findings about the old data are ignored', async (
       const [inSnapshot, behind] = (await ask(first, second, askForDigests, range))?.entries ?? [];
       assert.deepEqual([inSnapshot?.digest.length, behind?.digest.length], [64, 64]);
       await makeLeader(first, second);
-      const answer = await ask(second, first, askForDigests, range);
-      assert.deepEqual(answer?.entries, [{ index: repairedIndex, digest: '' }, behind]);
+      const response = await ask(second, first, askForDigests, range);
+      assert.deepEqual(response?.entries, [{ index: repairedIndex, digest: '' }, behind]);
     },
   );
 

@@ -12,11 +12,11 @@ import { isBodyless } from '#http/plugins/bodies.ts';
 import { routes } from '#test/http/route-list.ts';
 import { codeOf, undocumented } from './documented.ts';
 import {
-  type Answer,
   jsonOf,
   openTestApiServer,
   type Sent,
   type TestApiServer,
+  type TestResponse,
 } from './test-api-server.ts';
 
 interface Operation {
@@ -93,7 +93,7 @@ const opened = async (context: TestContext, apiServer = {}): Promise<TestApiServ
   return open;
 };
 
-type Ask = (route: RouteInfo, method: string) => Promise<Answer>;
+type Ask = (route: RouteInfo, method: string) => Promise<TestResponse>;
 
 /** Requests that the plugins refuse on any route. */
 const gateRequests = (

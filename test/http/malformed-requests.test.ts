@@ -8,10 +8,10 @@ import { isBodyless } from '#http/plugins/bodies.ts';
 import { routes } from '#test/http/route-list.ts';
 import { codeOf } from './documented.ts';
 import {
-  type Answer,
   openTestApiServer,
   type Sent,
   type TestApiServer,
+  type TestResponse,
 } from './test-api-server.ts';
 
 const user = 'admin';
@@ -46,7 +46,7 @@ const opened = async (context: Parameters<typeof openTestApiServer>[0]): Promise
   return apiServer;
 };
 
-const sane = (method: string, what: string, { status, text }: Answer): void => {
+const sane = (method: string, what: string, { status, text }: TestResponse): void => {
   const said = `${method} ${what.slice(0, 200)}: ${status} ${text.slice(0, 200)}`;
   assert.ok(status >= 200 && status !== 500, said);
   // HEAD has no body, and `/readyz` says in words that it is not ready.

@@ -60,7 +60,7 @@ export const testUsers = [
 export const readConsoleFile = (path: string): Promise<string> => readFile(path, 'utf8');
 
 /** A response with its body as text and, where it is JSON, parsed. */
-export interface Answer {
+export interface TestResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly rawHeaders: readonly string[];
@@ -93,7 +93,7 @@ export interface TestApiServer {
   readonly faults: unknown[];
   /** Replaces the text of the auth file; takes effect with `auth.reload()`. */
   readonly writeAuthFile: (text: string) => void;
-  readonly send: (method: string, path: string, sent?: Sent) => Promise<Answer>;
+  readonly send: (method: string, path: string, sent?: Sent) => Promise<TestResponse>;
 }
 
 /** Overrides of the defaults. */
@@ -215,7 +215,7 @@ const send = (
   method: string,
   path: string,
   sent: Sent,
-): Promise<Answer> => {
+): Promise<TestResponse> => {
   const { user, password = testPassword, body } = sent;
   const headers = {
     ...(user === undefined ? {} : { Authorization: basic(user, password) }),
@@ -244,7 +244,7 @@ const send = (
 };
 
 /** The JSON of a response. */
-export const jsonOf = (response: Answer): unknown => JSON.parse(response.text);
+export const jsonOf = (response: TestResponse): unknown => JSON.parse(response.text);
 
 /** Records the commands that an API server proposes. */
 export const proposedTo = (backend: LocalBackend): Command[] => {

@@ -149,7 +149,7 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
     made.map(({ entry }) => entry),
   );
   const foreign = createAuthority({ kind: 'client', cluster: testCluster });
-  const strangers = createAuthority({ kind: 'peer', cluster: testCluster });
+  const foreignCa = createAuthority({ kind: 'peer', cluster: testCluster });
   const other = newToken(cryptoRandom).token;
   for (const identity of [
     { kind: 'expired token', sent: (name: Permission): Sent => bearer(tokensOf(name).expired) },
@@ -172,7 +172,7 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
   }
   for (const [kind, who] of [
     ['node certificate of a trusted CA', nodeCertificate()],
-    ['node certificate of another peer CA', nodeCertificate(strangers)],
+    ['node certificate of another peer CA', nodeCertificate(foreignCa)],
     ['certificate of a foreign CA', certificateOf('only-all', foreign)],
     ['node certificate beside a right password', { ...nodeCertificate(), user: 'admin' }],
   ] as const) {
@@ -199,7 +199,7 @@ test('AZ-01 no credential works from a disallowed address', async (context) => {
 });
 
 /** What an unauthenticated client gets: readiness, and redirects to the console. */
-const strangersGet: Readonly<Record<string, number>> = {
+const anonymousStatuses: Readonly<Record<string, number>> = {
   '/readyz': 200,
   '/': 302,
   '/console': 301,
@@ -210,7 +210,7 @@ test('AZ-01 without credentials only the readiness status and the console redire
   for (const route of routes) {
     for (const method of route.methods) {
       const response = await apiServer.send(method, route.path, bodyFor(route, method));
-      assert.equal(response.status, strangersGet[route.path] ?? 401, route.path);
+      assert.equal(response.status, anonymousStatuses[route.path] ?? 401, route.path);
       if (response.status > 300 && response.status < 400)
         assert.match(response.text, /^(<a href="\/console\/">[A-Za-z ]+<\/a>\.\n\n)?$/);
     }

@@ -85,7 +85,7 @@ const said = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
     socket.once('secureConnect', () => socket.end(bytes));
   });
 
-const peerDoor: Endpoint = {
+const peerEndpoint: Endpoint = {
   name: 'the peer port',
   base: nodeBase,
   alpn: 'stockade-peer/1',
@@ -101,7 +101,7 @@ const peerDoor: Endpoint = {
   close: () => node.transport.close(),
 };
 
-const apiDoor: Endpoint = {
+const apiEndpoint: Endpoint = {
   name: 'the API',
   base: userBase,
   alpn: 'http/1.1',
@@ -110,7 +110,7 @@ const apiDoor: Endpoint = {
     new Promise((resolve) => {
       const { host: _host, ...rest } = client;
       const asked = request(
-        { ...rest, host: '127.0.0.1', port: apiDoor.port, agent: false, path: '/' },
+        { ...rest, host: '127.0.0.1', port: apiEndpoint.port, agent: false, path: '/' },
         (response) => {
           let text = '';
           response.on('data', (chunk: Buffer) => {
@@ -128,7 +128,7 @@ const apiDoor: Endpoint = {
 };
 
 /** The join listener ignores certificates and requires a token. */
-const joinDoor: Endpoint = {
+const joinEndpoint: Endpoint = {
   name: 'the join listener',
   base: nodeBase,
   alpn: 'stockade-join/1',
@@ -141,7 +141,7 @@ const joinDoor: Endpoint = {
   close: () => joinListener.close(),
 };
 
-const endpoints = [peerDoor, apiDoor, joinDoor];
+const endpoints = [peerEndpoint, apiEndpoint, joinEndpoint];
 after(async () => {
   for (const endpoint of endpoints) await endpoint.close();
 });
@@ -151,7 +151,7 @@ const clientOf = (endpoint: Endpoint, leaf: Leaf): ConnectionOptions => ({
   ALPNProtocols: [endpoint.alpn],
 });
 
-for (const endpoint of [peerDoor, apiDoor]) {
+for (const endpoint of [peerEndpoint, apiEndpoint]) {
   test(`LST-01 ${endpoint.name} accepts a valid client, so the refusals below are meaningful`, async () => {
     assert.equal(await endpoint.letsIn(clientOf(endpoint, issue(endpoint.base))), true);
   });
@@ -178,13 +178,15 @@ for (const endpoint of endpoints) {
         socket.write(noise);
       });
       const isHttp = heard.toString('latin1').startsWith('HTTP/1.1 400');
-      assert.ok(heard.length === 0 || heard[0] === 21 || (endpoint === apiDoor && isHttp));
+      assert.ok(heard.length === 0 || heard[0] === 21 || (endpoint === apiEndpoint && isHttp));
     }
   });
 
   test(`LST-01 TLS-03 old versions of TLS are refused at ${endpoint.name}`, async () => {
     const versions =
-      endpoint === apiDoor ? (['TLSv1', 'TLSv1.1'] as const) : (['TLSv1.1', 'TLSv1.2'] as const);
+      endpoint === apiEndpoint
+        ? (['TLSv1', 'TLSv1.1'] as const)
+        : (['TLSv1.1', 'TLSv1.2'] as const);
     for (const version of versions) {
       const old = { minVersion: version, maxVersion: version, port: endpoint.port };
       const client = { ...clientOf(endpoint, issue(endpoint.base)), ...old };
@@ -202,7 +204,7 @@ for (const endpoint of endpoints) {
   });
 
   test(`LST-01 TLS-11 TLS-13 TLS-28 ${endpoint.name} resumes no session and renegotiates nothing`, async () => {
-    for (const maxVersion of endpoint === apiDoor
+    for (const maxVersion of endpoint === apiEndpoint
       ? (['TLSv1.2', 'TLSv1.3'] as const)
       : (['TLSv1.3'] as const)) {
       const base = { ...clientOf(endpoint, issue(endpoint.base)), maxVersion, port: endpoint.port };

@@ -82,7 +82,7 @@ const mutantOf = (hello: Buffer, random: Random): Buffer => {
   let bytes = Buffer.from(hello);
   for (let changes = 1 + random.below(4); changes > 0; changes--) {
     const at = random.below(bytes.length);
-    const piece = bytes.subarray(at, at + 1 + random.below(40));
+    const fragment = bytes.subarray(at, at + 1 + random.below(40));
     switch (random.below(5)) {
       case 0:
         bytes[at] = random.below(256);
@@ -94,10 +94,10 @@ const mutantOf = (hello: Buffer, random: Random): Buffer => {
         bytes = bytes.subarray(0, Math.max(1, at));
         break;
       case 3:
-        bytes = Buffer.concat([bytes.subarray(0, at), piece, bytes.subarray(at)]);
+        bytes = Buffer.concat([bytes.subarray(0, at), fragment, bytes.subarray(at)]);
         break;
       default:
-        bytes = Buffer.concat([bytes.subarray(0, at), bytes.subarray(at + piece.length)]);
+        bytes = Buffer.concat([bytes.subarray(0, at), bytes.subarray(at + fragment.length)]);
         if (bytes.length === 0) bytes = Buffer.from([handshake]);
     }
   }

@@ -100,12 +100,12 @@ export class S3Server {
     };
     const certificate = testCertificate();
     this.ca = certificate.ca;
-    const answer = (request: IncomingMessage, response: ServerResponse): void => {
+    const onRequest = (request: IncomingMessage, response: ServerResponse): void => {
       void this.#handle(request, response);
     };
     this.#server = this.#options.plain
-      ? createPlain(answer)
-      : createSecure({ cert: certificate.cert, key: certificate.key }, answer);
+      ? createPlain(onRequest)
+      : createSecure({ cert: certificate.cert, key: certificate.key }, onRequest);
     // Closing an idle connection could race with a request and cause an extra retry.
     this.#server.keepAliveTimeout = 0;
   }

@@ -94,8 +94,8 @@ test('only a matching ETag yields 304', async (context) => {
   for (const match of ['"other"', tag.slice(1, -1), '']) {
     assert.equal((await ask(match)).status, 200, match);
   }
-  const stranger = await send('GET', '/console/main.js', { headers: { 'If-None-Match': tag } });
-  assert.equal(stranger.status, 401);
+  const anonymous = await send('GET', '/console/main.js', { headers: { 'If-None-Match': tag } });
+  assert.equal(anonymous.status, 401);
 });
 
 test('HEAD has the headers of GET and no body, and the connection continues', async (context) => {
@@ -133,9 +133,9 @@ test('`/` and `/console` redirect any client without identifying the server', as
 test('the console refuses missing credentials, a missing `ui` and other methods', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const path of ['/console/', '/console/main.js', '/console/nothing.js']) {
-    const stranger = await send('GET', path);
-    assert.equal(stranger.status, 401, path);
-    assert.equal(stranger.headers['www-authenticate'], 'Basic realm="rqlite"');
+    const anonymous = await send('GET', path);
+    assert.equal(anonymous.status, 401, path);
+    assert.equal(anonymous.headers['www-authenticate'], 'Basic realm="rqlite"');
     assert.equal((await send('HEAD', path)).status, 401);
     assert.equal((await send('GET', path, { user: 'admin', password: 'no' })).status, 401);
     assert.equal((await send('GET', path, { user: 'only-query' })).status, 403);

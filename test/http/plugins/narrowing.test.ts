@@ -4,10 +4,10 @@ import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
 import { cryptoRandom } from '#io/random.ts';
 import {
-  type Answer,
   jsonOf,
   openTestApiServer,
   type TestApiServer,
+  type TestResponse,
   testUsers,
 } from '#test/http/test-api-server.ts';
 
@@ -21,7 +21,7 @@ const withToken = (username: string, perms: readonly string[], own?: readonly st
   return { user, headers: { Authorization: `Bearer ${token}` } };
 };
 
-const codeOf = ({ text }: Answer): unknown => (JSON.parse(text) as { code?: unknown }).code;
+const codeOf = ({ text }: TestResponse): unknown => (JSON.parse(text) as { code?: unknown }).code;
 
 /** A follower and its leader, with the same users. */
 const pair = async (

@@ -66,10 +66,10 @@ test("/readyz shows rqlite's details only to authorized users", async (context) 
   const { send, backend } = await openTestApiServer(context);
   const ready = async (query = ''): Promise<readonly [number, string, string]> => {
     const known = await send('GET', `/readyz${query}`, { user: 'only-ready' });
-    const stranger = await send('GET', `/readyz${query}`);
-    assert.equal(stranger.status, known.status);
+    const anonymous = await send('GET', `/readyz${query}`);
+    assert.equal(anonymous.status, known.status);
     assert.equal(known.headers['content-type'], 'text/plain; charset=utf-8');
-    return [known.status, known.text, stranger.text];
+    return [known.status, known.text, anonymous.text];
   };
   const all = '[+]node ok\n[+]leader ok\n[+]store ok\n[+]db ok';
   assert.deepEqual(await ready(), [200, all, 'ready']);

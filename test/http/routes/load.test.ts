@@ -9,11 +9,11 @@ import { CodedError } from '#errors.ts';
 import { fileOf } from '#test/db/load/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
-  type Answer,
   basic,
   jsonOf,
   openTestApiServer,
   type TestApiServer,
+  type TestResponse,
   testPassword,
   testUsers,
 } from '#test/http/test-api-server.ts';
@@ -22,7 +22,7 @@ const load = (
   apiServer: TestApiServer,
   body: string | Buffer,
   user = 'only-load',
-): Promise<Answer> => apiServer.send('POST', '/db/load', { user, body });
+): Promise<TestResponse> => apiServer.send('POST', '/db/load', { user, body });
 
 const ask = async (apiServer: TestApiServer, q: string): Promise<string> => {
   const path = `/db/query?level=none&q=${encodeURIComponent(q)}`;
@@ -246,7 +246,7 @@ test('a follower forwards loads to the leader, which checks its own auth file', 
 test('a body with a Content-Encoding other than gzip is refused at /db/load and /boot, whatever it holds', async (t) => {
   const apiServer = await openTestApiServer(t);
   const text = 'CREATE TABLE t(a)';
-  const send = (path: string, body: string | Buffer, encoding: string): Promise<Answer> =>
+  const send = (path: string, body: string | Buffer, encoding: string): Promise<TestResponse> =>
     apiServer.send('POST', path, {
       user: 'admin',
       body,

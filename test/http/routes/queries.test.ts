@@ -35,21 +35,21 @@ const codeOf = (text: string): string => (JSON.parse(text) as { readonly code: s
 /** An API server whose reads are answered when the test says so. */
 const heldApiServer = async (
   context: TestContext,
-): Promise<{ readonly apiServer: TestApiServer; readonly answerReads: () => void }> => {
+): Promise<{ readonly apiServer: TestApiServer; readonly finishReads: () => void }> => {
   const apiServer = await openTestApiServer(context);
   const held: ((reply: ReadReply) => void)[] = [];
   apiServer.backend.read = (_request, done) => held.push(done);
   const rows = { kind: 'rows', json: Buffer.from('{}'), error: '', schemaIndex: 0 } as const;
   return {
     apiServer,
-    answerReads: () => {
+    finishReads: () => {
       for (const done of held.splice(0)) done({ ...rows, microseconds: 1 });
     },
   };
 };
 
 test('a running read is listed by request id, and killing it returns a coded error', async (context) => {
-  const { apiServer, answerReads } = await heldApiServer(context);
+  const { apiServer, finishReads } = await heldApiServer(context);
   const read = apiServer.send('POST', '/db/query', {
     user: 'only-query',
     body: '[["SELECT ? + 12345, \'secret\'",1],"SELECT 2"]',
@@ -64,7 +64,7 @@ test('a running read is listed by request id, and killing it returns a coded err
   assert.equal(codeOf(response.text), 'killed');
   assert.equal(response.headers['x-request-id'], one.id);
   assert.deepEqual(apiServer.backend.cancelled, [one.id], 'the readers were told');
-  answerReads();
+  finishReads();
   assert.deepEqual(await listed(apiServer), []);
   const again = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
   assert.equal(codeOf(again.text), 'not_found');

@@ -4,10 +4,10 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import {
-  type Answer,
   openTestApiServer,
   type Sent,
   type TestApiServer,
+  type TestResponse,
   testPassword,
 } from '#test/http/test-api-server.ts';
 
@@ -16,9 +16,9 @@ const json = { 'Content-Type': 'application/json' };
 
 interface Steps extends TestApiServer {
   readonly open: (as?: string) => Promise<string>;
-  readonly run: (id: string, body: unknown, query?: string, as?: string) => Promise<Answer>;
-  readonly commit: (id: string, sent?: Sent) => Promise<Answer>;
-  readonly execute: (...statements: readonly unknown[]) => Promise<Answer>;
+  readonly run: (id: string, body: unknown, query?: string, as?: string) => Promise<TestResponse>;
+  readonly commit: (id: string, sent?: Sent) => Promise<TestResponse>;
+  readonly execute: (...statements: readonly unknown[]) => Promise<TestResponse>;
   readonly rows: (text: string) => Promise<string>;
 }
 
@@ -54,7 +54,7 @@ const openWithTable = async (context: TestContext): Promise<Steps> => {
   return steps;
 };
 
-const ended = (response: Answer, code: string): void => {
+const ended = (response: TestResponse, code: string): void => {
   assert.equal(response.status, 409, response.text);
   assert.match(response.text, new RegExp(`"code":"${code}".*"applied":"no"\\}$`));
 };
@@ -212,7 +212,7 @@ test('AZ-01 the table rules of a user hold in a transaction as in every request'
   const { open, run, execute } = stepsOf(await openTestApiServer(context, { authFile }));
   await execute('CREATE TABLE t(v)', 'CREATE TABLE log(v)', 'CREATE TABLE secret(v)');
   const id = await open('clerk');
-  const asClerk = (text: string): Promise<Answer> => run(id, [text], '', 'clerk');
+  const asClerk = (text: string): Promise<TestResponse> => run(id, [text], '', 'clerk');
   assert.equal((await asClerk('INSERT INTO log SELECT count(*) FROM t')).status, 200);
   for (const text of [
     'INSERT INTO t VALUES(1)',

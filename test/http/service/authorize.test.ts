@@ -13,7 +13,7 @@ import { LocalBackend } from '#test/http/local-backend.ts';
 import { openTestApiServer, proposedTo } from '#test/http/test-api-server.ts';
 
 const openBackend = (context: TestContext): LocalBackend => {
-  const directory = mkdtempSync(join(tmpdir(), 'stockade-judge-'));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-authorize-'));
   const backend = new LocalBackend(directory);
   context.after(() => {
     backend.close();

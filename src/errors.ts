@@ -1,6 +1,5 @@
-// The catalogue of coded errors: everything that can go wrong across a layer and that somebody
-// outside may read. One entry a code, with the sentence that docs/ERRORS.md holds; codes are part
-// of the API and are never reused. HTTP statuses and exit codes are mapped elsewhere, once each.
+// The catalogue of error codes, mirrored in docs/ERRORS.md. Codes are part of the API and are never
+// reused. HTTP statuses and exit codes are mapped elsewhere.
 
 /** Every error code and what it means. */
 export const errorMeanings = {
@@ -12,7 +11,7 @@ export const errorMeanings = {
   statement_too_expensive: 'A statement may run without end or for too long.',
   not_found: 'There is no such path, member or request.',
   method_not_allowed: 'The path exists, but not for this method.',
-  // Who asks.
+  // Authentication and authorization.
   unauthenticated: 'No credentials, or credentials that are not valid.',
   permission_denied: 'The credentials are valid, but lack the permission.',
   too_many_attempts: 'Too many failed logins from this source or for this user; wait.',
@@ -23,11 +22,11 @@ export const errorMeanings = {
   unreachable: 'Another node cannot be reached.',
   stale_read: 'The data here is older than the request allows.',
   key_reused: 'The Idempotency-Key was used for another request.',
-  schema_changed: 'The schema kept changing between judging the statement and applying it.',
+  schema_changed: 'The schema kept changing between authorizing the statement and applying it.',
   transaction_ended: 'There is no such transaction (any longer) at the leader.',
   database_locked: 'A load of SQL text holds the write lock; nothing was changed.',
   users_changed: 'Another change of the users came first; nothing was changed.',
-  killed: 'Somebody with the permission kill ended the request; nothing of it was applied.',
+  killed: 'A user with the kill permission ended the request; nothing of it was applied.',
   not_killable: 'The request cannot be ended here: the log has it, or another node runs it.',
   queue_full: 'Too much work is waiting; nothing was done.',
   replica_differs: 'The data of this node is not what the others have.',
@@ -41,7 +40,7 @@ export const errorMeanings = {
     'Changes from that index on are not kept here any more: some are lost to this reader.',
   result_lost: 'The write was applied, but its result did not survive a restart.',
   // Storage.
-  disk_full: 'The disk has too little room left.',
+  disk_full: 'The disk has too little free space.',
   storage_failed: 'The disk or the database reported an error of this machine.',
   data_directory_in_use: 'Another server holds this data directory.',
   data_directory_foreign: 'The directory holds something that is not of this program or version.',
@@ -56,7 +55,7 @@ export const errorMeanings = {
   file_permissions: 'A file or directory has an owner or a mode that exposes it.',
   address_in_use: 'Another program listens on this address.',
   recovery_refused: 'A recovery would not do what it is for; nothing was changed.',
-  last_administrator: 'Nobody would be left who may administer; nothing was changed.',
+  last_administrator: 'No administrator would remain; nothing was changed.',
   already_exists: 'Something is already there and is not overwritten.',
   usage: 'The command line cannot be read.',
   internal: 'A fault of this program; the log has the details under the request id.',
@@ -68,7 +67,7 @@ export type ErrorCode = keyof typeof errorMeanings;
 /** Whether a text is one of the codes. */
 export const isErrorCode = (text: string): text is ErrorCode => Object.hasOwn(errorMeanings, text);
 
-/** Whether what the request wanted to change was changed. */
+/** Whether the request's changes were applied. */
 export type Applied = 'no' | 'unknown' | 'yes';
 
 /** What a coded error carries besides its code and its sentence. */

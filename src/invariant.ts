@@ -1,5 +1,5 @@
-// What cannot happen. A broken invariant means the process can no longer be trusted with data, so
-// nothing catches it: the process stops and its supervisor starts a new one from what is on disk.
+// Assertions. After a broken invariant the process cannot be trusted with data, so it exits and its
+// supervisor restarts it from the state on disk.
 
 /** Thrown by {@link invariant} and {@link unreachable}; never caught except to log and exit. */
 export class InvariantError extends Error {
@@ -9,7 +9,7 @@ export class InvariantError extends Error {
 /**
  * Stops the process when `condition` is false.
  *
- * @param sentence what must hold, as a statement of fact ("commitIndex never goes back")
+ * @param sentence what must hold, as a statement of fact ("commitIndex never decreases")
  */
 export function invariant(condition: boolean, sentence: string): asserts condition {
   if (!condition) throw new InvariantError(`broken invariant: ${sentence}`);

@@ -8,7 +8,7 @@ const mib = 1024 * kib;
  * Largest frame between processes of one node and between nodes: an 8 MiB batch and its envelope.
  */
 export const frameBytesMax = 16 * mib;
-/** A command, a forwarded request or its answer: with any envelope it fits into such a frame. */
+/** A command, a forwarded request or its response: with any envelope it fits into such a frame. */
 export const payloadBytesMax = 15 * mib;
 /** Outcomes of one batch together, short ones aside; beyond it they are told as lost. */
 export const batchOutcomesBytesMax = 32 * mib;
@@ -74,7 +74,7 @@ export const connectionsUnauthenticatedMax = 2048;
 /** TLS: a handshake that is not over by then is closed. */
 export const handshakeTimeoutMs = 5000;
 /**
- * One that is overdue has so much longer: when this process stood still, the other side's answer is
+ * One that is overdue has so much longer: when this process stalled, the other side's answer is
  * there already and was not read.
  */
 export const handshakeGraceMs = 1000;

@@ -1,46 +1,44 @@
-// Things that come and go ten thousand times a second: requests, calls, deadlines. A Map or Set of
-// them gets a new table again and again, and each old table keeps the next one alive with all that
-// it held, until the collector goes through the whole heap. Here each thing has a place of its own,
-// which the next one gets.
+// Storage for short-lived values such as requests, calls and deadlines. Under high churn a Map
+// keeps reallocating its table, and each old table retains the next until a full garbage
+// collection. A slab reuses array slots instead.
 
-/** A place in {@link Slab}; for the next thing once it is free. */
+/** An index into a {@link Slab}. It is reused after it is freed. */
 export type Slot = number;
 
-/** See the head of this file. */
-export class Slab<Thing> {
-  readonly #things: (Thing | undefined)[] = [];
+/** An array with a free list. */
+export class Slab<Value> {
+  readonly #values: (Value | undefined)[] = [];
   readonly #free: Slot[] = [];
 
-  /** How many things there are. */
   get size(): number {
-    return this.#things.length - this.#free.length;
+    return this.#values.length - this.#free.length;
   }
 
-  /** Where a thing is from now on. */
-  put(thing: Thing): Slot {
-    const place = this.#free.pop() ?? this.#things.length;
-    this.#things[place] = thing;
-    return place;
+  /** Stores a value and returns its slot. */
+  put(value: Value): Slot {
+    const slot = this.#free.pop() ?? this.#values.length;
+    this.#values[slot] = value;
+    return slot;
   }
 
-  /** What is there; undefined: nothing. */
-  at(place: Slot): Thing | undefined {
-    return this.#things[place];
+  /** Returns undefined if the slot is free. */
+  at(slot: Slot): Value | undefined {
+    return this.#values[slot];
   }
 
-  /** Frees a place; what was there, undefined when it was free. */
-  take(place: Slot): Thing | undefined {
-    const thing = this.#things[place];
-    if (thing === undefined) return undefined;
-    this.#things[place] = undefined;
-    this.#free.push(place);
-    return thing;
+  /** Frees a slot and returns its value, if any. */
+  take(slot: Slot): Value | undefined {
+    const value = this.#values[slot];
+    if (value === undefined) return undefined;
+    this.#values[slot] = undefined;
+    this.#free.push(slot);
+    return value;
   }
 
-  /** All things, in no order that means anything; they may be taken meanwhile. */
-  forEach(look: (thing: Thing, place: Slot) => void): void {
-    for (const [place, thing] of this.#things.entries()) {
-      if (thing !== undefined) look(thing, place);
+  /** Visits all values in unspecified order. The callback may remove values. */
+  forEach(visit: (value: Value, slot: Slot) => void): void {
+    for (const [slot, value] of this.#values.entries()) {
+      if (value !== undefined) visit(value, slot);
     }
   }
 }

@@ -3,7 +3,7 @@
 
 /** Clocks to measure with, and one to tell people. */
 export interface Clock {
-  /** Milliseconds with fractions since some moment in the past; never goes back. */
+  /** Milliseconds with fractions since some moment in the past; never decreases. */
   monotonicMs(): number;
   /** Milliseconds since 1970 UTC, whole; may jump when somebody sets the clock. */
   wallMs(): number;

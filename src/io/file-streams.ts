@@ -1,4 +1,4 @@
-// Whole files as streams, for commands: what a person saves and sends. And a sync beside the loop.
+// Asynchronous file operations: streams, small text files and fsync.
 import { randomBytes } from 'node:crypto';
 import { createReadStream, createWriteStream, rmdir } from 'node:fs';
 import {
@@ -29,16 +29,15 @@ export const syncPath = async (path: string): Promise<void> => {
 };
 
 /**
- * Calls back when the file system of a directory takes changes, and makes none: one that is frozen
- * lets even the removal of what is not there wait.
+ * Calls `done` once the file system accepts writes, without changing anything. A frozen file system
+ * blocks even the removal of a nonexistent path.
  */
 export const whenWritable = (directory: string, done: () => void): void =>
   rmdir(join(directory, 'nothing of this name'), () => done());
 
 /**
- * Saves a stream under a name (mode 0600): beside it until it is whole and durable, so that the
- * name never stands for half of it. Errors are the operating system's or the stream's; nothing is
- * left over.
+ * Saves a stream atomically and durably with mode 0600. On failure, removes the temporary file and
+ * rethrows.
  */
 export const saveStream = async (
   path: string,
@@ -82,7 +81,6 @@ export const firstByteBeside = async (path: string, suffix: string): Promise<num
   }
 };
 
-// Small texts of a person's own: a history, a script, a file that output is appended to.
 
 
 /** The whole text. Errors are the operating system's; RangeError beyond `bytesMax`. */

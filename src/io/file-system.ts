@@ -1,8 +1,7 @@
-// Files and directories, as an argument, synchronous: who uses them has a thread or a process of
-// their own, or works before the server serves. Beside this directory nobody uses node:fs.
+// An injectable, synchronous file system, for dedicated threads and processes and for startup.
 //
-// Nothing here follows a symbolic link in the last part of a path, and modes do not depend on the
-// umask. Errors are those of Node with their `code`; `systemErrorCode` reads it.
+// Symbolic links in the last path component are not followed, and modes ignore the umask. Errors
+// are Node's; read their code with `systemErrorCode`.
 import {
   chmodSync,
   closeSync,
@@ -47,7 +46,7 @@ export interface FileStatus {
   readonly links?: number;
 }
 
-/** Room on the file system that holds a path. */
+/** Space on the file system that holds a path. */
 export interface FileSystemSpace {
   /** What an unprivileged process may still write. */
   readonly freeBytes: number;
@@ -113,7 +112,7 @@ export const systemErrorCode = (error: unknown): string | undefined => {
   return named?.[0] ?? error.code;
 };
 
-/** Whether an error means that the disk, or the user's share of it, has no room. */
+/** Whether an error means that the disk, or the user's share of it, has no space. */
 export const isDiskFull = (error: unknown): boolean =>
   ['ENOSPC', 'EDQUOT'].includes(systemErrorCode(error) ?? '');
 
@@ -143,7 +142,7 @@ const writeAll = (descriptor: number, parts: readonly Uint8Array[], position: nu
   while (rest.length > 0) {
     let written = writevSync(descriptor, rest, at);
     at += written;
-    // A short write is rare: a signal, or the end of the room on the disk.
+    // A short write is rare: a signal, or the end of the space on the disk.
     while (written > 0) {
       const first = rest[0];
       if (first === undefined) break;
@@ -160,10 +159,9 @@ const writeAll = (descriptor: number, parts: readonly Uint8Array[], position: nu
 const zeroPage = Buffer.alloc(4096);
 
 /**
- * The kernel keeps what one write brought as one unit; a later write of 100 bytes into a unit of
- * 1 MiB counts as 1 MiB in /proc/<pid>/io and in what the kernel throttles by, and its sync costs a
- * third more CPU (measured, Linux 6.18). So what will be overwritten in small pieces is filled in
- * small pieces.
+ * Zero-fills one page per write. The kernel caches each write as a unit: a later 100-byte write
+ * into a 1 MiB unit is accounted and throttled as 1 MiB, and its sync costs a third more CPU
+ * (measured on Linux 6.18).
  */
 const zeroPages = (descriptor: number, bytes: number, position: number): void => {
   for (let at = 0; at < bytes; at += zeroPage.length) {
@@ -232,9 +230,8 @@ export const systemFiles: FileSystem = {
   },
 };
 
-// A file that grows at its end, as a bare descriptor: the standard output of a child process.
 
-/** An open descriptor; whoever opened it closes it. */
+/** A raw descriptor, used as a child's standard output. The caller closes it. */
 export interface AppendFile {
   readonly descriptor: number;
   close(): void;
@@ -251,10 +248,8 @@ export const openAppend = (path: string): AppendFile => {
   return { descriptor, close: () => closeSync(descriptor) };
 };
 
-// Removes directories with what is in them. No symbolic link is followed below `path`; whether
-// `path` itself may be removed is the caller's to know.
 
-/** Removes a file, or a directory with all there is in it; nothing there is fine. */
+/** Removes `path` recursively, if it exists, without following symbolic links. */
 export const removeAll = (path: string, files: FileSystem): void => {
   const status = files.status(path);
   if (status === undefined) return;
@@ -266,10 +261,8 @@ export const removeAll = (path: string, files: FileSystem): void => {
   files.removeDirectory(path);
 };
 
-// What was opened before something else could not be is closed again: a start that fails must let
-// the process end, and others have the directory.
 
-/** Runs `work`; when it fails, `close` runs before the error goes on. */
+/** Calls `close` if `work` fails, so that a failed startup releases its resources. */
 export const closingOnFailure = async <Result>(
   close: () => Promise<unknown>,
   work: () => Promise<Result>,

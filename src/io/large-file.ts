@@ -22,7 +22,7 @@ export const syncedAsWritten = (file: OpenFile): OpenFile => {
   };
 };
 
-/** Gives back one step of the room of a file without a name; false: closing gives the rest. */
+/** Gives back one step of the space of a file without a name; false: closing gives the rest. */
 const cutShorter = (file: OpenFile): boolean => {
   try {
     const { bytes } = file.status();
@@ -34,7 +34,7 @@ const cutShorter = (file: OpenFile): boolean => {
   }
 };
 
-/** Gives back the room of a file that has no name and that nobody else reads, and closes it. */
+/** Gives back the space of a file that has no name and that nobody else reads, and closes it. */
 export const dropFile = (file: OpenFile): void => {
   while (cutShorter(file));
   file.close();

@@ -1,6 +1,9 @@
-// A question that costs the node's loop time, however many clients ask it at once.
+// Coalesces concurrent calls of an expensive function.
 
-/** One is under way at most; who come meanwhile share the next, so that no answer is stale. */
+/**
+ * Runs one call at a time. Callers that arrive during a call share the next one, so no result is
+ * stale.
+ */
 export const oneAtATime = <Answer>(ask: () => Promise<Answer>): (() => Promise<Answer>) => {
   let last: Promise<unknown> = Promise.resolve();
   let next: Promise<Answer> | undefined;

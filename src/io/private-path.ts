@@ -7,7 +7,7 @@ const root = 0;
 
 /**
  * Refuses a file or directory that belongs to somebody else or that group or others can touch:
- * CodedError `file_permissions`, with the command that mends it. Windows has no such bits: no
+ * CodedError `file_permissions`, with the command that fixes it. Windows has no such bits: no
  * check.
  *
  * @param self the user id of this process

@@ -1,4 +1,4 @@
-// Files of Linux's /proc: what the system tells of a process.
+// Process statistics and scheduling priority, through Linux's /proc.
 
 import { Buffer } from 'node:buffer';
 import { writeFileSync } from 'node:fs';
@@ -52,7 +52,6 @@ export const residentBytesOf = (pid: number, files: FileSystem): number => {
   return 1024 * Number(kib?.[1] ?? 0);
 };
 
-// Work that nobody waits for has the processors when what answers requests does not need them.
 
 /** A ninth of an ordinary share. */
 const niceness = 10;
@@ -66,8 +65,8 @@ const attempt = (work: () => void): void => {
 };
 
 /**
- * Lowers the priority of this process. On Linux that is one of each thread, and with autogroups it
- * counts only within a session: a child of a node has its own, which stands back as well.
+ * Lowers this process's priority, for background work. Linux priorities are per thread and, with
+ * autogroups, relative to the session, so a session leader also lowers its autogroup.
  */
 export const lowerPriority = (): void => {
   attempt(() => setPriority(niceness));

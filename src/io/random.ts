@@ -7,7 +7,7 @@ import { invariant } from '#invariant.ts';
 export interface Random {
   /** `length` random bytes in a buffer of their own. */
   bytes(length: number): Uint8Array;
-  /** A whole number from 0 to `limit - 1`; `limit` is from 1 to 2^32, without bias. */
+  /** A non-negative integer from 0 to `limit - 1`; `limit` is from 1 to 2^32, without bias. */
   below(limit: number): number;
 }
 

@@ -1,4 +1,4 @@
-// Waiting, as an argument, so that tests and the simulator decide when time has passed.
+// Injectable timers, pause-tolerant timeouts and batched deadlines.
 import { Slab } from '#slab.ts';
 
 /** Steps that run later, never before the current one is over. */
@@ -20,15 +20,13 @@ export const systemTimers: Timers = {
   },
 };
 
-// A timeout for what another process has to do, in which only time counts that this one had, too: a
-// machine that stands still for a while stands still for both.
 
-/** Parts of the time. However long a pause is, it takes one of them. */
+/** A timeout is counted in this many intervals. A pause of any length consumes only one. */
 const parts = 10;
 
 /**
- * Calls `over` when so many milliseconds have gone by; not when the returned function is called
- * before.
+ * Calls `over` after `ms`, discounting pauses of the machine, which also stop the process being
+ * waited for. Returns a function that cancels the timeout.
  */
 export const awakeTimeout = (ms: number, over: () => void): (() => void) => {
   let left = parts;
@@ -41,8 +39,6 @@ export const awakeTimeout = (ms: number, over: () => void): (() => void) => {
   return () => clearInterval(timer);
 };
 
-// One timer for all deadlines of a process: a wheel that turns every few milliseconds. A timer per
-// request would cost more than the request's own work.
 
 /** How exact a deadline is. */
 const turnMs = 10;
@@ -57,7 +53,7 @@ interface Slot {
   readonly passed: () => void;
 }
 
-/** All deadlines of a process. */
+/** Deadlines that share one timer. A timer per request would cost more than the request. */
 export class Deadlines {
   readonly #now: () => number;
   readonly #slots = new Slab<Slot>();

@@ -15,20 +15,20 @@ export interface ChannelCodec<T> {
   decode(bytes: Buffer): T;
 }
 
-/** A question and its answer. `kind` is unique in its IPC channel, 1 to 126. */
+/** A question and its response. `kind` is unique in its IPC channel, 1 to 126. */
 export interface Method<Request, Reply> {
   readonly kind: number;
   readonly request: ChannelCodec<Request>;
   readonly reply: ChannelCodec<Reply>;
 }
 
-/** Something said without an answer. `kind` is unique in its IPC channel, 1 to 126. */
+/** Something said without a response. `kind` is unique in its IPC channel, 1 to 126. */
 export interface ChannelEvent<Value> {
   readonly kind: number;
   readonly value: ChannelCodec<Value>;
 }
 
-/** How a call ended: an answer, or the other side is gone (it may have done the work). */
+/** How a call ended: a response, or the other side is gone (it may have done the work). */
 export type Answer<Reply> =
   | { readonly kind: 'reply'; readonly reply: Reply }
   | { readonly kind: 'gone' };
@@ -57,7 +57,7 @@ export const cloneCodec = <T>(): ChannelCodec<T> => ({
   decode: (bytes) => deserialize(Buffer.from(bytes)) as T,
 });
 
-/** Calls under way at once: far more than may be held for their answers. */
+/** Calls in progress at once: far more than may be held for their responses. */
 const placesMax = 2 ** 20;
 /** Numbers that one place has in turn; together they fit into 31 bits. */
 const callsApart = 2 ** 11;
@@ -168,7 +168,7 @@ export class Channel {
     }
   }
 
-  /** Says something without waiting for an answer. */
+  /** Says something without waiting for a response. */
   notify<Value>(event: ChannelEvent<Value>, value: Value): void {
     this.#link.send(event.kind, 0, event.value.encode(value));
   }
@@ -191,7 +191,7 @@ export class Channel {
   #dispatch(frame: Frame): void {
     if ((frame.kind & replyBit) !== 0) {
       const place = (frame.request - 1) % placesMax;
-      // A second answer to a call is none to whoever has its place now.
+      // A second response to a call is none to whoever has its place now.
       if (this.#numbers[place] !== frame.request) return;
       this.#pending.take(place)?.(frame.payload);
       return;

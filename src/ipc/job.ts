@@ -121,10 +121,11 @@ export const serveJob = (cleanUp: () => void | Promise<void>): Channel =>
     onClose: () => void Promise.resolve(cleanUp()).then(() => exitNow(0)),
   });
 
-// How a node parts with a child that works on files of its own: the pipe is closed, the child
-// tidies up and ends, and one that does not is killed.
 
-/** Lets the child go, once however often it is called; it is killed after `killAfterMs`. */
+/**
+ * Returns an idempotent function that closes the channel, so that the child cleans up and exits,
+ * and kills the child if it is still running after `killAfterMs`.
+ */
 export const createChildCloser = (
   child: Pick<Child, 'kill' | 'ended'>,
   channel: Pick<Channel, 'close'>,

@@ -50,7 +50,7 @@ export interface LinkOptions {
 }
 
 const lengthBytes = 4;
-/** Room for one outgoing frame header. */
+/** Space for one outgoing frame header. */
 const headerBytes = 9;
 const initialBytes = 64 * 1024;
 /** A buffer that grew beyond this is given back after it was written. */

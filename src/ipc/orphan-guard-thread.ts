@@ -1,8 +1,8 @@
-// The thread of orphan-guard.ts: looks whether the parent is still the one it was.
+// The thread behind `exitWithParent`: kills the process when its parent changes.
 import { workerData } from 'node:worker_threads';
 
-const lookEveryMs = 250;
+const checkEveryMs = 250;
 
 setInterval(() => {
   if (process.ppid !== workerData) process.kill(process.pid, 'SIGKILL');
-}, lookEveryMs);
+}, checkEveryMs);

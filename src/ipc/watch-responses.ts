@@ -1,30 +1,28 @@
-// A child that lives and says nothing: stopped, or caught in a loop. Its pipe stays open, so only a
-// question finds it.
+// Detects a stopped or hung child. Its pipe stays open, so it must be pinged.
 import type { Channel, Method } from './channel.ts';
 
-const lookEveryMs = 1000;
+const checkEveryMs = 1000;
 
 /**
- * Asks once a second while the IPC channel is open, and calls `onSilent`, once, when a question has
- * had no answer for `looksMax` looks. Looks count, not time: when the machine stands still, both
- * do.
+ * Pings once a second and calls `onSilent` once after `checksMax` checks without a response.
+ * Counting checks instead of time tolerates pauses of the whole machine.
  */
 export const watchResponses = (
   channel: Channel,
   question: Method<undefined, undefined>,
-  looksMax: number,
+  checksMax: number,
   onSilent: () => void,
 ): void => {
   let looks = 0;
   const timer = setInterval(() => {
     looks += 1;
-    if (channel.closed || looks > looksMax) clearInterval(timer);
+    if (channel.closed || looks > checksMax) clearInterval(timer);
     if (channel.closed) return;
-    if (looks > looksMax) onSilent();
+    if (looks > checksMax) onSilent();
     else if (looks === 1) {
       channel.call(question, undefined, () => {
         looks = 0;
       });
     }
-  }, lookEveryMs).unref();
+  }, checkEveryMs).unref();
 };

@@ -49,7 +49,7 @@ export interface DurableLogEvents {
   /** Once, with CodedError `storage_failed` or a fault of the program. The process must end. */
   readonly onFailed: (error: Error) => void;
   /**
-   * True: the disk has no room; nothing is lost, what was handed over waits and is tried again
+   * True: the disk has no space; nothing is lost, what was handed over waits and is tried again
    * every second. False: it goes on. Until then the owner should take no more work.
    */
   readonly onDiskFull?: (full: boolean) => void;
@@ -79,8 +79,8 @@ export interface DurableLog {
    */
   compact(index: LogIndex): void;
   /**
-   * Held: what is appended waits in memory, as on a full disk, until it is let go. For a disk that
-   * others fill up: the log must not take what the database needs to go on.
+   * Held: what is appended waits in memory, as on a full disk, until it is released. For a disk
+   * that others fill up: the log must not take what the database needs to go on.
    */
   hold(held: boolean): void;
   /** Waits for what was handed over, then closes; on a full disk it does not wait. */

@@ -21,7 +21,9 @@ export const windowBytes = 1 * mib;
 /** Zeros are written in slices of this size, so that an append waits for one slice at most. */
 export const zeroSliceBytes = 1 * mib;
 
-/** Segments kept for reuse: one for the next turn, one more when a compact frees several at once. */
+/**
+ * Segments kept for reuse: one for the next turn, one more when a compaction frees several at once.
+ */
 export const sparesMax = 2;
 
 /** The spare segment is prepared when the active one is filled to this share. */
@@ -30,8 +32,7 @@ export const spareWantedAtShare = 0.5;
 /** How long the log waits on a full disk before it tries the same batch again, milliseconds. */
 export const fullDiskRetryMs = 1000;
 
-// How entries count against the log's bounds of bytes.
 
-/** Their data and something for each, so that empty entries are bounded too. */
+/** The size of entries for byte limits, including a fixed overhead for each. */
 export const entryBytesOf = (entries: readonly Entry[]): number =>
   entries.reduce((sum, entry) => sum + entry.data.length + entryOverheadBytes, 0);

@@ -1,5 +1,4 @@
-// The log's main side: collects appends while the disk works, hands batches to the thread and tells
-// the owner what became durable. It never touches a file.
+// The main-thread side of the log: batches appends for the log thread and reports durability.
 import { invariant, unreachable } from '#invariant.ts';
 import { WireWriter } from '#protocol/wire.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
@@ -189,7 +188,7 @@ export class LogClient implements DurableLog {
     this.#closeWhenWritten();
   }
 
-  /** A full disk would make a close wait for ever; what was not written was not reported either. */
+  /** A full disk would make a close wait forever; what was not written was not reported either. */
   #closeWhenWritten(): void {
     if (this.#closing === undefined) return;
     const written = this.#sent.length === 0 && this.#waiting.length === 0;
@@ -218,13 +217,10 @@ export class LogClient implements DurableLog {
 const entriesFrom = (bytes: Uint8Array): Entry[] =>
   decodeBatch(bytes).flatMap((record) => (record.kind === 'entry' ? [record.entry] : []));
 
-// What one append means as records, checked against the log's state: the one place that knows the
-// order. Whoever hands appends to a SegmentedLog (the log's main side, the simulator) goes through
-// it.
 
 /**
- * The records of an append, and the state moved on by them. An append that does not follow the
- * state is a fault of the caller: broken invariant, before anything reaches the disk.
+ * Converts an append to ordered records and applies them to `state`. An inconsistent append breaks
+ * an invariant before anything is written. Also used by the simulator.
  */
 export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] => {
   const records: LogRecord[] = [];
@@ -243,7 +239,6 @@ export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] =
   return records;
 };
 
-// Answers reads for entries that were handed to the log and are not durable yet.
 
 /** Either the entries, or what the pending appends leave of the log below them. */
 export type PendingEntries =

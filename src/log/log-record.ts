@@ -1,5 +1,5 @@
-// The records of the log and their bytes: src/protocol/log.proto, written and read by hand. Record
-// bytes come from our own disk behind a checksum, but are read as strictly as a stranger's.
+// Encodes and decodes log records (src/protocol/log.proto). Although checksummed, they are parsed
+// as strictly as untrusted input.
 
 import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';

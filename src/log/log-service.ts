@@ -28,7 +28,7 @@ export class LogService {
   readonly #timers: Timers;
   readonly #send: SendFromLog;
   #log: SegmentedLog | undefined;
-  /** Set while a batch waits for room on the disk; the main side sends no other until then. */
+  /** Set while a batch waits for space on the disk; the main side sends no other until then. */
   #cancelRetry: (() => void) | undefined;
   #preparing = false;
 
@@ -107,7 +107,7 @@ export class LogService {
       this.#guarded(() => {
         this.#preparing = false;
         if (this.#log === undefined) return;
-        // A batch that waits for room needs it more than a spare does.
+        // A batch that waits for space needs it more than a spare does.
         const hasMore = log.giveBack() || (this.#cancelRetry === undefined && log.prepare());
         if (hasMore) this.#prepareWhenIdle(log);
       }),

@@ -111,8 +111,9 @@ export class LogState {
       this.terms.truncate(from);
       return undefined;
     }
-    // The segments with the entries before were compacted away, and the one that is read first began
-    // with entries that were truncated later: the log begins lower than its first segment says.
+    // The segments with the entries before were compacted away, and the one that is read first
+    // began with entries that were truncated later: the log begins lower than its first segment
+    // says.
     this.terms.reset(indexAfter(from, -1), previousTerm);
     return undefined;
   }

@@ -110,7 +110,7 @@ export class SegmentReader {
       let offset = 0;
       for (; offset <= last; offset += frameAlignmentBytes) {
         // Most of the file is zeros, told a page at a time (a header that begins in one has its
-        // number there, but for the last place), or frames of an earlier life: told by the number,
+        // number there, but for the last place), or frames of an earlier use: told by the number,
         // without a checksum for each of millions of places.
         if (offset % zerosBytes === 0 && areZeros(bytes, offset)) {
           offset += zerosBytes - 2 * frameAlignmentBytes;

@@ -1,4 +1,4 @@
-// The segments of a log and how far each of them is still needed.
+// In-memory indexes of the log: its segments, and the file positions of entries.
 import { indexAfter, type LogIndex } from '#raft/types.ts';
 import type { ReadRecord } from './command-run.ts';
 import { positionSpacingBytes } from './limits.ts';
@@ -65,11 +65,6 @@ export class SegmentList {
   }
 }
 
-// Where in the segments to start reading for an entry: one position per so many bytes, never one
-// per entry, so that memory stays small however long the log is.
-//
-// What holds: every entry of the log with an index from a point's on lies at the point's position
-// or behind it. Entries that were truncated may lie there too; the reader tells them by their term.
 
 /** A frame in a segment. */
 export interface LogPosition {
@@ -83,7 +78,10 @@ interface Point extends LogPosition {
   readonly index: LogIndex;
 }
 
-/** The positions of a log. */
+/**
+ * A sparse index from entries to file positions. Every entry from a point's index on lies at or
+ * after its position. Truncated entries may lie there too; the reader recognizes them by term.
+ */
 export class PositionIndex {
   #points: Point[] = [];
 

@@ -13,7 +13,7 @@ const marksIn = (files: FileSystem, directory: string): readonly string[] =>
 export const markedNumber = (files: FileSystem, directory: string): number =>
   Number.parseInt(marksIn(files, directory).at(-1) ?? '0', 10);
 
-/** Of a segment whose name is durable. Without room the mark stays behind, which is harmless. */
+/** Of a segment whose name is durable. Without space the mark stays behind, which is harmless. */
 export const markNewest = (files: FileSystem, directory: string, number: number): void => {
   const name = segmentNameOf(number).replace(/log$/, 'newest');
   const before = marksIn(files, directory).at(-1);

@@ -53,7 +53,7 @@ export class SegmentedLog {
   readonly #positions: PositionIndex;
   readonly #reader: EntryReader;
   readonly #spares: SpareSegments;
-  /** Segments that were compacted and whose room is not given back yet. */
+  /** Segments that were compacted and whose space is not given back yet. */
   readonly #compacted = new DroppedFiles();
   #active: Active;
   #nextFrame: number;
@@ -127,7 +127,7 @@ export class SegmentedLog {
   }
 
   /**
-   * Prepares a piece of the next segment when it is time; true when there is more to do. For idle
+   * Prepares a chunk of the next segment when it is time; true when there is more to do. For idle
    * moments: without it the append that needs the segment makes it.
    */
   prepare(): boolean {
@@ -136,14 +136,14 @@ export class SegmentedLog {
     try {
       return this.#spares.prepareSlice();
     } catch (error) {
-      // An append will need the room, and will say so.
+      // An append will need the space, and will say so.
       this.#spares.abandon();
       if (!isDiskFull(error)) throw error;
       return false;
     }
   }
 
-  /** Gives back a little of the room of compacted segments; true when there is more. */
+  /** Gives back a little of the space of compacted segments; true when there is more. */
   giveBack(): boolean {
     return !this.#failed && this.#compacted.step();
   }
@@ -189,7 +189,9 @@ export class SegmentedLog {
     previous.file.close();
   }
 
-  /** A new segment with room for the frame. It has its name only when its first page is durable. */
+  /**
+   * A new segment with space for the frame. It has its name only when its first page is durable.
+   */
   #begin(frameBytes: number): Active {
     const { files, random } = this.#effects;
     const { directory, segmentBytes } = this.#options;
@@ -284,10 +286,9 @@ const ensureDirectory = (files: FileSystem, directory: string): void => {
   requirePrivate(directory, status);
 };
 
-// A full disk is the one error of the disk that passes: it is told apart here from all others.
 
 /**
- * Runs a step; an error that means "no room" becomes CodedError `disk_full`, after `undo` has
+ * Runs a step; an error that means "no space" becomes CodedError `disk_full`, after `undo` has
  * removed what the step left behind.
  */
 export const refuseWhenFull = <T>(step: () => T, undo: () => void = () => undefined): T => {

@@ -47,7 +47,7 @@ export class SpareSegments {
     return this.#fill(this.#filling);
   }
 
-  /** Gives up a half-made spare: there is no room for it. */
+  /** Gives up a half-made spare: there is no space for it. */
   abandon(): void {
     const filling = this.#filling;
     if (filling === undefined) return;

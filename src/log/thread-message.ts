@@ -1,4 +1,4 @@
-// What the log's main side and its thread say to each other. Bytes travel as transferred buffers.
+// Messages between the main thread and the log thread. Buffers are transferred.
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { systemErrorText } from '#io/file-system.ts';
 import type { LogIndex } from '#raft/types.ts';
@@ -32,14 +32,14 @@ export type FromLogThread =
       readonly configurationEntries: Uint8Array;
     }
   | { readonly kind: 'durable'; readonly syncMicroseconds: number }
-  /** The next batch waits for room on the disk. */
+  /** The next batch waits for space on the disk. */
   | { readonly kind: 'full' }
   | { readonly kind: 'entries'; readonly request: number; readonly entries: Uint8Array }
   | { readonly kind: 'unreadable'; readonly request: number; readonly error: SerializedError }
   | { readonly kind: 'failed'; readonly error: SerializedError }
   | { readonly kind: 'closed' };
 
-/** Bytes that may be transferred: in a buffer of their own, not in a piece of a shared pool. */
+/** Bytes that may be transferred: in a buffer of their own, not in a chunk of a shared pool. */
 export const transferable = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => {
   const { buffer } = bytes;
   return buffer instanceof ArrayBuffer && buffer.byteLength === bytes.length
@@ -47,9 +47,8 @@ export const transferable = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => {
     : new Uint8Array(bytes);
 };
 
-// Errors across the thread's IPC channel: every error leaves the thread as a coded one.
 
-/** An error as something that can be posted; what is not coded is the disk's. */
+/** Makes an error postable. Errors without a code become `storage_failed`. */
 export const serializeError = (error: unknown): SerializedError => {
   if (error instanceof CodedError) {
     return { code: error.code, message: error.message, hint: error.details.hint };

@@ -1,5 +1,4 @@
-// A leader adds to its own log (dissertation 3.5); nothing of it is ever overwritten while it
-// leads.
+// Appends to the leader's log (dissertation 3.5) and activates appended configurations (4.1).
 import { invariant } from '#invariant.ts';
 import { isVoter, membershipProblem, membersOf } from './configuration.ts';
 import { entryBytes } from './log-view.ts';
@@ -23,9 +22,8 @@ export const appendOwn = (
   return entry;
 };
 
-// A configuration is in force from the moment its entry is in the log (dissertation 4.1).
 
-/** Puts the configurations among entries that were just appended in force. */
+/** Activates the configurations among `entries`. They take effect when appended (4.1). */
 export const adoptConfigurations = (state: RaftState, entries: readonly Entry[]): void => {
   const configurations = entries.filter((entry) => entry.kind === 'configuration');
   if (configurations.length === 0) return;
@@ -38,7 +36,7 @@ export const adoptConfigurations = (state: RaftState, entries: readonly Entry[])
 };
 
 /**
- * Sends the log to every member of a configuration that is, or may still be, in force. Nodes that
+ * Sends the log to every member of a configuration that is, or may still be, in effect. Nodes that
  * leave with an uncommitted configuration are sent that too, so they learn that they left.
  */
 export const followMembers = (state: RaftState, role: Leading): void => {
@@ -53,7 +51,8 @@ export const followMembers = (state: RaftState, role: Leading): void => {
   reconcileProgress(role.progress, [...members].sort(), next, isJoiningNode);
   const { latest } = state.history;
   const { transfer } = role;
-  // Changes are refused while it is under way, and to leave a joint configuration keeps its voters.
+  // Changes are refused while it is in progress, and to leave a joint configuration keeps its
+  // voters.
   invariant(
     transfer === undefined || isVoter(latest.membership, transfer.to),
     'leadership is handed over to a voter only',

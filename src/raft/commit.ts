@@ -68,7 +68,7 @@ const leaveAutomatically = (state: RaftState, role: Leading): void => {
 
 /**
  * A leader that is no voter of the committed configuration leads no longer (4.2.2). It tells the
- * others of the commit and, to save them an election time-out, asks one that is fit to campaign
+ * others of the commit and, to save them an election timeout, asks one that is fit to campaign
  * (3.10).
  */
 const stepDownRemoved = (state: RaftState, role: Leading): void => {

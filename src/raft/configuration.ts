@@ -1,6 +1,6 @@
 // Changes of configuration as arithmetic over memberships (dissertation 4.1, 4.3): what a list of
 // steps makes of a membership, and which steps are refused. Who may propose a change and when it is
-// in force is decided elsewhere (propose-configuration.ts, membership-history.ts).
+// in effect is decided elsewhere (propose.ts, membership.ts).
 import { invariant, unreachable } from '#invariant.ts';
 import type { Membership, MembershipChange } from './membership.ts';
 import type { NodeId } from './types.ts';
@@ -27,7 +27,7 @@ export const noMembership: Membership = {
   autoLeave: false,
 };
 
-/** Whether a joint configuration is in force (4.3). */
+/** Whether a joint configuration is in effect (4.3). */
 export const isJoint = (membership: Membership): boolean => membership.votersOutgoing.length > 0;
 
 /** Whether the node's vote counts, in either half. */

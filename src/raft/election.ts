@@ -19,7 +19,7 @@ import { tickTransfer } from './transfer.ts';
 import { term as termOf } from './types.ts';
 
 /**
- * Whether this node may campaign: it is a voter of the configuration in force, or of one that may
+ * Whether this node may campaign: it is a voter of the configuration in effect, or of one that may
  * be again. A voter that its latest, uncommitted configuration removes must campaign as long as
  * others may need its log to commit that (4.2.2, figure 4.6).
  */
@@ -62,7 +62,7 @@ const requestVotes = (
   }
 };
 
-/** Counts the votes that count: those of the voters of the configuration in force (4.1). */
+/** Counts the votes that count: those of the voters of the configuration in effect (4.1). */
 export const tally = (state: RaftState): void => {
   const { role } = state;
   invariant(
@@ -86,16 +86,16 @@ const win = (state: RaftState, role: Campaigning): void => {
     startElection(state, false);
     return;
   }
-  // Until the own vote is on disk this node could forget it and vote again (3.8).
+  // Until the node's own vote is on disk this node could forget it and vote again (3.8).
   if (state.persistence.durable.term !== state.term) return;
   const leadership = becomeLeader(state);
   followMembers(state, leadership);
-  // Without an entry of the own term nothing could be committed or read (3.6.2, 6.4).
+  // Without an entry of the node's own term nothing could be committed or read (3.6.2, 6.4).
   const barrier = appendOwn(state, leadership, 'barrier', new Uint8Array(0));
   invariant(barrier.index === leadership.barrierIndex, 'a leadership begins with its barrier');
 };
 
-/** The own vote is on disk and counts from now on (3.8). */
+/** The node's own vote is on disk and counts from now on (3.8). */
 export const countOwnVote = (state: RaftState): void => {
   const { durable } = state.persistence;
   if (state.role.kind !== 'candidate' || durable.term !== state.term) return;

@@ -45,8 +45,8 @@ const withinBytes = (entries: readonly Entry[], bytesMax: number): readonly Entr
 };
 
 /**
- * Takes the driver's answer. Entries that nobody waits for, or that the log does not hold any more
- * (the answer to a request of an earlier leadership), are dropped.
+ * Takes the driver's response. Entries that nobody waits for, or that the log does not hold any
+ * more (the response to a request of an earlier leadership), are dropped.
  */
 export const takeLoaded = (loads: EntryLoads, log: LogView, entries: readonly Entry[]): void => {
   const first = entries[0];
@@ -76,6 +76,6 @@ export const hasLoadRequests = (loads: EntryLoads): boolean =>
 
 /**
  * Forgets requests that were never answered, so that whoever still needs the entries asks again;
- * called once an election time-out.
+ * called once an election timeout.
  */
 export const forgetLoadRequests = (loads: EntryLoads): void => loads.wanted.clear();

@@ -11,7 +11,7 @@ export const entryOverheadBytes = 64;
  */
 export const messageNumberMax = 2 ** 52;
 
-/** Read-index rounds under way at once: enough that the next need not wait for the wire. */
+/** Read-index rounds in progress at once: enough that the next need not wait for the wire. */
 export const readRoundsInFlightMax = 8;
 
 /** Reads that wait for a round to start or to end; a driver has far fewer requests open. */

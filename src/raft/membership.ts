@@ -1,10 +1,10 @@
-// Who counts (dissertation 4). In a joint configuration both halves must agree.
+// Cluster membership and its history in the log (dissertation 4).
 import { invariant } from '#invariant.ts';
 import type { LogIndex, NodeId } from './types.ts';
 
 /**
  * A configuration of the cluster. `voters` is the incoming majority; `votersOutgoing` is not empty
- * only while a joint configuration is in force. Learners receive the log and count for nothing;
+ * only while a joint configuration is in effect. Learners receive the log and count for nothing;
  * `learnersNext` are voters of the outgoing half that become learners when it is left.
  * All lists are sorted, without duplicates.
  */
@@ -23,10 +23,10 @@ export interface MembershipChange {
   readonly node: NodeId;
 }
 
-/** What a configuration entry holds: the whole membership that is in force from it on. */
+/** What a configuration entry holds: the whole membership that is in effect from it on. */
 export interface ConfigurationEntry {
   readonly membership: Membership;
-  /** Members' particulars for the state machine; the core passes it on unread. */
+  /** Members' details for the state machine; the core passes it on unread. */
   readonly context: Uint8Array;
 }
 
@@ -36,13 +36,6 @@ export interface ConfigurationCodec {
   decode(bytes: Uint8Array): ConfigurationEntry;
 }
 
-// Which configuration is in force. The rule is the dissertation's (4.1): a node uses the latest
-// configuration in its log, committed or not, and goes back to the one before when that entry is
-// truncated. (The other rule, "in force once applied", needs a second one to keep a leader from
-// being elected under a configuration older than one that is committed; this one does not.)
-//
-// The history keeps the configuration at the applied index and every later one: the first for
-// snapshots, the committed one and those behind it for who may campaign and who is sent the log.
 
 /** A membership and the index of the entry that brought it. */
 export interface Configuration {
@@ -50,11 +43,16 @@ export interface Configuration {
   readonly membership: Membership;
 }
 
-/** The configurations from the applied one to the latest in the log. */
+/**
+ * The configurations from the applied index (needed for snapshots) to the end of the log.
+ *
+ * A node uses the latest one, committed or not, and reverts if it is truncated (4.1). Activating on
+ * apply instead would need an extra rule against elections under an outdated configuration.
+ */
 export interface MembershipHistory {
-  /** The one in force. */
+  /** The one in effect. */
   readonly latest: Configuration;
-  /** The one in force at `index`, which is not before the applied index. */
+  /** The one in effect at `index`, which is not before the applied index. */
   at(index: LogIndex): Configuration;
   /** Those from the one at `index` to the latest, oldest first. */
   since(index: LogIndex): readonly Configuration[];

@@ -1,4 +1,4 @@
-// What nodes say to each other. One variant a kind, one file `receive-<kind>.ts` for each.
+// Raft messages and their validation. Each kind has a handler in handlers/.
 import { unreachable } from '#invariant.ts';
 import { membershipProblem } from './configuration.ts';
 import { messageNumberMax } from './limits.ts';
@@ -48,14 +48,17 @@ export interface VoteRequest extends Envelope {
   readonly lastTerm: Term;
 }
 
-/** The answer to a vote request or a pre-vote request. */
+/** The response to a vote request or a pre-vote request. */
 export interface VoteReply extends Envelope {
   readonly kind: 'vote-reply';
   readonly preVote: boolean;
   readonly granted: boolean;
 }
 
-/** A leader's sign of life. `readContext` 0: none; else the number of a read-index round (6.4). */
+/**
+ * A leader's heartbeat exchange. `readContext` 0: none; else the number of a read-index round
+ * (6.4).
+ */
 export interface Heartbeat extends Envelope {
   readonly kind: 'heartbeat';
   readonly commitIndex: LogIndex;
@@ -101,11 +104,11 @@ export type Message =
   | Snapshot
   | TimeoutNow;
 
-// Whether a message may come from a correct node at all. Peers are authenticated, not infallible:
-// what fails here is dropped with an alarm, so that nothing from the network can break an
-// invariant.
 
-/** The reason why the message is malformed, or undefined. */
+/**
+ * Returns why a message is malformed, or undefined. Authenticated peers can still be faulty, and
+ * network input must never break an invariant.
+ */
 export const messageProblem = (
   message: Message,
   self: NodeId,

@@ -1,5 +1,5 @@
 // What waits for the next Ready. The one decision taken here is which messages must wait for the
-// disk: everything that rests on a term, a vote or entries which the sender could still forget.
+// disk: everything that depends on a term, a vote or entries which the sender could still forget.
 import { unreachable } from '#invariant.ts';
 import { alarmsMax } from './limits.ts';
 import type { Message } from './message.ts';
@@ -25,7 +25,7 @@ export const createOutbox = (): Outbox => ({
 });
 
 /**
- * Whether a message may leave before what it rests on is on disk (dissertation 3.8, 10.2.1).
+ * Whether a message may leave before what it depends on is on disk (dissertation 3.8, 10.2.1).
  *
  * @param termIsDurable the sender's present term is on disk
  */

@@ -1,7 +1,7 @@
 // What was handed to the driver's disk, and what of it is durable. Several batches may be under
 // way. The trap is a truncation in between: a batch that wrote entry 5 of a dead leader says
 // nothing about the entry 5 that replaced it, even when an equal one is appended a third time. So a
-// truncation takes the entries away from every batch under way; numbers alone are never compared.
+// truncation takes the entries away from every batch in progress; numbers alone are never compared.
 import { invariant } from '#invariant.ts';
 import type { LogView } from './log-view.ts';
 import {

@@ -1,8 +1,8 @@
 // A leader's view of one follower: what it has, what is sent next, what is on its way. Three
 // states:
 //
-//  probe      the point where the logs meet is not known: one message, then wait for its answer
-//  replicate  it is known: entries are sent ahead of the answers, within the in-flight window
+//  probe      the point where the logs meet is not known: one message, then wait for its response
+//  replicate  it is known: entries are sent ahead of the responses, within the in-flight window
 //  snapshot   the next entry is no longer in the log: nothing is sent until the snapshot is over
 import { invariant } from '#invariant.ts';
 import { earlierOf, indexAfter, indexZero, type LogIndex, laterOf, type NodeId } from './types.ts';
@@ -26,7 +26,7 @@ export interface Progress {
   match: LogIndex;
   /** The next entry to send; always behind `match`. */
   next: LogIndex;
-  /** A probe is on its way: wait for its answer or for the next sign of life. */
+  /** A probe is on its way: wait for its response or for the next heartbeat exchange. */
   probeSent: boolean;
   /**
    * The last entry that the probe on its way carries, or the one before `next` if it carries none.
@@ -48,7 +48,7 @@ export interface Progress {
   commitSent: LogIndex;
   /** Ask with an empty append whether what is in flight arrived, even if the window is full. */
   askAgain: boolean;
-  /** `match` at the last sign of life: no advance since then means that appends were lost. */
+  /** `match` at the last heartbeat exchange: no advance since then means that appends were lost. */
   matchAtHeartbeat: LogIndex;
   /** The latest read-index round that the follower answered (6.4). */
   readRound: number;
@@ -178,8 +178,8 @@ export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
 };
 
 /**
- * The follower does not have the entry at `rejected`; `exchangeIntroductions` is where the logs may meet. Returns
- * whether the answer was news: an answer to an older message tells nothing (3.5).
+ * The follower does not have the entry at `rejected`; `exchangeIntroductions` is where the logs may
+ * meet. Returns whether the response was news: a response to an older message tells nothing (3.5).
  */
 export const retreat = (
   progress: Progress,

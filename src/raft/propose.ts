@@ -51,8 +51,9 @@ export const proposeAll = (state: RaftState, commands: readonly Uint8Array[]): P
 };
 
 /**
- * Appends a configuration. One change at a time (4.1), and none before an entry of the own term is
- * committed: without it two leaders' changes could be in force with majorities that do not meet.
+ * Appends a configuration. One change at a time (4.1), and none before an entry of the node's own
+ * term is committed: without it two leaders' changes could be in effect with majorities that do not
+ * meet.
  */
 export const proposeConfiguration = (
   state: RaftState,

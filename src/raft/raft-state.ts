@@ -68,14 +68,14 @@ export interface RaftState {
   role: Following | Campaigning | Leading;
   /** Ticks since the leader was heard, the campaign began, or (leading) the quorum was checked. */
   electionElapsedTicks: number;
-  /** This round's time-out, drawn again each time (3.4). */
+  /** This round's timeout, drawn again each time (3.4). */
   electionTimeoutTicks: number;
   /** The term in which the loss of acknowledged entries was last reported. */
   lostLogTerm: Term | undefined;
   softState: SoftState;
   /** What the last Ready told, so that the next tells news only. */
-  softStateTold: SoftState | undefined;
-  commitIndexTold: LogIndex;
+  softStateReported: SoftState | undefined;
+  commitIndexReported: LogIndex;
 }
 
 const checkOptions = (options: RaftOptions): void => {
@@ -107,8 +107,8 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
   );
   invariant(hardState.commitIndex <= start.lastIndex, 'the log holds what is committed');
   // A write that tore may have kept an entry and lost the hard state behind it. The entry proves
-  // the term; no vote in it left this node, since the answer would have waited for that very write
-  // (3.8).
+  // the term; no vote in it left this node, since the response would have waited for that very
+  // write (3.8).
   const isTorn = log.lastTerm > hardState.term;
   const history = createMembershipHistory({
     index: start.appliedIndex,
@@ -140,8 +140,8 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     electionTimeoutTicks: drawElectionTimeout(options),
     softState: { role: 'follower', term: hardState.term, leader: undefined },
     lostLogTerm: undefined,
-    softStateTold: undefined,
-    commitIndexTold: start.appliedIndex,
+    softStateReported: undefined,
+    commitIndexReported: start.appliedIndex,
   };
 };
 
@@ -176,7 +176,7 @@ export const checkState = (state: RaftState): void => {
   }
 };
 
-/** A time-out from `electionTicks` to `2 * electionTicks - 1`, so that votes rarely split (3.4). */
+/** A timeout from `electionTicks` to `2 * electionTicks - 1`, so that votes rarely split (3.4). */
 export const drawElectionTimeout = (options: RaftOptions): number => {
   const drawn = options.random(options.electionTicks);
   invariant(
@@ -201,7 +201,7 @@ export const leaderOf = (state: RaftState): NodeId | undefined => {
   }
 };
 
-/** The configuration in force: the latest in the log (4.1). */
+/** The configuration in effect: the latest in the log (4.1). */
 export const membershipOf = (state: RaftState): Membership => state.history.latest.membership;
 
 /** What must be on disk before others hear of it. */

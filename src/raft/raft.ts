@@ -38,7 +38,7 @@ export interface RaftOptions {
   readonly cachedBytesMax: number;
   /** How a configuration entry's `data` is written; the bytes are defined outside the core. */
   readonly configurationCodec: ConfigurationCodec;
-  /** A whole number from 0 to `below - 1`, from a generator that the caller seeds. */
+  /** A non-negative integer from 0 to `below - 1`, from a generator that the caller seeds. */
   readonly random: (below: number) => number;
   /**
    * Until it has followed somebody this node campaigns in no earlier term: one that started from a
@@ -71,9 +71,9 @@ export interface Follower {
   readonly match: LogIndex;
   /** It waits for a snapshot. */
   readonly needsSnapshot: boolean;
-  /** It was heard since the last check of the quorum, which comes once an election time-out. */
+  /** It was heard since the last check of the quorum, which comes once an election timeout. */
   readonly isActive: boolean;
-  /** Its database stands still behind its log, as was reported last. */
+  /** Its database stalls behind its log, as was reported last. */
   readonly isStalled: boolean;
 }
 
@@ -81,7 +81,7 @@ export interface Follower {
 export interface Raft {
   /** The same object until something in it changes. */
   readonly softState: SoftState;
-  /** The configuration in force: the latest in the log, committed or not (4.1). */
+  /** The configuration in effect: the latest in the log, committed or not (4.1). */
   readonly membership: Membership;
   readonly lastIndex: LogIndex;
   /** The term of the last entry; 0 for an empty log. */
@@ -101,7 +101,7 @@ export interface Raft {
   /** `data` is for drivers, empty unless given: an entry that changes nothing may carry a mark. */
   proposeBarrier(data?: Uint8Array): Proposed;
   /**
-   * `context` travels in the entry unread by the core (members' particulars). More than one voter
+   * `context` travels in the entry unread by the core (members' details). More than one voter
    * changes through a joint configuration that is left by itself, with an entry of empty context.
    * No changes: leaves a joint configuration that is not left by itself.
    */
@@ -114,12 +114,12 @@ export interface Raft {
    * lead or does not send it the log.
    */
   matchOf(node: NodeId): LogIndex | undefined;
-  /** Campaigns (with a PreVote) without waiting for the time-out, where this node may at all. */
+  /** Campaigns (with a PreVote) without waiting for the timeout, where this node may at all. */
   campaign(): void;
   /** A message to the node could not be delivered. */
   reportUnreachable(node: NodeId): void;
   /**
-   * Whether the node's database stands still behind its log, as far as this leader heard.
+   * Whether the node's database stalls behind its log, as far as this leader heard.
    * Leadership is handed to nobody of whom that was the last word.
    */
   reportStalled(node: NodeId, isStalled: boolean): void;
@@ -132,7 +132,7 @@ export interface Raft {
   durable(sequence: number): void;
   /** Entries up to `index` are applied; called in order, lower indexes are ignored. */
   applied(index: LogIndex): void;
-  /** The answer to one LoadRequest: at least one entry, without a gap. */
+  /** The response to one LoadRequest: at least one entry, without a gap. */
   loaded(entries: readonly Entry[]): void;
   /** Entries from `from`, in memory; undefined when the first of them is not (ask the log). */
   cachedEntries(from: LogIndex, through: LogIndex, bytesMax: number): readonly Entry[] | undefined;

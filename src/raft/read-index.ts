@@ -19,17 +19,20 @@ interface ReadRound {
 export interface Reads {
   /** Reads that arrived since the last round began. */
   waiting: number[];
-  /** Rounds under way, oldest first. */
+  /** Rounds in progress, oldest first. */
   rounds: ReadRound[];
   lastRound: number;
-  /** Reads in all rounds under way. */
+  /** Reads in all rounds in progress. */
   underWay: number;
 }
 
 /** No reads. */
 export const createReads = (): Reads => ({ waiting: [], rounds: [], lastRound: 0, underWay: 0 });
 
-/** Takes a read into the next round (6.4, step 1: only with an entry of the own term committed). */
+/**
+ * Takes a read into the next round (6.4, step 1: only with an entry of the node's own term
+ * committed).
+ */
 export const readIndex = (state: RaftState, context: number): Refusal | undefined => {
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
@@ -43,7 +46,7 @@ export const readIndex = (state: RaftState, context: number): Refusal | undefine
 
 /**
  * Begins a round for the reads that wait. The caller then sends heartbeats with its number, so
- * every answer is to something sent after the reads arrived. Returns whether a round began.
+ * every response is to something sent after the reads arrived. Returns whether a round began.
  */
 export const startReadRound = (state: RaftState, role: Leading): boolean => {
   const { reads } = role;
@@ -59,11 +62,11 @@ export const startReadRound = (state: RaftState, role: Leading): boolean => {
   return true;
 };
 
-/** The number that heartbeats carry: the latest round's while any is under way, else 0. */
+/** The number that heartbeats carry: the latest round's while any is in progress, else 0. */
 export const readContextNow = (role: Leading): number =>
   role.reads.rounds.length === 0 ? 0 : role.reads.lastRound;
 
-/** Ends the rounds that a quorum of the configuration in force has answered. */
+/** Ends the rounds that a quorum of the configuration in effect has answered. */
 export const finishReadRounds = (state: RaftState, role: Leading): void => {
   const { reads } = role;
   if (reads.rounds.length === 0) return;

@@ -1,9 +1,8 @@
-// What the core saw that no correct cluster does. An alarm stops nothing here: the core has already
-// refused what it describes. The driver logs it, counts it and tells the operator.
+// The core's output and the driver's obligations.
 import type { Message, Snapshot } from './message.ts';
 import type { Entry, HardState, LogIndex, NodeId, Term } from './types.ts';
 
-/** Something for the operator; `node` is the one whose disk or messages are in question. */
+/** A protocol violation by `node`. The core has rejected it; the driver logs and counts it. */
 export type Alarm =
   /** The node acknowledged entries up to `acknowledged` and has them no more (disk replaced?). */
   | {
@@ -31,7 +30,7 @@ export type Alarm =
 //     dissertation 10.2.1). `messagesAfterSync` leave only when step 1 is durable; with nothing to
 //     persist they may leave at once (the core holds them back while an earlier batch is under
 //     way).
-//  3. When step 1 is durable call `durable(sequence)`; several Readys may be under way, in order.
+//  3. When step 1 is durable call `durable(sequence)`; several Readys may be in progress, in order.
 //  4. `commitIndex` says what may be applied: committed, and durable here. The driver applies in
 //     order, at its own pace, and reports with `applied(index)`.
 //  5. `loads` asks for entries that are on disk but not in memory; answer with `loaded(...)`.
@@ -88,7 +87,7 @@ export interface Ready {
   readonly mustSync: boolean;
   readonly messagesNow: readonly Message[];
   readonly messagesAfterSync: readonly Message[];
-  /** Committed and on this disk: may be applied. Never goes back. */
+  /** Committed and on this disk: may be applied. Never decreases. */
   readonly commitIndex: LogIndex;
   readonly softState: SoftState;
   readonly readStates: readonly ReadState[];

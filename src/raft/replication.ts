@@ -94,7 +94,7 @@ const sendAppend = (
 
 /**
  * The follower's next entry is compacted: it needs a snapshot (5). One that was not heard lately
- * would not take it, so it is asked for when there is a sign of life.
+ * would not take it, so it is asked for when there is a heartbeat exchange.
  */
 const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): void => {
   if (!progress.recentlyActive) return;
@@ -118,8 +118,8 @@ const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): vo
 };
 
 /**
- * A sign of life for one follower. It tells of no commit beyond what the follower acknowledged: the
- * rest of its log may still be another leader's.
+ * A heartbeat exchange for one follower. It tells of no commit beyond what the follower
+ * acknowledged: the rest of its log may still be another leader's.
  */
 const sendHeartbeat = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
   const { match } = progress;
@@ -133,7 +133,7 @@ const sendHeartbeat = (state: RaftState, role: Leading, node: NodeId, progress: 
   });
 };
 
-/** A sign of life for every follower, due every `heartbeatTicks`. */
+/** A heartbeat exchange for every follower, due every `heartbeatTicks`. */
 export const sendHeartbeats = (state: RaftState, role: Leading): void => {
   for (const [node, progress] of role.progress) sendHeartbeat(state, role, node, progress);
 };

@@ -10,7 +10,8 @@ import { maybeSendTimeoutNow } from './transfer.ts';
 import { type Entry, indexAfter, type LogIndex, type NodeId } from './types.ts';
 
 /**
- * The batches up to `sequence` are on disk: the own vote and the own entries count (3.8, 10.2.1).
+ * The batches up to `sequence` are on disk: the node's own vote and the node's own entries count
+ * (3.8, 10.2.1).
  */
 export const reportDurable = (state: RaftState, sequence: number): void => {
   state.persistence.settle(sequence);
@@ -22,12 +23,12 @@ export const reportDurable = (state: RaftState, sequence: number): void => {
 export const reportApplied = (state: RaftState, index: LogIndex): void => {
   // A database that is being replaced by a snapshot may still report what it applied before.
   if (index <= state.appliedIndex) return;
-  invariant(index <= state.commitIndexTold, 'only what was handed out is applied');
+  invariant(index <= state.commitIndexReported, 'only what was handed out is applied');
   state.appliedIndex = index;
   state.history.forgetBefore(index);
 };
 
-/** The answer to a request for entries. */
+/** The response to a request for entries. */
 export const reportLoaded = (state: RaftState, entries: readonly Entry[]): void => {
   if (state.role.kind === 'leader') takeLoaded(state.role.loads, state.log, entries);
 };
@@ -48,7 +49,7 @@ export const reportUnreachable = (state: RaftState, node: NodeId): void => {
   if (progress?.state === 'replicate') becomeProbe(progress);
 };
 
-/** Whether the node's database stands still behind its log: then leadership is not for it. */
+/** Whether the node's database stalls behind its log: then leadership is not for it. */
 export const reportStalled = (state: RaftState, node: NodeId, isStalled: boolean): void => {
   if (state.role.kind !== 'leader') return;
   const progress = state.role.progress.get(node);
@@ -58,8 +59,8 @@ export const reportStalled = (state: RaftState, node: NodeId, isStalled: boolean
 };
 
 /**
- * The snapshot for the node is delivered (then its answer tells what it adopted) or cannot be (then
- * it is asked for again at the next sign of life).
+ * The snapshot for the node is delivered (then its response tells what it adopted) or cannot be
+ * (then it is asked for again at the next heartbeat exchange).
  */
 export const reportSnapshot = (state: RaftState, node: NodeId, sent: boolean): void => {
   if (state.role.kind !== 'leader') return;
@@ -67,6 +68,7 @@ export const reportSnapshot = (state: RaftState, node: NodeId, sent: boolean): v
   if (progress?.state !== 'snapshot') return;
   if (!sent) progress.pendingSnapshot = progress.match;
   becomeProbe(progress);
-  // The next message waits for the node's answer to the snapshot, or for its answer to a heartbeat.
+  // The next message waits for the node's response to the snapshot, or for its response to a
+  // heartbeat.
   probeSent(progress, indexAfter(progress.next, -1));
 };

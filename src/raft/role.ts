@@ -37,8 +37,8 @@ export const becomePreCandidate = (state: RaftState): void => {
 };
 
 /**
- * Campaigns in the next term. The own vote is not in `votes` yet: it counts when it is durable, as
- * anybody else's would (3.8).
+ * Campaigns in the next term. The node's own vote is not in `votes` yet: it counts when it is
+ * durable, as anybody else's would (3.8).
  */
 export const becomeCandidate = (state: RaftState): void => {
   invariant(state.role.kind !== 'leader', 'a leader does not campaign');

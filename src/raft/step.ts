@@ -21,18 +21,18 @@ export const step = (state: RaftState, message: Message): void => {
     return;
   }
   if (message.term > state.term) {
-    if (message.kind === 'vote-request' && !message.transfer && hearsLeader(state)) return;
+    if (message.kind === 'vote-request' && !message.transfer && hasRecentLeader(state)) return;
     if (bringsTerm(message)) becomeFollower(state, message.term, undefined);
   }
-  if (message.term < state.term && !isHeardLate(message)) answerLate(state, message);
+  if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);
   else receive(state, message);
 };
 
 /**
- * Whether this node heard a leader within the shortest election time-out: then somebody who
+ * Whether this node heard a leader within the shortest election timeout: then somebody who
  * campaigns is cut off or was removed, and would only depose a working leader (4.2.3).
  */
-const hearsLeader = (state: RaftState): boolean =>
+const hasRecentLeader = (state: RaftState): boolean =>
   leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;
 
 /** A PreVote names a term that nobody is in yet, so it and its consent bring none (9.6). */
@@ -43,14 +43,14 @@ const bringsTerm = (message: Message): boolean => {
 };
 
 /** What still counts when its term is over: a snapshot holds committed entries only. */
-const isHeardLate = (message: Message): boolean => message.kind === 'snapshot';
+const outlivesTerm = (message: Message): boolean => message.kind === 'snapshot';
 
 /**
  * Tells a sender whose term is over of the present one. Otherwise a node that came back with a
  * later term could never be heard: followers of a living leader do not answer its vote requests
  * (6.2).
  */
-const answerLate = (state: RaftState, message: Message): void => {
+const rejectStaleTerm = (state: RaftState, message: Message): void => {
   const envelope = { from: state.self, to: message.from, term: state.term };
   if (message.kind === 'append') rejectAppend(state, message);
   if (message.kind === 'heartbeat')

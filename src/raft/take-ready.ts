@@ -14,19 +14,19 @@ const endTurn = (state: RaftState): void => {
   const { role } = state;
   if (role.kind !== 'leader') return;
   if (startReadRound(state, role)) sendReadHeartbeats(state, role);
-  // Without an answer too: a leader alone is its own quorum, and where a voter that is gone was
-  // removed the answers that are there may be enough.
+  // Without a response too: a leader alone is its own quorum, and where a voter that is gone was
+  // removed the responses that are there may be enough.
   finishReadRounds(state, role);
   replicate(state, role);
 };
 
-/** What may be applied: committed, and on this very disk. Never goes back. */
+/** What may be applied: committed, and on this very disk. Never decreases. */
 const applicableIndex = (state: RaftState): LogIndex => {
   const { durableIndex } = state.persistence;
-  return laterOf(state.commitIndexTold, earlierOf(durableIndex, state.commitIndex));
+  return laterOf(state.commitIndexReported, earlierOf(durableIndex, state.commitIndex));
 };
 
-/** Whether messages that rest on the disk may be handed out although nothing new is written. */
+/** Whether messages that depend on the disk may be handed out although nothing new is written. */
 const restsOnNothing = (state: RaftState): boolean => state.persistence.isIdle;
 
 /** Whether `takeReady` would have something to tell. */
@@ -37,8 +37,8 @@ export const hasReady = (state: RaftState): boolean => {
     outbox.messagesNow.length > 0 ||
     state.persistence.isOwed(state.log, hardStateOf(state)) ||
     (outbox.messagesAfterSync.length > 0 && restsOnNothing(state)) ||
-    currentSoftState(state) !== state.softStateTold ||
-    applicableIndex(state) > state.commitIndexTold ||
+    currentSoftState(state) !== state.softStateReported ||
+    applicableIndex(state) > state.commitIndexReported ||
     outbox.readStates.length > 0 ||
     outbox.snapshotRequests.length > 0 ||
     outbox.alarms.length > 0 ||
@@ -79,15 +79,15 @@ export const takeReady = (state: RaftState): Ready => {
   outbox.readStates = [];
   outbox.snapshotRequests = [];
   outbox.alarms = [];
-  state.softStateTold = softState;
-  state.commitIndexTold = commitIndex;
+  state.softStateReported = softState;
+  state.commitIndexReported = commitIndex;
   evict(state);
   return ready;
 };
 
 /**
- * Messages that rest on the disk leave with a batch, whose sync they then wait for, or when nothing
- * is under way. In between they stay here: an earlier batch may hold what they rest on.
+ * Messages that depend on the disk leave with a batch, whose sync they then wait for, or when
+ * nothing is in progress. In between they stay here: an earlier batch may hold what they depend on.
  */
 const takeMessagesAfterSync = (state: RaftState, withBatch: boolean): readonly Message[] => {
   if (!withBatch && !restsOnNothing(state)) return [];

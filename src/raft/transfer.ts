@@ -1,13 +1,13 @@
 // Leadership transfer (dissertation 3.10): the leader takes no more proposals, brings the target up
-// to date and tells it to campaign at once. After an election time-out it leads on as before. A
-// follower whose database stands still would lead without serving anybody: it is passed over.
+// to date and tells it to campaign at once. After an election timeout it leads on as before. A
+// follower whose database stalls would lead without serving anybody: it is passed over.
 import { invariant } from '#invariant.ts';
 import { type Leading, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
 import type { NodeId } from './types.ts';
 
 /**
- * Begins a transfer to a voter; its end shows in the soft state, or not at all after a time-out.
+ * Begins a transfer to a voter; its end shows in the soft state, or not at all after a timeout.
  */
 export const transferLeadership = (state: RaftState, to: NodeId): Refusal | undefined => {
   const { role } = state;
@@ -43,7 +43,7 @@ export const maybeSendTimeoutNow = (state: RaftState, role: Leading): void => {
   askToCampaign(state, transfer.to);
 };
 
-/** A transfer that did not end in an election time-out is given up (3.10). */
+/** A transfer that did not end in an election timeout is given up (3.10). */
 export const tickTransfer = (state: RaftState, role: Leading): void => {
   if (role.transfer === undefined) return;
   role.transfer.elapsedTicks += 1;
@@ -52,7 +52,7 @@ export const tickTransfer = (state: RaftState, role: Leading): void => {
 
 /**
  * A leader that goes asks one voter that is fit to campaign, if there is one: two would split the
- * votes. Whoever a transfer under way is for comes first.
+ * votes. Whoever a transfer in progress is for comes first.
  */
 export const handOver = (state: RaftState, role: Leading): void => {
   const { transfer } = role;

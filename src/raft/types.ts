@@ -1,5 +1,4 @@
-// Who takes part in consensus. The core knows a participant by name only; which certificate, key
-// and disk belong to the name is decided outside.
+// The basic Raft types: node ids, terms, log indexes, entries and hard state.
 import { invariant } from '#invariant.ts';
 
 declare const brand: unique symbol;
@@ -7,20 +6,18 @@ declare const brand: unique symbol;
 /** A participant's name, not empty. Made by {@link nodeId} only. */
 export type NodeId = string & { readonly [brand]: 'NodeId' };
 
-/** The brand's one constructor. */
+/** Asserts that `value` is a valid node id. */
 export const nodeId = (value: string): NodeId => {
   invariant(value.length > 0, 'a node id is not empty');
   return value as NodeId;
 };
 
-// A term of leadership (dissertation 3.3): terms number the elections. 0 is "before the first
-// election".
 
 
-/** A whole number from 0 to 2^53 - 1. Made by {@link term} only. */
+/** An election term (dissertation 3.3), from 0 to 2^53 - 1. */
 export type Term = number & { readonly [brand]: 'Term' };
 
-/** The brand's one constructor; a number that is no term is a broken invariant. */
+/** Asserts that `value` is a valid term. */
 export const term = (value: number): Term => {
   invariant(Number.isSafeInteger(value) && value >= 0, 'a term is a whole number from 0');
   return value as Term;
@@ -29,13 +26,12 @@ export const term = (value: number): Term => {
 /** Before the first election. */
 export const termZero = term(0);
 
-// A position in the replicated log. The first entry has index 1; 0 is "before the first".
 
 
-/** A whole number from 0 to 2^53 - 1. Made by {@link logIndex} only. */
+/** A position in the log, up to 2^53 - 1. The first entry has index 1. */
 export type LogIndex = number & { readonly [brand]: 'LogIndex' };
 
-/** The brand's one constructor; a number that is no index is a broken invariant. */
+/** Asserts that `value` is a valid log index. */
 export const logIndex = (value: number): LogIndex => {
   invariant(Number.isSafeInteger(value) && value >= 0, 'a log index is a whole number from 0');
   return value as LogIndex;
@@ -53,11 +49,8 @@ export const earlierOf = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.m
 /** The greater of two indexes. */
 export const laterOf = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.max(a, b));
 
-// One entry of the replicated log. The core never looks into `data` of a command; it reads
-// `configuration` entries, and `barrier` entries change nothing (a new leader's first entry, strong
-// reads).
 
-/** What an entry is for. */
+/** Commands are opaque to the core. Barriers are no-ops, used by new leaders and strong reads. */
 export type EntryKind = 'command' | 'configuration' | 'barrier';
 
 /** A log entry; `data` is owned by the entry and never changed. */
@@ -68,11 +61,10 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-// What must be on disk before a node says anything that depends on it (dissertation 3.8).
 
 /**
- * `term` and `votedFor` are binding: no message that rests on them leaves before they are durable.
- * `commitIndex` is a hint that saves time after a restart; it may lag behind.
+ * Persistent state (dissertation 3.8). `term` and `votedFor` must be durable before a message that
+ * depends on them is sent. `commitIndex` only speeds up a restart and may lag.
  */
 export interface HardState {
   readonly term: Term;

@@ -1,4 +1,4 @@
-// Time in which this process stood still is no time that another one had.
+// Time in which this process stalled is no time that another one had.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { awakeTimeout } from '#io/timers.ts';

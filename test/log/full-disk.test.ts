@@ -1,4 +1,4 @@
-// A full disk loses nothing and goes on when there is room.
+// A full disk loses nothing and goes on when there is space.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';

@@ -25,7 +25,7 @@ const options: DurableLogOptions = { directory, segmentBytes: 64 * 1024, recentB
 
 /**
  * Both sides of the log in one thread over a simulated disk. Messages lie in two queues until
- * `turn` or `settle` hands them on, so a test says what happens while a sync is under way.
+ * `turn` or `settle` hands them on, so a test says what happens while a sync is in progress.
  */
 const connect = (disk: SimulatedDisk, settings: Partial<DurableLogOptions> = {}) => {
   const toThread: ToLogThread[] = [];

@@ -41,7 +41,7 @@ export interface Cluster {
   deliverOne(matches?: (message: Message) => boolean): boolean;
   /** Delivers until nothing is on its way. */
   deliverAll(): void;
-  /** Cuts or mends the link from one node to another, one way. */
+  /** Cuts or fixes the link from one node to another, one way. */
   cut(from: string, to: string): void;
   mend(): void;
   isolate(name: string): void;

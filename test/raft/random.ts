@@ -1,6 +1,6 @@
 // Numbers that look random and follow from a seed (mulberry32), so that a run can be repeated.
 
-/** A generator: `below(n)` is a whole number from 0 to n - 1. */
+/** A generator: `below(n)` is a non-negative integer from 0 to n - 1. */
 export interface Random {
   readonly below: (bound: number) => number;
   readonly chance: (probability: number) => boolean;

@@ -177,7 +177,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     );
   };
 
-  /** What a message rests on is on its sender's disk when it leaves (3.8). */
+  /** What a message depends on is on its sender's disk when it leaves (3.8). */
   const checkDurable = (node: TestNode, message: Message): void => {
     const { durable } = node.disk;
     const { term, votedFor } = durable.hardState;
@@ -191,7 +191,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     if (isPromise || message.kind === 'append' || message.kind === 'heartbeat-reply') {
       needs(term >= message.term, 'its term');
     }
-    // An answer of an earlier term may leave when its entry is being replaced already, or was
+    // A response of an earlier term may leave when its entry is being replaced already, or was
     // replaced by the very write that it waited for: it was here when that term was heard.
     const isLate = node.raft.softState.term > message.term;
     if (message.kind === 'append-reply' && message.accepted && !isLate) {

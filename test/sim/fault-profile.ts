@@ -10,7 +10,7 @@ export interface FaultProfile {
   readonly longDelayChance: number;
   readonly syncMsMax: number;
   readonly slowSyncChance: number;
-  /** Chances of a sync: that the disk has no room for it, that it fails. */
+  /** Chances of a sync: that the disk has no space for it, that it fails. */
   readonly diskFullChance: number;
   readonly syncFailsChance: number;
   readonly crashPerEffectChance: number;

@@ -9,12 +9,12 @@ export interface Operation<Input, Output> {
   readonly calledAt: number;
   /**
    * Undefined: nobody knows what became of it; it may have taken effect, also later, or not.
-   * Without an output: it took effect by then, but its client never learnt the answer.
+   * Without an output: it took effect by then, but its client never learnt the response.
    */
   readonly returned: { readonly at: number; readonly output: Output | undefined } | undefined;
 }
 
-/** One object: what an input does to its state, and the answer that it gives. */
+/** One object: what an input does to its state, and the response that it gives. */
 export interface Model<State extends string, Input, Output> {
   readonly initial: State;
   /** The state afterwards, or undefined when the object could not have answered so. */
@@ -32,7 +32,7 @@ interface Call {
   readonly at: number;
 }
 
-/** The events of a history in order; an operation without an answer returns after everything. */
+/** The events of a history in order; an operation without a response returns after everything. */
 const eventsOf = <I, O>(history: readonly Operation<I, O>[]): Call[] =>
   history
     .flatMap(({ calledAt, returned }, operation): Call[] => [

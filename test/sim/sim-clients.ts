@@ -11,7 +11,7 @@ import type { World } from './world.ts';
 
 const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 
-/** How long a client waits for an answer before it goes on without one. */
+/** How long a client waits for a response before it goes on without one. */
 const patienceMs = 150;
 const clientCount = 3;
 

@@ -130,7 +130,7 @@ export class SimDisk implements NodeDisk {
     return this.#settled(some.length);
   }
 
-  /** The disk had no room for what was to be synced: nothing of it is there. */
+  /** The disk had no space for what was to be synced: nothing of it is there. */
   refusedForRoom(): void {
     this.#doubtful = 0;
   }
@@ -163,7 +163,7 @@ export class SimDisk implements NodeDisk {
     let files = isPowerCut ? this.files.cutPower(random) : this.files.crash();
     files.roomBytes = Number.POSITIVE_INFINITY;
     for (;;) {
-      // The power may go during the start too, but not for ever.
+      // The power may go during the start too, but not forever.
       const { chance, below } = this.#options.random;
       files.operationsLeft = isPowerCut && chance(0.2) ? below(operationsMax) : undefined;
       try {

@@ -1,9 +1,9 @@
-// What befalls whole disks: one is lost for good, one is replaced by an empty one, one is put back
+// What befalls whole disks: one is lost for good, one is replaced by an empty one, one is rolled back
 // to an older state; and what the operator does about it: the node is removed and, when all members
 // heard of that, comes back with an empty disk of its own name.
 //
 // Every disk has a store id. The cluster has one on record for each name and hears no other: an
-// empty disk under a known name has forgotten its votes. A disk that was put back carries the id
+// empty disk under a known name has forgotten its votes. A disk that was rolled back carries the id
 // that is on record, so nobody can tell it from a sound one until it is told of a commit that it
 // acknowledged and does not have. That is not safe in general, and nothing could make it so; it is
 // done here where the rest of the cluster holds all that the disk forgets.
@@ -107,7 +107,7 @@ const isHeldByOthers = (world: World, sim: SimNode): boolean => {
   );
 };
 
-/** A follower's disk is put back to its backup, of the same term and vote. */
+/** A follower's disk is rolled back to its backup, of the same term and vote. */
 export const rollBackDisk = (world: World): void => {
   const sim = victimOf(world);
   const { backup, life } = sim ?? {};

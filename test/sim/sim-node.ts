@@ -123,7 +123,7 @@ export const isHeard = ({ storeOnRecord, storeId }: SimNode): boolean => storeId
 
 /**
  * Runs something in a node's program, if it runs; afterwards the program does what it owes. Of a
- * node that stands still it runs when the node goes on.
+ * node that stalls it runs when the node goes on.
  *
  * @param only the one life that it is meant for: another knows nothing of it
  */
@@ -201,7 +201,7 @@ const syncSome = (world: World, sim: SimNode, { node }: Life, count: number): vo
     node.syncNext(count);
   } catch (error) {
     if (error instanceof CodedError && error.code === 'disk_full') {
-      // The log waits and tries again, when somebody made room.
+      // The log waits and tries again, when somebody made space.
       counts.disksFull += 1;
       world.trace(() => `${sim.id} has no room on its disk`);
       sim.disk.refusedForRoom();

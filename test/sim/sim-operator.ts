@@ -61,7 +61,7 @@ const transfer = (world: World): void => {
   for (const sim of leadersOf(world)) {
     runIn(world, sim, ({ node }) => {
       const members = membersOf(node.raft.membership);
-      // A leader that stood still gets this later: by then it may have lost its disk.
+      // A leader that stalled gets this later: by then it may have lost its disk.
       if (members.length === 0) return;
       const to = world.random.pick(members);
       if (node.raft.transferLeadership(to) === undefined) world.counts.transfers += 1;
@@ -70,7 +70,7 @@ const transfer = (world: World): void => {
 };
 
 /**
- * A leader stands still as a stopped process does, parted from the others until they may have a
+ * A leader stalls as a stopped process does, parted from the others until they may have a
  * leader and commits of their own. Then it goes on, still parted: for a while it has no sign that
  * its leadership is over, and clients ask it for reads.
  */

@@ -39,7 +39,7 @@ export interface Counts {
   /** Dropped because their sender or receiver has another disk than is on record. */
   messagesRefused: number;
   pauses: number;
-  /** Leaders that stood still, parted, while the others went on. */
+  /** Leaders that stalled, parted, while the others went on. */
   leadersAsleep: number;
   clockJumps: number;
   messages: number;

@@ -1,4 +1,4 @@
-// The answer to an append at the leader (dissertation 3.5).
+// The response to an append at the leader (dissertation 3.5).
 import { invariant } from '#invariant.ts';
 import { maybeCommit } from '#raft/commit.ts';
 import type { AppendReply } from '#raft/message.ts';
@@ -34,8 +34,8 @@ const accepted = (
     return;
   }
   const isNews = acknowledge(progress, matchIndex);
-  // Only the answer to the probe itself: a late answer to something older would set off a burst of
-  // appends each time, and their answers further bursts.
+  // Only the response to the probe itself: a late response to something older would set off a burst
+  // of appends each time, and their responses further bursts.
   const meets = progress.state === 'probe' && matchIndex >= progress.probeEnd;
   const hasSnapshot = progress.state === 'snapshot' && progress.match >= state.log.compactedIndex;
   if (meets || (isNews && hasSnapshot)) becomeReplicate(progress);
@@ -61,8 +61,8 @@ const rejected = (
 };
 
 /**
- * The follower lacks committed entries that it had acknowledged (see handlers/heartbeat.ts). `match`
- * is not lowered: what was counted on its word stays counted, and its disk needs a person.
+ * The follower lacks committed entries that it had acknowledged (see handlers/heartbeat.ts).
+ * `match` is not lowered: what was counted on its word stays counted, and its disk needs a person.
  */
 const noteLostLog = (
   state: RaftState,

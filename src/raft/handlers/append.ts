@@ -15,7 +15,7 @@ import {
 } from '#raft/types.ts';
 import { followLeader, isContradiction } from './leader-checks.ts';
 
-/** Takes the entries if they fit the log, and answers; the answer waits for the disk. */
+/** Takes the entries if they fit the log, and answers; the response waits for the disk. */
 export const receiveAppend = (state: RaftState, message: Append): void => {
   if (!followLeader(state, message)) return;
   if (isContradiction(state, message.from, message.prevIndex, message.prevTerm)) return;
@@ -57,7 +57,7 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
     state.log.truncateFrom(first.index);
     state.persistence.truncatedFrom(first.index);
     retractAcknowledgements(state.outbox, first.index);
-    // The configuration in force goes with the entry that brought it (4.1).
+    // The configuration in effect goes with the entry that brought it (4.1).
     state.history.truncateFrom(first.index);
   }
   state.log.append(news);
@@ -80,8 +80,8 @@ const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): vo
 };
 
 /**
- * The entry before the leader's is not here. The answer names the last entry here that could be in
- * the leader's log: its term is no later than that of the entry which the leader named (3.5, the
+ * The entry before the leader's is not here. The response names the last entry here that could be
+ * in the leader's log: its term is no later than that of the entry which the leader named (3.5, the
  * back-off by terms). Committed entries always match, so the hint never goes below them.
  */
 export const rejectAppend = (state: RaftState, message: Append): void => {

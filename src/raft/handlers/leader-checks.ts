@@ -1,4 +1,4 @@
-// What an append, a heartbeat and a snapshot have in common: their sender leads the present term.
+// Checks shared by the append, heartbeat and snapshot handlers.
 import { invariant } from '#invariant.ts';
 import type { Append, Heartbeat, Snapshot } from '#raft/message.ts';
 import { raise } from '#raft/outbox.ts';
@@ -26,10 +26,11 @@ export const followLeader = (state: RaftState, message: Append | Heartbeat | Sna
   return true;
 };
 
-// A leader has every committed entry (leader completeness, dissertation 3.6.3). One that names
-// another entry in the place of a committed one has another history: disks were put back.
 
-/** Whether the leader's entry cannot be the one that is committed here; then there is an alarm. */
+/**
+ * Raises an alarm and returns true if the leader's entry conflicts with a committed one. Leader
+ * completeness (3.6.3) rules this out unless disks were rolled back.
+ */
 export const isContradiction = (
   state: RaftState,
   leader: NodeId,

@@ -1,10 +1,12 @@
-// The answer to a vote request or its PreVote (dissertation 3.4, 9.6).
+// The response to a vote request or its PreVote (dissertation 3.4, 9.6).
 import { invariant } from '#invariant.ts';
 import { tally } from '#raft/election.ts';
 import type { VoteReply } from '#raft/message.ts';
 import type { RaftState } from '#raft/raft-state.ts';
 
-/** Counts the answer if it belongs to the campaign under way; a node's first answer stands. */
+/**
+ * Counts the response if it belongs to the campaign in progress; a node's first response stands.
+ */
 export const receiveVoteReply = (state: RaftState, message: VoteReply): void => {
   const { role } = state;
   if (role.kind !== (message.preVote ? 'pre-candidate' : 'candidate')) return;

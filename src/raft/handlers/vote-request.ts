@@ -24,7 +24,7 @@ export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void
     kind: 'vote-reply',
     from: state.self,
     to: message.from,
-    // A granted PreVote names the term that it is for; a refusal tells the own term.
+    // A granted PreVote names the term that it is for; a refusal tells the node's own term.
     term: message.preVote && granted ? termOf(message.term) : state.term,
     preVote: message.preVote,
     granted,

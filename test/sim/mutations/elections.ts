@@ -109,8 +109,8 @@ export const mutationsOfElections: readonly Mutation[] = [
   {
     name: 'followers of a living leader do not vote in a transfer',
     file: 'raft/step.ts',
-    find: "message.kind === 'vote-request' && !message.transfer && hearsLeader",
-    replace: "message.kind === 'vote-request' && hearsLeader",
+    find: "message.kind === 'vote-request' && !message.transfer && hasRecentLeader",
+    replace: "message.kind === 'vote-request' && hasRecentLeader",
   },
   {
     name: 'a leader without a quorum leads on',

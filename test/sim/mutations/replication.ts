@@ -38,11 +38,11 @@ export const mutationsOfReplication: readonly Mutation[] = [
   {
     name: 'an answer to a heartbeat of an earlier term counts',
     file: 'raft/step.ts',
-    find: 'if (message.term < state.term && !isHeardLate(message)) answerLate(state, message);',
+    find: 'if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);',
     replace:
       "if (message.kind === 'heartbeat-reply' && message.term < state.term)\n" +
       '    receive(state, { ...message, term: state.term });\n' +
-      '  else if (message.term < state.term && !isHeardLate(message)) answerLate(state, message);',
+      '  else if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);',
   },
   {
     name: 'a read is answered before an entry of the own term is committed',

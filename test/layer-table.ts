@@ -1,6 +1,5 @@
-// Who may import whom, as data: the layers of docs/architecture, one door per outside thing, and
-// the exceptions with their reasons. A layer is a directory of src, one of its common files, or
-// certs-tool.
+// The import rules that layers.test.ts enforces: the order of layers, where each external module
+// may be used, and exceptions. A layer is a directory or root file of src, or certs-tool.
 
 /** Files of src that every layer may import. */
 export const common: readonly string[] = [
@@ -65,11 +64,8 @@ export const forbidden: Readonly<Record<string, readonly string[]>> = {
   cli: ['db/writer', 'db/reader'],
 };
 
-/**
- * A module from outside and the only places (a directory or a file of src, or certs-tool) that see
- * it.
- */
-export interface Door {
+/** An external module and the directories or files that may import it. */
+export interface ModuleRule {
   readonly module: string;
   readonly only: readonly string[];
 }
@@ -81,9 +77,9 @@ const effects = layers.filter((layer) => !pure.includes(layer)).map((layer) => `
 const overHttp = ['http/', 'cli/', 'cluster/', 'backup/store/'];
 
 /**
- * Every module from outside that is imported at all. A name that ends in `/` stands for its scope.
+ * All permitted external modules. A name that ends in `/` matches a whole scope.
  */
-export const doors: readonly Door[] = [
+export const moduleRules: readonly ModuleRule[] = [
   { module: 'better-sqlite3', only: ['db/'] },
   { module: 'node:sqlite', only: ['db/'] },
   { module: 'fastify', only: ['http/'] },
@@ -101,7 +97,7 @@ export const doors: readonly Door[] = [
   // The disk. certs-tool runs without a node and has one file of its own for it.
   { module: 'node:fs', only: ['io/', 'db/writer/marker.ts', 'certs-tool/'] },
   { module: 'node:fs/promises', only: ['io/'] },
-  // The network. tls decides, the others carry; cli speaks HTTPS to a server like any client.
+  // The network. TLS policy lives in tls; cli is an ordinary HTTPS client.
   { module: 'node:tls', only: ['tls/', 'transport/', 'cluster/', 'http/', 'cli/'] },
   {
     module: 'node:net',
@@ -128,7 +124,7 @@ export const doors: readonly Door[] = [
     module: 'node:worker_threads',
     only: ['io/start-thread.ts', 'log/', 'auth/', 'audit/', 'ipc/', 'workers/'],
   },
-  // Code compiled before, kept beside the program.
+  // The compile cache.
   { module: 'node:module', only: ['io/code-cache.ts'] },
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },
@@ -149,14 +145,14 @@ export const doors: readonly Door[] = [
   { module: 'node:util', only: effects },
 ];
 
-/** One import that breaks the table and stays, with the reason. */
+/** An import that is allowed despite the rules. */
 export interface Exception {
   readonly file: string;
   readonly module: string;
   readonly reason: string;
 }
 
-/** Each must be in use: one that no file needs any more fails the test. */
+/** An unused exception fails the test. */
 export const exceptions: readonly Exception[] = [
   {
     file: 'src/config/cdc-config.ts',

@@ -1,7 +1,7 @@
 // The layer table as a test: every import of src and certs-tool goes where the table lets it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { doors, exceptions, forbidden, layers, pure } from './layer-table.ts';
+import { exceptions, forbidden, layers, moduleRules, pure } from './layer-table.ts';
 import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
 
 /** `src/raft/raft.ts` is `raft/raft.ts`, `certs-tool/main.ts` stays: the names the table uses. */
@@ -12,7 +12,7 @@ const layerOf = (place: string): string =>
 const directoryOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
 
 const isDoor = (place: string, only: readonly string[]): boolean =>
-  only.some((door) => (door.endsWith('/') ? place.startsWith(door) : place === door));
+  only.some((rule) => (rule.endsWith('/') ? place.startsWith(rule) : place === rule));
 
 /** Why an import of another layer is not allowed; undefined when it is. */
 const faultOfLayer = (place: string, module: string): string | undefined => {
@@ -30,16 +30,16 @@ const faultOfLayer = (place: string, module: string): string | undefined => {
 };
 
 const faultOfDoor = (place: string, module: string): string | undefined => {
-  const door = doors.find((candidate) =>
+  const rule = moduleRules.find((candidate) =>
     candidate.module.endsWith('/')
       ? module.startsWith(candidate.module)
       : module === candidate.module,
   );
-  if (door === undefined) return 'the door table does not name it';
-  return isDoor(place, door.only) ? undefined : `its door is ${door.only.join(', ')}`;
+  if (rule === undefined) return 'the rule table does not name it';
+  return isDoor(place, rule.only) ? undefined : `its rule is ${rule.only.join(', ')}`;
 };
 
-/** What a browser runs: it has no door to anything, and finds its own files by their names. */
+/** What a browser runs: it has no rule to anything, and finds its own files by their names. */
 const isOfConsole = (path: string): boolean => path.startsWith('src/http/console/');
 
 const faultOf = (path: string, found: Import): string | undefined => {
@@ -96,7 +96,7 @@ test('every directory of src is a layer of the table', () => {
   for (const { path } of sources) assert.ok(layerOf(placeOf(path)) !== '', path);
 });
 
-test('an import across layers, past a door or by ../ is a fault', () => {
+test('an import across layers, past a rule or by ../ is a fault', () => {
   for (const [path, text] of [
     ['src/raft/x.ts', "import { decodeCommand } from '#protocol/command-codec.ts';"],
     ['src/raft/x.ts', "import { join } from 'node:path';"],
@@ -173,7 +173,7 @@ test('imports are found in every form, and none in strings, comments or patterns
 /** Ways around `import`. */
 const otherLoaders = /\b(?:require|createRequire|getBuiltinModule|eval)\s*\(|\bnew\s+Function\b/;
 
-/** It says itself why; it has the door of `node:http`. */
+/** It says itself why; it has the rule of `node:http`. */
 const loadsHttp = 'src/io/plain-http.ts';
 
 test('no module is loaded by another way than import, but for one of Node', () => {

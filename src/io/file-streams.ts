@@ -81,8 +81,6 @@ export const firstByteBeside = async (path: string, suffix: string): Promise<num
   }
 };
 
-
-
 /** The whole text. Errors are the operating system's; RangeError beyond `bytesMax`. */
 export const readTextFile = async (path: string, bytesMax: number): Promise<string> => {
   const { size } = await stat(path);

@@ -230,7 +230,6 @@ export const systemFiles: FileSystem = {
   },
 };
 
-
 /** A raw descriptor, used as a child's standard output. The caller closes it. */
 export interface AppendFile {
   readonly descriptor: number;
@@ -248,7 +247,6 @@ export const openAppend = (path: string): AppendFile => {
   return { descriptor, close: () => closeSync(descriptor) };
 };
 
-
 /** Removes `path` recursively, if it exists, without following symbolic links. */
 export const removeAll = (path: string, files: FileSystem): void => {
   const status = files.status(path);
@@ -260,7 +258,6 @@ export const removeAll = (path: string, files: FileSystem): void => {
   for (const name of files.list(path)) removeAll(join(path, name), files);
   files.removeDirectory(path);
 };
-
 
 /** Calls `close` if `work` fails, so that a failed startup releases its resources. */
 export const closingOnFailure = async <Result>(

@@ -52,7 +52,6 @@ export const residentBytesOf = (pid: number, files: FileSystem): number => {
   return 1024 * Number(kib?.[1] ?? 0);
 };
 
-
 /** A ninth of an ordinary share. */
 const niceness = 10;
 

@@ -20,7 +20,6 @@ export const systemTimers: Timers = {
   },
 };
 
-
 /** A timeout is counted in this many intervals. A pause of any length consumes only one. */
 const parts = 10;
 
@@ -38,7 +37,6 @@ export const awakeTimeout = (ms: number, over: () => void): (() => void) => {
   }, ms / parts);
   return () => clearInterval(timer);
 };
-
 
 /** How exact a deadline is. */
 const turnMs = 10;

@@ -121,7 +121,6 @@ export const serveJob = (cleanUp: () => void | Promise<void>): Channel =>
     onClose: () => void Promise.resolve(cleanUp()).then(() => exitNow(0)),
   });
 
-
 /**
  * Returns an idempotent function that closes the channel, so that the child cleans up and exits,
  * and kills the child if it is still running after `killAfterMs`.

@@ -13,7 +13,6 @@ export const exitNow: (code: number) => never = (code) => {
   process.exit(code);
 };
 
-
 /**
  * Kills this process when its parent exits. A separate thread checks, because a main thread stuck
  * in SQLite would not see the pipe close and would hold the data directory lock forever.
@@ -24,7 +23,6 @@ export const exitWithParent = (): void => {
     name: 'orphan-guard',
   }).unref();
 };
-
 
 /** From util-linux; Node cannot set resource limits. The absolute path avoids a PATH search. */
 const prlimit = '/usr/bin/prlimit';

@@ -32,7 +32,6 @@ export const spareWantedAtShare = 0.5;
 /** How long the log waits on a full disk before it tries the same batch again, milliseconds. */
 export const fullDiskRetryMs = 1000;
 
-
 /** The size of entries for byte limits, including a fixed overhead for each. */
 export const entryBytesOf = (entries: readonly Entry[]): number =>
   entries.reduce((sum, entry) => sum + entry.data.length + entryOverheadBytes, 0);

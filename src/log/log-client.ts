@@ -217,7 +217,6 @@ export class LogClient implements DurableLog {
 const entriesFrom = (bytes: Uint8Array): Entry[] =>
   decodeBatch(bytes).flatMap((record) => (record.kind === 'entry' ? [record.entry] : []));
 
-
 /**
  * Converts an append to ordered records and applies them to `state`. An inconsistent append breaks
  * an invariant before anything is written. Also used by the simulator.
@@ -238,7 +237,6 @@ export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] =
   invariant(reason === undefined, `an append follows what is in the log: ${reason}`);
   return records;
 };
-
 
 /** Either the entries, or what the pending appends leave of the log below them. */
 export type PendingEntries =

@@ -65,7 +65,6 @@ export class SegmentList {
   }
 }
 
-
 /** A frame in a segment. */
 export interface LogPosition {
   readonly segment: number;

@@ -286,7 +286,6 @@ const ensureDirectory = (files: FileSystem, directory: string): void => {
   requirePrivate(directory, status);
 };
 
-
 /**
  * Runs a step; an error that means "no space" becomes CodedError `disk_full`, after `undo` has
  * removed what the step left behind.

@@ -47,7 +47,6 @@ export const transferable = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => {
     : new Uint8Array(bytes);
 };
 
-
 /** Makes an error postable. Errors without a code become `storage_failed`. */
 export const serializeError = (error: unknown): SerializedError => {
   if (error instanceof CodedError) {

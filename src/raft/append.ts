@@ -22,7 +22,6 @@ export const appendOwn = (
   return entry;
 };
 
-
 /** Activates the configurations among `entries`. They take effect when appended (4.1). */
 export const adoptConfigurations = (state: RaftState, entries: readonly Entry[]): void => {
   const configurations = entries.filter((entry) => entry.kind === 'configuration');

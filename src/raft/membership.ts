@@ -36,7 +36,6 @@ export interface ConfigurationCodec {
   decode(bytes: Uint8Array): ConfigurationEntry;
 }
 
-
 /** A membership and the index of the entry that brought it. */
 export interface Configuration {
   readonly index: LogIndex;

@@ -104,7 +104,6 @@ export type Message =
   | Snapshot
   | TimeoutNow;
 
-
 /**
  * Returns why a message is malformed, or undefined. Authenticated peers can still be faulty, and
  * network input must never break an invariant.

@@ -12,8 +12,6 @@ export const nodeId = (value: string): NodeId => {
   return value as NodeId;
 };
 
-
-
 /** An election term (dissertation 3.3), from 0 to 2^53 - 1. */
 export type Term = number & { readonly [brand]: 'Term' };
 
@@ -25,8 +23,6 @@ export const term = (value: number): Term => {
 
 /** Before the first election. */
 export const termZero = term(0);
-
-
 
 /** A position in the log, up to 2^53 - 1. The first entry has index 1. */
 export type LogIndex = number & { readonly [brand]: 'LogIndex' };
@@ -49,7 +45,6 @@ export const earlierOf = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.m
 /** The greater of two indexes. */
 export const laterOf = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.max(a, b));
 
-
 /** Commands are opaque to the core. Barriers are no-ops, used by new leaders and strong reads. */
 export type EntryKind = 'command' | 'configuration' | 'barrier';
 
@@ -60,7 +55,6 @@ export interface Entry {
   readonly kind: EntryKind;
   readonly data: Uint8Array;
 }
-
 
 /**
  * Persistent state (dissertation 3.8). `term` and `votedFor` must be durable before a message that

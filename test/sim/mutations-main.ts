@@ -21,7 +21,9 @@ const copied = [
   'package.json',
   'src',
   'certs-tool',
-  ...['raft', 'log', 'transport', 'conformance/raft', 'sim', 'seeded-fast-check.ts'].map(testDirectory),
+  ...['raft', 'log', 'transport', 'conformance/raft', 'sim', 'seeded-fast-check.ts'].map(
+    testDirectory,
+  ),
 ];
 
 /** A run that takes longer than this is a run that never ends, which is a catch too. */

@@ -13,7 +13,7 @@ import {
   tendDisks,
 } from './sim-disks.ts';
 import type { SimNetwork } from './sim-network.ts';
-import { crash, runIn, type SimNode, start, compact } from './sim-node.ts';
+import { compact, crash, runIn, type SimNode, start } from './sim-node.ts';
 import type { World } from './world.ts';
 
 const drawChanges = (world: World): MembershipChange[] => {

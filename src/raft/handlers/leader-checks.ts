@@ -26,7 +26,6 @@ export const followLeader = (state: RaftState, message: Append | Heartbeat | Sna
   return true;
 };
 
-
 /**
  * Raises an alarm and returns true if the leader's entry conflicts with a committed one. Leader
  * completeness (3.6.3) rules this out unless disks were rolled back.

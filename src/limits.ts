@@ -1,5 +1,4 @@
-// Every bound that is not a setting, with its unit in the name and its reason beside it. Bounds
-// that an operator can set have their default here and their key in the configuration table.
+// Fixed limits, and the defaults of configurable ones. Each name includes its unit.
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -10,7 +9,7 @@ const mib = 1024 * kib;
 export const frameBytesMax = 16 * mib;
 /** A command, a forwarded request or its response: with any envelope it fits into such a frame. */
 export const payloadBytesMax = 15 * mib;
-/** Outcomes of one batch together, short ones aside; beyond it they are told as lost. */
+/** Total size of a batch's outcomes, excluding short ones. Any excess is reported as lost. */
 export const batchOutcomesBytesMax = 32 * mib;
 /** Largest frame to and from writer, readers and API servers: it holds whole results. */
 export const resultFrameBytesMax = 96 * mib;
@@ -21,7 +20,7 @@ export const helloBytesMax = 4 * kib;
 /** Appended but uncommitted bytes a leader holds before it refuses proposals. */
 export const uncommittedBytesMax = 16 * mib;
 
-/** Memory of a reader's process: beyond it the read that it is at is killed. */
+/** A reader process that exceeds this has its current read killed. */
 export const readerResidentBytesMax = 1024 * mib;
 
 /** Frames and bytes on their way to the writer. */
@@ -74,15 +73,13 @@ export const connectionsUnauthenticatedMax = 2048;
 /** TLS: a handshake that is not over by then is closed. */
 export const handshakeTimeoutMs = 5000;
 /**
- * One that is overdue has so much longer: when this process stalled, the other side's answer is
- * there already and was not read.
+ * Extra time for an overdue handshake: after a pause, the peer's response may be waiting unread.
  */
 export const handshakeGraceMs = 1000;
 
 /**
- * What is remembered of requests under an idempotency key: for an hour by the time of the log, and
- * at most so much; then the oldest go. Part of what a command does: changing one needs a new format
- * of commands, or replicas of two versions would differ.
+ * Retention of idempotency keys, by log time and size; the oldest are evicted first. These limits
+ * affect replicated state, so changing one requires a new command format.
  */
 export const keptMs = 3_600_000;
 export const keptRowsMax = 1_000_000;

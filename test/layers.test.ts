@@ -11,7 +11,7 @@ const layerOf = (place: string): string =>
 
 const directoryOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
 
-const isDoor = (place: string, only: readonly string[]): boolean =>
+const isAllowedIn = (place: string, only: readonly string[]): boolean =>
   only.some((rule) => (rule.endsWith('/') ? place.startsWith(rule) : place === rule));
 
 /** Why an import of another layer is not allowed; undefined when it is. */
@@ -36,10 +36,10 @@ const faultOfDoor = (place: string, module: string): string | undefined => {
       : module === candidate.module,
   );
   if (rule === undefined) return 'the rule table does not name it';
-  return isDoor(place, rule.only) ? undefined : `its rule is ${rule.only.join(', ')}`;
+  return isAllowedIn(place, rule.only) ? undefined : `its rule is ${rule.only.join(', ')}`;
 };
 
-/** What a browser runs: it has no rule to anything, and finds its own files by their names. */
+/** Browser code may import only its own files. */
 const isOfConsole = (path: string): boolean => path.startsWith('src/http/console/');
 
 const faultOf = (path: string, found: Import): string | undefined => {
@@ -96,7 +96,7 @@ test('every directory of src is a layer of the table', () => {
   for (const { path } of sources) assert.ok(layerOf(placeOf(path)) !== '', path);
 });
 
-test('an import across layers, past a rule or by ../ is a fault', () => {
+test('an import across layers, against a module rule or by ../ is a fault', () => {
   for (const [path, text] of [
     ['src/raft/x.ts', "import { decodeCommand } from '#protocol/command-codec.ts';"],
     ['src/raft/x.ts', "import { join } from 'node:path';"],
@@ -173,7 +173,7 @@ test('imports are found in every form, and none in strings, comments or patterns
 /** Ways around `import`. */
 const otherLoaders = /\b(?:require|createRequire|getBuiltinModule|eval)\s*\(|\bnew\s+Function\b/;
 
-/** It says itself why; it has the rule of `node:http`. */
+/** See that file for the reason. It follows the rule for `node:http`. */
 const loadsHttp = 'src/io/plain-http.ts';
 
 test('no module is loaded by another way than import, but for one of Node', () => {

@@ -1,6 +1,6 @@
-// Whether a host is this machine: what is `insecure` on the network is allowed there only.
+// Loopback detection. Insecure settings are allowed only on loopback.
 
-/** An address of loopback, IPv6 with or without brackets; no name, whatever it resolves to. */
+/** Whether `host` is a literal loopback address. Names are not resolved. */
 export const isLoopbackAddress = (host: string): boolean =>
   /^(?:::1|\[::1\]|127\.\d+\.\d+\.\d+)$/.test(host);
 

@@ -1,13 +1,12 @@
-// Time, as an argument. Nothing else in the sources reads a clock, so that tests and the simulator
-// can hand in a time of their own.
+// Injectable clocks, so that tests and the simulator control time.
 
-/** Clocks to measure with, and one to tell people. */
+/** Monotonic, wall and CPU clocks. */
 export interface Clock {
   /** Milliseconds with fractions since some moment in the past; never decreases. */
   monotonicMs(): number;
-  /** Milliseconds since 1970 UTC, whole; may jump when somebody sets the clock. */
+  /** Integer Unix time in milliseconds. Jumps when the system clock is set. */
   wallMs(): number;
-  /** What this thread has had of a processor, milliseconds with fractions. */
+  /** CPU time of this thread, in fractional milliseconds. */
   processorMs(): number;
 }
 

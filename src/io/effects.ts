@@ -1,4 +1,4 @@
-// What a node does to the world, handed in: disk, clocks, randomness.
+// The injectable side effects of a node: file system, clocks and randomness.
 import { type Clock, systemClock } from './clock.ts';
 import { type FileSystem, systemFiles } from './file-system.ts';
 import { cryptoRandom, type Random } from './random.ts';

@@ -1,5 +1,5 @@
-// V8's collector. It is asked for when it is needed, not on the command line: with other
-// options than Node.js was built with, a process compiles all of Node's own modules again.
+// Controls V8's garbage collector. Flags are set at run time, because command-line V8 flags force
+// Node to recompile its built-in modules.
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
@@ -18,10 +18,10 @@ const collector = (): Collect => {
 /** Collects all garbage now. */
 export const collectGarbage = (): void => collector()();
 
-/** Collects the young generation now; that takes as long as much of it is alive. */
+/** Collects the young generation, in time proportional to its live objects. */
 export const collectYoung = (): void => collector()({ type: 'minor' });
 
-/** Behind all that a start loads, for the reason at the head of this file. */
+/** Delays the flag change until startup has loaded its modules. */
 const startedMs = 4000;
 
 /**

@@ -1,13 +1,13 @@
-// Large files beside the Raft log, whose syncs every write waits for. A disk serves in turn: behind
-// 300 MB that were synced at once one of these took 300 to 570 ms, and 150 to 200 behind as many
-// that were removed at once (ext4 with discard). So both are done a little at a time.
+// Writes and deletes large files incrementally, so that they do not delay Raft log syncs. Syncing
+// 300 MB at once delayed one by 300 to 570 ms, and deleting as much by 150 to 200 ms (ext4 with
+// discard).
 import type { OpenFile } from './file-system.ts';
 
 const mib = 1024 * 1024;
 const syncEveryBytes = mib;
 const dropEveryBytes = 4 * mib;
 
-/** The same file, of which never much is unsynced. The end of it is still the caller's to sync. */
+/** Wraps a file to sync after every MiB. The caller must do the final sync. */
 export const syncedAsWritten = (file: OpenFile): OpenFile => {
   let unsynced = 0;
   return {
@@ -22,7 +22,7 @@ export const syncedAsWritten = (file: OpenFile): OpenFile => {
   };
 };
 
-/** Gives back one step of the space of a file without a name; false: closing gives the rest. */
+/** Shrinks an unlinked file by one step. Returns false when it should just be closed. */
 const cutShorter = (file: OpenFile): boolean => {
   try {
     const { bytes } = file.status();
@@ -34,16 +34,16 @@ const cutShorter = (file: OpenFile): boolean => {
   }
 };
 
-/** Gives back the space of a file that has no name and that nobody else reads, and closes it. */
+/** Incrementally frees and closes an unlinked file that has no other readers. */
 export const dropFile = (file: OpenFile): void => {
   while (cutShorter(file));
   file.close();
 };
 
-/** Each is held open; of more the oldest goes at once. */
+/** Limits open descriptors. Beyond it the oldest file is closed immediately. */
 const droppedMax = 64;
 
-/** As `dropFile`, for whoever has other work to do between the steps. */
+/** Like `dropFile`, but the caller drives the steps. */
 export class DroppedFiles {
   readonly #files: OpenFile[] = [];
 
@@ -51,7 +51,7 @@ export class DroppedFiles {
     return this.#files.length === 0;
   }
 
-  /** Takes over a file, open for writing, that nobody else reads and whose name goes next. */
+  /** Takes ownership of a writable file that has no other readers and is about to be unlinked. */
   add(file: OpenFile): void {
     if (file.status().bytes > dropEveryBytes) this.#files.push(file);
     else file.close();
@@ -61,7 +61,7 @@ export class DroppedFiles {
   /** One step; whether there is more to do. */
   step(): boolean {
     const [file] = this.#files;
-    // Somebody may have given it another name, to keep it.
+    // Do not truncate a file that still has a hard link.
     const isGone = file?.status().links === 0;
     if (file !== undefined && !(isGone && cutShorter(file))) this.#files.shift()?.close();
     return !this.isEmpty;

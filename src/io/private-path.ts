@@ -1,4 +1,4 @@
-// Whether others on this machine can read or change what only the server should (threats T19, T45).
+// Ownership and permission checks for secret files (threats T19, T45).
 import { CodedError } from '#errors.ts';
 import { type FileStatus, type FileSystem, type OpenFile, systemErrorCode } from './file-system.ts';
 
@@ -23,7 +23,7 @@ export const requirePrivate = (
       'file_permissions',
       `${path} belongs to user ${status.owner}, but this runs as user ${self}.`,
       {
-        // What root takes over, or writes, the node of the owner cannot read any more.
+        // Files written or taken over by root would become unreadable to the node.
         hint:
           self === root
             ? 'Run the same command as that user: runuser -u NAME -- stockade ...; leave the files their owner.'
@@ -41,14 +41,14 @@ export const requirePrivate = (
 };
 
 /**
- * Opens a file to read it. CodedError `file_permissions` for a symbolic link: whoever can write
- * where it leads would choose the content; else the operating system's errors.
+ * Opens a file for reading. Throws CodedError `file_permissions` for a symbolic link, whose target
+ * might be writable by an attacker.
  */
 export const openNoLink = (path: string, files: FileSystem): OpenFile => {
   try {
     return files.open(path, 'read');
   } catch (error) {
-    // A loop of links on the way there has the same code and is none of this.
+    // A link loop in a parent directory also gives ELOOP.
     if (systemErrorCode(error) !== 'ELOOP' || files.status(path)?.kind !== 'other') throw error;
     throw new CodedError('file_permissions', `${path} is a symbolic link, which is not followed.`, {
       hint: `Name the file itself (readlink -f ${path}), or put it in the place of the link.`,

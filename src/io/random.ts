@@ -1,5 +1,4 @@
-// Randomness, as an argument. Secrets, salts and ids come from `cryptoRandom`; `seededRandom` gives
-// the same numbers for the same seed and is for tests and the simulator only.
+// Injectable randomness: `cryptoRandom` in production, `seededRandom` in tests and the simulator.
 import { randomBytes, randomInt } from 'node:crypto';
 import { invariant } from '#invariant.ts';
 
@@ -18,8 +17,8 @@ export const cryptoRandom: Random = {
 };
 
 /**
- * A predictable source (the generator known as mulberry32): never for anything that somebody must
- * not guess. `below` has a bias under 2^-20 for small limits, which no test can see.
+ * A deterministic generator (mulberry32). Never use it for secrets. `below` has a bias under 2^-20
+ * for small limits.
  */
 export const seededRandom = (seed: number): Random => {
   let state = seed >>> 0;

@@ -1,6 +1,4 @@
-// Starts threads. A thread does not have its process's cache of compiled code, and the sources of
-// its program would be stripped of their types again: it asks for the cache first, in plain
-// JavaScript.
+// Starts worker threads. They do not inherit the compile cache, so a JavaScript prelude enables it.
 import { Worker, type WorkerOptions } from 'node:worker_threads';
 import { codeCacheEnvironment } from './code-cache.ts';
 

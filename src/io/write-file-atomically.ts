@@ -1,6 +1,5 @@
-// A whole file at once: readers see the old content or the new one, and after a power cut one of
-// the two is there. The new content goes to a temporary file in the same directory (a rename does
-// not cross file systems) and takes the name when it is durable.
+// Atomic, durable file writes. The content is synced to a temporary file in the same directory and
+// then renamed, so readers and crash recovery see either the old or the new content.
 import { basename, dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, privateFileMode, systemErrorCode } from './file-system.ts';
@@ -14,7 +13,7 @@ export interface AtomicWrite {
   readonly mode?: number;
 }
 
-/** What the writing needs: the disk, and names for temporary files that nobody guesses. */
+/** Randomness makes temporary file names unpredictable. */
 export interface AtomicWriteEffects {
   readonly files: FileSystem;
   readonly random: Random;
@@ -45,8 +44,7 @@ export const writeNewFile = (write: AtomicWrite, effects: AtomicWriteEffects): v
   const { files } = effects;
   const temporary = writeTemporary(write, effects);
   try {
-    // A second name instead of a rename: the one step that refuses when the name is taken. It needs
-    // a file system with hard links, which a server's disk is.
+    // Unlike rename, link fails atomically if the name exists. It requires hard link support.
     files.link(temporary, write.path);
   } catch (error) {
     if (systemErrorCode(error) !== 'EEXIST') throw error;

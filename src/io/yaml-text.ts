@@ -1,11 +1,11 @@
-// YAML as settings are written in: version 1.2 without anchors, types of its own or a second
-// document, so that a short file cannot stand for a large one.
+// YAML 1.2 for settings, without aliases (which allow expansion attacks), custom tags or multiple
+// documents.
 import { dump, load, YAMLException } from 'js-yaml';
 
 /** Nothing but spaces, line ends and comments. */
 const emptyText = /^\uFEFF?(?:[ \t\r\n]|#[^\r\n]*(?:[\r\n]|$))*$/;
 
-/** What a text says; null when it says nothing. @throws Error with the reason and the line */
+/** Returns null for an empty document. @throws Error with the reason and the line */
 export const parseYaml = (text: string): unknown => {
   if (emptyText.test(text)) return null;
   try {

@@ -1,28 +1,26 @@
-// An IPC channel between two processes: a table of methods and events, from which caller and server
-// derive their types, over one Link. A method is answered once; an event is not answered.
+// Typed RPC between two processes over a Link. A method has one reply; an event has none.
 import { deserialize, serialize } from 'node:v8';
 import { unreachable } from '#invariant.ts';
 import { Slab } from '#slab.ts';
 import { type ByteStream, type Frame, Link, type LinkOptions } from './link.ts';
 
 /**
- * How values of one type cross an IPC channel. What `encode` gives is copied before anything else
- * is encoded. A part of `bytes` keeps all that arrived with it: `decode` copies what may stay for
- * long.
+ * Serializes one type. The result of `encode` is copied immediately. A slice of `bytes` retains the
+ * whole received chunk, so `decode` must copy long-lived data.
  */
 export interface ChannelCodec<T> {
   encode(value: T): Uint8Array;
   decode(bytes: Buffer): T;
 }
 
-/** A question and its response. `kind` is unique in its IPC channel, 1 to 126. */
+/** A request and its reply. `kind` is unique within the channel, 1 to 126. */
 export interface Method<Request, Reply> {
   readonly kind: number;
   readonly request: ChannelCodec<Request>;
   readonly reply: ChannelCodec<Reply>;
 }
 
-/** Something said without a response. `kind` is unique in its IPC channel, 1 to 126. */
+/** A one-way message. `kind` is unique within the channel, 1 to 126. */
 export interface ChannelEvent<Value> {
   readonly kind: number;
   readonly value: ChannelCodec<Value>;
@@ -39,13 +37,13 @@ export const bytesCodec: ChannelCodec<Uint8Array> = {
   decode: (bytes) => Buffer.from(bytes),
 };
 
-/** Nothing but the fact of the call. */
+/** An empty payload. */
 export const emptyCodec: ChannelCodec<undefined> = {
   encode: () => Buffer.alloc(0),
   decode: () => undefined,
 };
 
-/** JSON, for what is said rarely (start, status); never on the path of a request. */
+/** JSON, for infrequent messages such as startup and status. */
 export const jsonCodec = <T>(): ChannelCodec<T> => ({
   encode: (value) => Buffer.from(JSON.stringify(value)),
   decode: (bytes) => JSON.parse(bytes.toString('utf8')) as T,
@@ -57,9 +55,9 @@ export const cloneCodec = <T>(): ChannelCodec<T> => ({
   decode: (bytes) => deserialize(Buffer.from(bytes)) as T,
 });
 
-/** Calls in progress at once: far more than may be held for their responses. */
+/** Upper bound on concurrent calls. */
 const placesMax = 2 ** 20;
-/** Numbers that one place has in turn; together they fit into 31 bits. */
+/** Generations per slot. Slot and generation together fit in 31 bits. */
 const callsApart = 2 ** 11;
 
 /** The bit of a frame's kind that marks a reply. */
@@ -75,7 +73,7 @@ export class Channel {
   readonly #link: Link;
   readonly #handlers = new Map<number, Handler>();
   readonly #pending = new Slab<(payload: Buffer | undefined) => void>();
-  /** The number of the call that has a place, or had it last. */
+  /** The latest call number of each slot. */
   readonly #numbers: number[] = [];
   #calls = 0;
 
@@ -103,7 +101,7 @@ export class Channel {
     return this.#link.closed;
   }
 
-  /** Whether something was said in this turn that has not left: more would leave with it. */
+  /** Whether messages are queued for the next flush. */
   get isCollecting(): boolean {
     return this.#link.pendingBytes > 0;
   }
@@ -125,12 +123,12 @@ export class Channel {
     });
   }
 
-  /** Hears an event. */
+  /** Registers an event handler. */
   hear<Value>(event: ChannelEvent<Value>, handler: (value: Value) => void): void {
     this.#handlers.set(event.kind, (payload) => handler(event.value.decode(payload)));
   }
 
-  /** Asks; `done` is called once and never before this returns, except when the link is closed. */
+  /** Calls a method. `done` runs once, asynchronously unless the link is already closed. */
   call<Request, Reply>(
     method: Method<Request, Reply>,
     request: Request,
@@ -168,12 +166,12 @@ export class Channel {
     }
   }
 
-  /** Says something without waiting for a response. */
+  /** Sends an event. */
   notify<Value>(event: ChannelEvent<Value>, value: Value): void {
     this.#link.send(event.kind, 0, event.value.encode(value));
   }
 
-  /** Hands everything said in this turn to the pipe now; whether nothing is left to take. */
+  /** Writes queued messages now. Returns whether the pipe accepted everything. */
   flush(): boolean {
     return this.#link.flush();
   }
@@ -191,7 +189,7 @@ export class Channel {
   #dispatch(frame: Frame): void {
     if ((frame.kind & replyBit) !== 0) {
       const place = (frame.request - 1) % placesMax;
-      // A second response to a call is none to whoever has its place now.
+      // Ignore a duplicate reply whose slot has been reused.
       if (this.#numbers[place] !== frame.request) return;
       this.#pending.take(place)?.(frame.payload);
       return;

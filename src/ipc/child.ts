@@ -1,5 +1,5 @@
-// Children of a node: started with a pipe pair for frames, a bare environment and nothing else. A
-// child that must end now is killed with SIGKILL: nothing a child does needs its consent to stop.
+// Spawns child processes with an IPC pipe and a minimal environment. Children are crash-safe, so
+// SIGKILL is used to stop one immediately.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { type Server, Socket } from 'node:net';
@@ -10,8 +10,8 @@ import { exitNow } from './lifecycle.ts';
 import type { ByteStream } from './link.ts';
 
 /**
- * Options of every Node runtime that we start. node:sqlite announces itself as experimental;
- * SIGUSR1 would open a debugger on a port of this machine, to whoever connects first.
+ * Options for every child. They silence node:sqlite's warning and stop SIGUSR1 from opening an
+ * unauthenticated debugger port.
  */
 export const runtimeOptions = [
   '--disable-warning=ExperimentalWarning',
@@ -51,12 +51,12 @@ const pipeDescriptor = 3;
 
 const isSocket = (value: unknown): value is Socket => value instanceof Socket;
 
-/** What a killed child has started may be stuck in SQLite, and would not see its pipe close. */
+/** Grandchildren may be stuck in SQLite and would not notice their pipe closing. */
 const killGroup = (leader: number): void => {
   try {
     process.kill(-leader, 'SIGKILL');
   } catch {
-    // Nobody is left in it.
+    // The group is already empty.
   }
 };
 
@@ -88,7 +88,7 @@ export const spawnChild = (options: ChildOptions): Child => {
   });
   const { pid } = child;
   if (pid !== undefined && options.inGroup !== true) child.once('exit', () => killGroup(pid));
-  // Without descriptors or processes to spare there is none: for its owner it has ended at once.
+  // If spawning failed for lack of resources, the child appears to have exited immediately.
   const stream = pid === undefined ? new Socket().destroy() : child.stdio[pipeDescriptor];
   invariant(isSocket(stream), 'the fourth descriptor of a child is a socket');
   return {

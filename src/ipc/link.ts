@@ -6,10 +6,7 @@
 // due.
 import { InvariantError } from '#invariant.ts';
 
-/**
- * One message as it arrived; `payload` is a part of what arrived with it: copy what is kept for
- * long.
- */
+/** A received message. `payload` is a slice of the received chunk; copy it to retain it. */
 export interface Frame {
   readonly kind: number;
   readonly request: number;
@@ -20,7 +17,7 @@ export interface Frame {
 export interface ByteStream {
   /** Bytes that were written and have not left this process. */
   readonly writableLength: number;
-  /** It is closed, and may have said so before anybody listened. */
+  /** True if the stream closed, possibly before listeners were attached. */
   readonly destroyed?: boolean;
   /** `taken` is called when the bytes have left this process, after this returns. */
   write(bytes: Buffer, taken?: () => void): boolean;
@@ -35,9 +32,8 @@ export interface ByteStream {
 export interface LinkOptions {
   readonly frameBytesMax: number;
   /**
-   * What was said leaves when turns of the loop bring no more, not with the first one. No timer: a
-   * process with nothing else to do waits for microseconds. For where a batch costs the other side
-   * much, and no idle core would begin with half of it meanwhile.
+   * Delays the flush until event loop turns add no more frames. No timer is used, so an idle
+   * process waits only microseconds. Useful when each batch is expensive for the receiver.
    */
   readonly gathers?: boolean;
   /** For a socket that any program may open: a frame whose handler throws closes the link. */
@@ -99,7 +95,7 @@ export class Link {
     if (stream.destroyed === true) setImmediate(() => this.#end(undefined));
   }
 
-  /** Whether the other side is slower than we write; whoever produces much should wait. */
+  /** Backpressure: producers should wait while this is true. */
   get blocked(): boolean {
     return this.#blocked;
   }
@@ -133,7 +129,7 @@ export class Link {
     this.#due ??= setImmediate(this.#turnEnded, 1, 0, 0);
   }
 
-  /** Hands everything queued to the stream now, in one write; whether nothing is left to take. */
+  /** Writes all queued frames at once. Returns whether the stream accepted everything. */
   flush(): boolean {
     clearImmediate(this.#due);
     this.#due = undefined;
@@ -229,7 +225,7 @@ export class Link {
     this.#partBytes = start.copy(this.#part);
   }
 
-  /** Hands over the frames that are there whole; how many bytes they were. */
+  /** Dispatches complete frames and returns the bytes consumed. */
   #consume(bytes: Buffer): number {
     let at = 0;
     while (bytes.length - at >= lengthBytes) {

@@ -1,7 +1,6 @@
-// Nearly all of a log is commands, one behind the other in one term. Whoever appends or starts has
-// to know that they are there and follow each other, not what they say: so they are counted along
-// their bytes, without an object for each of some hundred thousand. Whatever does not look exactly
-// so is left to `decodeBatch`.
+// A fast path for scanning batches. Appending and recovery only need to know that commands are
+// consecutive, so runs of them are counted without allocating entries. Other records go through
+// `decodeBatch`.
 import { type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
 
@@ -22,7 +21,7 @@ const [recordTag, entryTag, indexTag, termTag, kindTag, dataTag] = [
 ];
 const command = 1;
 
-/** Reads along the bytes of a batch; -1 is no number and no place. */
+/** A cursor over a batch. Methods return -1 if the bytes do not match. */
 class RunReader {
   readonly #bytes: Uint8Array;
   #at = 0;
@@ -83,7 +82,7 @@ export const readBatch = (bytes: Uint8Array): readonly ReadRecord[] => {
     let end = reader.command(at);
     if (end < 0) {
       end = reader.record(at);
-      // What has no end is a fault, which is told there.
+      // `decodeBatch` reports a truncated record.
       records.push(...decodeBatch(bytes.subarray(at, end < 0 ? bytes.length : end)));
       at = end < 0 ? bytes.length : end;
       continue;

@@ -1,6 +1,6 @@
-// A way out of a damaged log: everything behind the first place that cannot be read is given up.
-// What is lost may have been acknowledged, votes included, so the node must not vote or count for
-// anything until it has caught up as a learner; that is the caller's part. No command offers this.
+// Repairs a damaged log by discarding everything from the first unreadable position. This can lose
+// acknowledged entries and votes, so the caller must make the node catch up as a learner. No
+// command exposes it.
 import { join } from 'node:path';
 import type { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';

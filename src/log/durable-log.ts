@@ -41,7 +41,7 @@ export interface DurableLogOptions {
 /** Called for every append in the order of the calls, with the latency of its fdatasync. */
 export type OnDurable = (sequence: number, syncMicroseconds: number) => void;
 
-/** What a log tells its owner. */
+/** Callbacks to the log's owner. */
 export interface DurableLogEvents {
   readonly onDurable: OnDurable;
   /** A sync of a batch of appends took so long; once for each sync. */
@@ -49,15 +49,14 @@ export interface DurableLogEvents {
   /** Once, with CodedError `storage_failed` or a fault of the program. The process must end. */
   readonly onFailed: (error: Error) => void;
   /**
-   * True: the disk has no space; nothing is lost, what was handed over waits and is tried again
-   * every second. False: it goes on. Until then the owner should take no more work.
+   * While `full`, pending appends are retried every second and the owner should refuse new work.
    */
   readonly onDiskFull?: (full: boolean) => void;
 }
 
 /**
- * An open log. After `onFailed` nothing more is written and the process must end: after a failed
- * sync nobody knows what is on the disk, and a second one would say "fine" without it being so.
+ * An open log. After `onFailed` the process must exit: a failed sync leaves the disk state unknown,
+ * and a retry could falsely succeed.
  */
 export interface DurableLog {
   readonly recovered: RecoveredLog;
@@ -78,10 +77,7 @@ export interface DurableLog {
    * behind it goes. The caller knows them to be applied and durable elsewhere.
    */
   compact(index: LogIndex): void;
-  /**
-   * Held: what is appended waits in memory, as on a full disk, until it is released. For a disk
-   * that others fill up: the log must not take what the database needs to go on.
-   */
+  /** While held, appends wait in memory. This leaves the remaining disk space to the database. */
   hold(held: boolean): void;
   /** Waits for what was handed over, then closes; on a full disk it does not wait. */
   close(): Promise<void>;

@@ -1,5 +1,5 @@
-// The frame around one batch: what tells a whole batch from a torn one, and this life of the file
-// from an earlier one. Layout in docs/formats/raft-log.md.
+// The frame around a batch. Its salted checksums detect torn writes and stale data in reused files.
+// See docs/formats/raft-log.md.
 import { crc32 } from 'node:zlib';
 
 /** Bytes in front of the payload. */
@@ -19,7 +19,7 @@ export interface FrameHeader {
 export const frameBytesOf = (payloadBytes: number): number =>
   Math.ceil((frameHeaderBytes + payloadBytes) / frameAlignmentBytes) * frameAlignmentBytes;
 
-/** Where the checksums of a segment start: another salt, and nothing that was valid stays so. */
+/** The checksum seed of a segment. A new salt invalidates all earlier frames in the file. */
 export const crcSeedOf = (salt: Uint8Array): number => crc32(salt);
 
 /** The header for a payload. */

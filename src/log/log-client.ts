@@ -37,9 +37,9 @@ export class LogClient implements DurableLog {
   readonly #state: LogState;
   readonly #writer = new WireWriter();
   /**
-   * The batch that the thread works on; empty: it is idle. One at a time: everything that comes
-   * during a sync then shares the next. With two the second is small and costs a sync of its own
-   * (measured with 16 to 64 writers: 10 to 40% fewer appends a second, 20 to 30% more CPU each).
+   * The batch being written, or empty. Only one is in flight, so appends during a sync share the
+   * next. Two in flight measured 10 to 40% slower and used 20 to 30% more CPU per append (16 to 64
+   * writers).
    */
   #sent: readonly Pending[] = [];
   #waiting: Pending[] = [];
@@ -112,7 +112,7 @@ export class LogClient implements DurableLog {
     });
   }
 
-  /** What the thread says. */
+  /** Handles a message from the log thread. */
   receive(message: FromLogThread): void {
     switch (message.kind) {
       case 'durable':
@@ -173,7 +173,7 @@ export class LogClient implements DurableLog {
   #durable(syncMicroseconds: number): void {
     const batch = this.#sent;
     this.#sent = [];
-    // First the next batch, then the owner: the disk should not wait for what the owner does.
+    // Submit the next batch first, so that the disk does not wait for callbacks.
     this.#submit();
     this.#setFull(false);
     this.#events.onSynced?.(syncMicroseconds);
@@ -251,7 +251,7 @@ export const pendingEntries = (
   bytesMax: number,
 ): PendingEntries => {
   let below = Number.POSITIVE_INFINITY;
-  // The newest word on an index counts, so from the back.
+  // Search backwards, because later appends override earlier ones.
   for (const append of appends.toReversed()) {
     const first = append.entries[0]?.index;
     if (first !== undefined && from >= first && from < below) {

@@ -1,5 +1,4 @@
-// What runs in the log thread: takes batches one after the other and makes each durable; messages
-// are answered in the order they came. Everything is synchronous, and nothing else may run here.
+// The log thread's message handler. It processes messages synchronously and in order.
 import { CodedError } from '#errors.ts';
 import { InvariantError, unreachable } from '#invariant.ts';
 import type { Timers } from '#io/timers.ts';
@@ -114,7 +113,7 @@ export class LogService {
     );
   }
 
-  /** Any error that is not answered ends the service: nothing more is written. */
+  /** An unhandled error stops the service. */
   #guarded(step: () => void): void {
     try {
       step();

@@ -1,6 +1,5 @@
-// What the log says, record by record, without the entries themselves. The same steps run when a
-// log is written (a record that does not follow is a fault of this program) and when it is
-// recovered (it is damage), so both come to the same.
+// The log's metadata, updated record by record. Writing and recovery share this code: an
+// inconsistent record is a bug in the first case and corruption in the second.
 import { unreachable } from '#invariant.ts';
 import {
   type HardState,
@@ -54,8 +53,8 @@ export class LogState {
   }
 
   /**
-   * Applies the records of one batch. Gives a sentence when one of them does not follow what is
-   * there; the state is not usable then.
+   * Applies a batch. Returns a reason if a record is inconsistent, after which the state is
+   * unusable.
    */
   apply(records: readonly ReadRecord[]): string | undefined {
     for (const record of records) {

@@ -1,5 +1,4 @@
-// What the log thread runs: a LogService on the real disk, with the parent's port as its other
-// side. The first message says which log; those behind it are the log's own.
+// Entry point of the log thread. The first message holds the options; the rest go to LogService.
 import { parentPort } from 'node:worker_threads';
 import { invariant } from '#invariant.ts';
 import { systemClock } from '#io/clock.ts';

@@ -1,6 +1,5 @@
-// Reads what a crash left. Everything is read, every frame and every join between two segments is
-// checked, and the rule for the end is strict: a torn last frame is dropped, because it was never
-// acknowledged; anything else that cannot be read refuses to start, because it was.
+// Crash recovery. Verifies every frame and segment boundary. A torn last frame was never
+// acknowledged and is dropped; any other damage prevents startup.
 
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
@@ -159,7 +158,7 @@ class Recovery {
         if (frame === undefined) break;
         this.#apply(state, frame, number, path);
       }
-      // No crash does that, and what is gone would pass for a torn last frame.
+      // A crash never shortens a segment, and the loss would otherwise look like a torn last frame.
       if (found < bytes) throw damaged(path, `it has ${found} bytes, and was made with ${bytes}`);
       if (!isLast) return;
       const later = reader.findLaterFrame(this.end, this.#nextFrame);
@@ -172,7 +171,7 @@ class Recovery {
     });
   }
 
-  /** The state that a segment begins with: what the ones before it came to, to the letter. */
+  /** Checks that a segment's header matches the state left by the previous segments. */
   #begin(header: SegmentHeader, path: string): LogState {
     const { hardState, previousIndex: index, previousTerm: term, firstFrame } = header;
     const state = this.#state;

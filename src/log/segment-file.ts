@@ -1,5 +1,4 @@
-// One segment's file: its first page, its frames one after the other, and the search for a frame
-// where none should be.
+// Segment file names, and reading and scanning of frames.
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import {
   crcSeedOf,
@@ -109,9 +108,8 @@ export class SegmentReader {
       const last = bytes.length - frameHeaderBytes;
       let offset = 0;
       for (; offset <= last; offset += frameAlignmentBytes) {
-        // Most of the file is zeros, told a page at a time (a header that begins in one has its
-        // number there, but for the last place), or frames of an earlier use: told by the number,
-        // without a checksum for each of millions of places.
+        // Avoid a checksum at every offset. Skip zero pages (except their last offset, where a
+        // header's number lies in the next page), and reject stale frames by number.
         if (offset % zerosBytes === 0 && areZeros(bytes, offset)) {
           offset += zerosBytes - 2 * frameAlignmentBytes;
           continue;

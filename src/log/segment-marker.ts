@@ -1,5 +1,5 @@
-// An empty file whose name says which segment is the newest. A gap between two segments shows by
-// their numbers; that the last one is gone, with all that was acknowledged in it, shows only here.
+// An empty marker file names the newest segment. Gaps in the numbering reveal other missing
+// segments, but only the marker reveals the loss of the last one.
 import { join } from 'node:path';
 import { type FileSystem, isDiskFull } from '#io/file-system.ts';
 import { segmentNameOf } from './segment-file.ts';
@@ -13,7 +13,7 @@ const marksIn = (files: FileSystem, directory: string): readonly string[] =>
 export const markedNumber = (files: FileSystem, directory: string): number =>
   Number.parseInt(marksIn(files, directory).at(-1) ?? '0', 10);
 
-/** Of a segment whose name is durable. Without space the mark stays behind, which is harmless. */
+/** Call once the segment's name is durable. On a full disk the marker lags, which is harmless. */
 export const markNewest = (files: FileSystem, directory: string, number: number): void => {
   const name = segmentNameOf(number).replace(/log$/, 'newest');
   const before = marksIn(files, directory).at(-1);

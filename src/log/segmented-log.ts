@@ -1,9 +1,6 @@
-// The log's files, synchronously: what the log thread runs, and what the simulator runs in its own
-// process over a simulated disk. One append is one write and one fdatasync.
-//
-// An error of the disk leaves the log failed: nothing more is written, because after a failed sync
-// nobody knows what is on the disk and a second sync would say "fine" without it being so. Only a
-// full disk is different: the batch was not written, the caller may try it again.
+// The synchronous log implementation, used by the log thread and the simulator. An append is one
+// write and one fdatasync. Disk errors are fatal, because a retried sync could falsely succeed. The
+// exception is a full disk, after which the batch may be retried.
 
 import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
@@ -237,9 +234,8 @@ export class SegmentedLog {
     const path = join(this.#options.directory, segmentNameOf(segment.number));
     const file = this.#effects.files.open(path, 'write');
     if (found.lastFrame !== undefined) {
-      // The last frame may be whole in the kernel's memory only: the run that wrote it may have
-      // ended before its sync, or because of it (and then a sync alone would succeed without a
-      // write).
+      // Rewrite the last frame, which may exist only in the page cache. If the previous run's sync
+      // failed, a sync alone would succeed without writing it.
       const frame = new SegmentReader(file, segment).frameAt(found.lastFrame, found.nextFrame - 1);
       invariant(frame !== undefined, 'the last frame can be read twice');
       const header = encodeFrameHeader(frame.frame, frame.payload, crcSeedOf(segment.salt));

@@ -1,6 +1,5 @@
-// Files that wait to become segments: pre-written, so that an append never changes a file's size
-// (an fdatasync that must also record a new size costs twice as much). Old segments are reused;
-// only when there is none is a new file filled with zeros, in slices between appends.
+// Preallocated segment files. Appends never change a file's size, which would double the cost of
+// fdatasync. Old segments are reused; otherwise a new file is zero-filled between appends.
 import { join } from 'node:path';
 import { invariant } from '#invariant.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';

@@ -1,5 +1,4 @@
-// Which term the entries of the log have: terms only grow along the log, so a list of where each
-// begins says it for every entry.
+// The term of every log entry, stored as the first index of each term.
 import { indexAfter, indexZero, type LogIndex, type Term, termZero } from '#raft/types.ts';
 
 /** A term and the first index of it. */

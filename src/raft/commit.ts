@@ -19,9 +19,9 @@ export const advanceCommit = (state: RaftState, index: LogIndex): void => {
 };
 
 /**
- * Commits what a quorum has on disk, the leader's own disk counted like anybody else's (10.2.1), if
- * it is of the leader's term: an older entry is committed only along with one of it (3.6.2, figure
- * 3.7: a majority that holds an older entry can still be outvoted).
+ * Commits what a quorum has on disk, counting the leader's disk like any other (10.2.1). Entries of
+ * earlier terms are committed only indirectly, because even one stored on a majority can still be
+ * overwritten (3.6.2, figure 3.7).
  */
 export const maybeCommit = (state: RaftState, role: Leading): void => {
   const reached = quorumReached(membershipOf(state), (node) =>
@@ -67,9 +67,8 @@ const leaveAutomatically = (state: RaftState, role: Leading): void => {
 };
 
 /**
- * A leader that is no voter of the committed configuration leads no longer (4.2.2). It tells the
- * others of the commit and, to save them an election timeout, asks one that is fit to campaign
- * (3.10).
+ * Steps down once this leader's removal is committed (4.2.2). It first sends the commit index and
+ * asks an up-to-date voter to campaign, which saves an election timeout (3.10).
  */
 const stepDownRemoved = (state: RaftState, role: Leading): void => {
   invariant(state.history.latest.index <= state.commitIndex, 'the removal is committed');

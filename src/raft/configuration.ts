@@ -1,6 +1,5 @@
-// Changes of configuration as arithmetic over memberships (dissertation 4.1, 4.3): what a list of
-// steps makes of a membership, and which steps are refused. Who may propose a change and when it is
-// in effect is decided elsewhere (propose.ts, membership.ts).
+// Pure functions that validate and apply membership changes (dissertation 4.1, 4.3). See propose.ts
+// for when a change is accepted, and membership.ts for when it takes effect.
 import { invariant, unreachable } from '#invariant.ts';
 import type { Membership, MembershipChange } from './membership.ts';
 import type { NodeId } from './types.ts';
@@ -13,12 +12,12 @@ export type ConfigurationFault =
   | 'no-voters-left'
   | 'needs-joint';
 
-/** What a change came to. */
+/** The result of a change. */
 export type Changed =
   | { readonly kind: 'changed'; readonly membership: Membership }
   | { readonly kind: 'refused'; readonly fault: ConfigurationFault };
 
-/** The membership of a node without a log: nobody counts, so the node never campaigns. */
+/** The membership of a node without a log. It has no voters, so the node never campaigns. */
 export const noMembership: Membership = {
   voters: [],
   votersOutgoing: [],

@@ -1,5 +1,4 @@
-// One text form for messages, Readys and states: for logs, for golden transcripts, for the
-// simulator's timeline. Nothing here is parsed by anybody.
+// Formats messages, Readys and states for logs, golden transcripts and simulator traces.
 import { unreachable } from '#invariant.ts';
 import type { Membership } from './membership.ts';
 import type { Message } from './message.ts';

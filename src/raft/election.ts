@@ -1,5 +1,4 @@
-// Campaigns (dissertation 3.4), asked for first (pre-vote, 9.6), and the leader's check that a
-// quorum still hears it (6.2).
+// Elections (dissertation 3.4), PreVote (9.6) and the leader's CheckQuorum (6.2).
 import { invariant } from '#invariant.ts';
 import { appendOwn, followMembers } from './append.ts';
 import { isVoter } from './configuration.ts';
@@ -104,9 +103,7 @@ export const countOwnVote = (state: RaftState): void => {
   tally(state);
 };
 
-/**
- * One tick of a node that does not lead: without a sign of a leader for long enough it campaigns.
- */
+/** Advances a non-leader's election timer, and campaigns when it expires. */
 export const tickElection = (state: RaftState): void => {
   state.electionElapsedTicks += 1;
   if (state.electionElapsedTicks >= state.electionTimeoutTicks) campaign(state);
@@ -131,7 +128,7 @@ export const tickLeader = (state: RaftState, role: Leading): void => {
   }
 };
 
-/** Whether a quorum was heard since the last check: a leader alone would only mislead (6.2). */
+/** Whether a quorum has responded since the last check (6.2). */
 const quorumIsActive = (state: RaftState, role: Leading): boolean => {
   const result = quorumVote(
     membershipOf(state),

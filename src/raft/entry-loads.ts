@@ -1,5 +1,5 @@
-// Entries that a slow follower needs and that are no longer in memory: asked for with Ready.loads,
-// held here for the moment between loaded() and the append that carries them.
+// Entries read from disk for slow followers. They are requested through Ready.loads and cached here
+// until they are sent.
 import { invariant } from '#invariant.ts';
 import { loadedRunsMax } from './limits.ts';
 import { entryBytes, type LogView } from './log-view.ts';
@@ -44,10 +44,7 @@ const withinBytes = (entries: readonly Entry[], bytesMax: number): readonly Entr
   return end < 0 ? entries : entries.slice(0, end);
 };
 
-/**
- * Takes the driver's response. Entries that nobody waits for, or that the log does not hold any
- * more (the response to a request of an earlier leadership), are dropped.
- */
+/** Caches loaded entries. Drops those that were not requested or are no longer in the log. */
 export const takeLoaded = (loads: EntryLoads, log: LogView, entries: readonly Entry[]): void => {
   const first = entries[0];
   if (first === undefined || !loads.wanted.has(first.index)) return;
@@ -60,7 +57,7 @@ export const takeLoaded = (loads: EntryLoads, log: LogView, entries: readonly En
   if (loads.runs.length > loadedRunsMax) loads.runs.shift();
 };
 
-/** Hands out the requests that the driver was not told yet. */
+/** Returns the requests not yet passed to the driver. */
 export const takeLoadRequests = (loads: EntryLoads, bytesMax: number): LoadRequest[] => {
   const requests: LoadRequest[] = [];
   for (const [from, stage] of loads.wanted) {
@@ -75,7 +72,6 @@ export const hasLoadRequests = (loads: EntryLoads): boolean =>
   [...loads.wanted.values()].includes('new');
 
 /**
- * Forgets requests that were never answered, so that whoever still needs the entries asks again;
- * called once an election timeout.
+ * Clears outstanding requests once per election timeout, so that they are retried if still needed.
  */
 export const forgetLoadRequests = (loads: EntryLoads): void => loads.wanted.clear();

@@ -1,5 +1,4 @@
-// The core's own bounds that are no setting: each with its unit in the name and its reason beside
-// it.
+// Fixed limits of the Raft core.
 
 /** What an entry costs besides its data, in every count of bytes: index, term, kind, object. */
 export const entryOverheadBytes = 64;
@@ -24,7 +23,7 @@ export const loadedRunsMax = 4;
 export const alarmsMax = 16;
 
 /**
- * Recent entries in memory, however small: each is two objects to the collector, which stopped a
- * node for 70 to 110 ms over 32 MiB of small ones. More than may wait to be applied.
+ * Caps cached entries by count: 32 MiB of small ones caused GC pauses of 70 to 110 ms. It exceeds
+ * the number that may wait to be applied.
  */
 export const cachedEntriesMax = 16_384;

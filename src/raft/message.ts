@@ -55,22 +55,16 @@ export interface VoteReply extends Envelope {
   readonly granted: boolean;
 }
 
-/**
- * A leader's heartbeat exchange. `readContext` 0: none; else the number of a read-index round
- * (6.4).
- */
+/** Asserts leadership. `readContext` is a read-index round (6.4), or 0 for none. */
 export interface Heartbeat extends Envelope {
   readonly kind: 'heartbeat';
   readonly commitIndex: LogIndex;
   readonly readContext: number;
-  /** The sender's own, whatever the receiver has. Of the drivers: the core never looks at it. */
+  /** The leader's uncapped commit index. Used only by drivers. */
   readonly leaderCommitIndex?: LogIndex;
 }
 
-/**
- * Answer to a heartbeat; returns its `readContext`. `note` is what the drivers of both ends have to
- * say to each other; the core neither writes nor reads it.
- */
+/** Echoes a heartbeat's `readContext`. `note` is driver data, opaque to the core. */
 export interface HeartbeatReply extends Envelope {
   readonly kind: 'heartbeat-reply';
   readonly readContext: number;

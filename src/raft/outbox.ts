@@ -1,5 +1,5 @@
-// What waits for the next Ready. The one decision taken here is which messages must wait for the
-// disk: everything that depends on a term, a vote or entries which the sender could still forget.
+// Collects output for the next Ready. Messages that depend on a term, a vote or entries are held
+// until those are durable.
 import { unreachable } from '#invariant.ts';
 import { alarmsMax } from './limits.ts';
 import type { Message } from './message.ts';
@@ -31,7 +31,7 @@ export const createOutbox = (): Outbox => ({
  */
 const mayLeaveNow = (message: Message, termIsDurable: boolean): boolean => {
   switch (message.kind) {
-    // A leader's own disk works while its followers' do. It leads only in a term that is on disk.
+    // The leader writes in parallel with its followers, and its term is already durable.
     case 'append':
     case 'heartbeat':
     case 'snapshot':

@@ -1,7 +1,6 @@
-// What was handed to the driver's disk, and what of it is durable. Several batches may be under
-// way. The trap is a truncation in between: a batch that wrote entry 5 of a dead leader says
-// nothing about the entry 5 that replaced it, even when an equal one is appended a third time. So a
-// truncation takes the entries away from every batch in progress; numbers alone are never compared.
+// Tracks which batches are being written and which are durable. A batch that wrote an entry proves
+// nothing about a later entry at the same index, so a truncation lowers the range of every batch in
+// flight.
 import { invariant } from '#invariant.ts';
 import type { LogView } from './log-view.ts';
 import {
@@ -40,11 +39,9 @@ export interface Persistence {
   readonly isIdle: boolean;
   truncatedFrom(index: LogIndex): void;
   restartedBehind(index: LogIndex, term: Term): void;
-  /**
-   * Whether `hardState` or the log holds something that must be written before anybody hears of it.
-   */
+  /** Whether there is state that has not yet been passed to the driver for writing. */
   isOwed(log: LogView, hardState: HardState): boolean;
-  /** Hands everything owed out as the next batch. */
+  /** Returns all unwritten state as the next batch. */
   take(log: LogView, hardState: HardState): Batch;
   /** The batches up to `sequence` are on disk. */
   settle(sequence: number): void;

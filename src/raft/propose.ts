@@ -1,5 +1,5 @@
-// What a leader is asked to append: commands, barriers, changes of configuration. Everything that
-// cannot be appended now is refused at once; nothing waits for better times.
+// Proposals of commands, barriers and configuration changes. They are appended or refused
+// immediately, never queued.
 import { appendOwn } from './append.ts';
 import { type Changed, changeSimply, enterJoint, isJoint, leaveJoint } from './configuration.ts';
 import { entryOverheadBytes } from './limits.ts';
@@ -20,7 +20,7 @@ const leadershipThatAppends = (state: RaftState): Leading | Refusal => {
 
 const append = (state: RaftState, role: Leading, kind: EntryKind, data: Uint8Array): Proposed => {
   const bytes = role.uncommittedBytes + data.length + entryOverheadBytes;
-  // One entry is always taken, however large: else it could never be.
+  // Always accept one entry, or an oversized one could never be proposed.
   if (role.uncommittedBytes > 0 && bytes > state.options.uncommittedBytesMax) {
     return refuse({ kind: 'too-much-uncommitted' });
   }

@@ -1,5 +1,4 @@
-// The arithmetic of majorities (dissertation 3.4, 3.5) and of joint majorities (4.3). Nothing here
-// knows roles, logs or messages: only who counts and what is known of each.
+// Majority (dissertation 3.4, 3.5) and joint majority (4.3) calculations.
 import type { Membership } from './membership.ts';
 import type { NodeId } from './types.ts';
 

@@ -1,5 +1,4 @@
-// Everything the core remembers, as one record that the functions of the protocol change. What only
-// a role needs lives in that role, so a follower has no progress table and a leader no votes.
+// The mutable state of the Raft core. Role-specific state is stored in the role.
 
 import { invariant, unreachable } from '#invariant.ts';
 import { membershipProblem } from './configuration.ts';
@@ -15,7 +14,7 @@ import type { Reads } from './read-index.ts';
 import type { SoftState } from './ready.ts';
 import { type HardState, type LogIndex, laterOf, type NodeId, type Term } from './types.ts';
 
-/** Follows, or waits for somebody to follow. */
+/** Follower state. */
 export interface Following {
   readonly kind: 'follower';
   readonly leader: NodeId | undefined;
@@ -34,14 +33,14 @@ export interface Transfer {
   asked: boolean;
 }
 
-/** Leads. Everything here ends with the leadership. */
+/** Leader state, discarded on stepping down. */
 export interface Leading {
   readonly kind: 'leader';
   /** The first entry of the term: nothing is served before it is committed (3.6.2, 6.4). */
   readonly barrierIndex: LogIndex;
   /** Every follower that is sent the log, by name. */
   readonly progress: Map<NodeId, Progress>;
-  /** Nodes that are members no more are still to be told of the commit, then forgotten. */
+  /** Removed members must still be sent the commit index before their progress is dropped. */
   membersDue: boolean;
   readonly reads: Reads;
   readonly loads: EntryLoads;
@@ -73,7 +72,7 @@ export interface RaftState {
   /** The term in which the loss of acknowledged entries was last reported. */
   lostLogTerm: Term | undefined;
   softState: SoftState;
-  /** What the last Ready told, so that the next tells news only. */
+  /** The values in the last Ready, for detecting changes. */
   softStateReported: SoftState | undefined;
   commitIndexReported: LogIndex;
 }
@@ -95,7 +94,7 @@ const checkOptions = (options: RaftOptions): void => {
   invariant(options.cachedBytesMax >= 0, 'a cache has a size');
 };
 
-/** The state of a node that starts, a follower of nobody (3.8: it remembers term, vote and log). */
+/** Builds the initial follower state from the persisted term, vote and log (3.8). */
 export const createRaftState = (options: RaftOptions, start: RaftStart): RaftState => {
   checkOptions(options);
   const { hardState } = start;
@@ -106,9 +105,8 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     'the log holds what is applied, or begins there',
   );
   invariant(hardState.commitIndex <= start.lastIndex, 'the log holds what is committed');
-  // A write that tore may have kept an entry and lost the hard state behind it. The entry proves
-  // the term; no vote in it left this node, since the response would have waited for that very
-  // write (3.8).
+  // A torn write may have kept an entry but lost the hard state after it. The entry proves the
+  // term, and no vote in that term was sent, because it would have waited for this write (3.8).
   const isTorn = log.lastTerm > hardState.term;
   const history = createMembershipHistory({
     index: start.appliedIndex,

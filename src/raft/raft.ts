@@ -41,8 +41,8 @@ export interface RaftOptions {
   /** A non-negative integer from 0 to `below - 1`, from a generator that the caller seeds. */
   readonly random: (below: number) => number;
   /**
-   * Until it has followed somebody this node campaigns in no earlier term: one that started from a
-   * copy of its disk does not know which terms were used since. Terms may be skipped (3.3).
+   * The lowest term to campaign in until a leader has been followed. A node restored from a disk
+   * copy does not know which terms were used since. Terms may be skipped (3.3).
    */
   readonly termFloor?: Term;
 }
@@ -119,8 +119,7 @@ export interface Raft {
   /** A message to the node could not be delivered. */
   reportUnreachable(node: NodeId): void;
   /**
-   * Whether the node's database stalls behind its log, as far as this leader heard.
-   * Leadership is handed to nobody of whom that was the last word.
+   * Reports whether a follower has stopped applying its log. Leadership is not transferred to it.
    */
   reportStalled(node: NodeId, isStalled: boolean): void;
   /** The snapshot that was asked for is delivered, or cannot be. */

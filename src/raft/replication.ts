@@ -93,8 +93,7 @@ const sendAppend = (
 };
 
 /**
- * The follower's next entry is compacted: it needs a snapshot (5). One that was not heard lately
- * would not take it, so it is asked for when there is a heartbeat exchange.
+ * Requests a snapshot for a follower whose next entry is compacted (5), if it was recently active.
  */
 const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): void => {
   if (!progress.recentlyActive) return;
@@ -118,8 +117,8 @@ const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): vo
 };
 
 /**
- * A heartbeat exchange for one follower. It tells of no commit beyond what the follower
- * acknowledged: the rest of its log may still be another leader's.
+ * The commit index is capped at the follower's match index, because the rest of its log may come
+ * from another leader.
  */
 const sendHeartbeat = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
   const { match } = progress;
@@ -133,12 +132,12 @@ const sendHeartbeat = (state: RaftState, role: Leading, node: NodeId, progress: 
   });
 };
 
-/** A heartbeat exchange for every follower, due every `heartbeatTicks`. */
+/** Called every `heartbeatTicks`. */
 export const sendHeartbeats = (state: RaftState, role: Leading): void => {
   for (const [node, progress] of role.progress) sendHeartbeat(state, role, node, progress);
 };
 
-/** A read-index round asks those whose answers count (6.4). */
+/** Sends a read-index round's heartbeats, to voters only (6.4). */
 export const sendReadHeartbeats = (state: RaftState, role: Leading): void => {
   const { voters, votersOutgoing } = membershipOf(state);
   for (const [node, progress] of role.progress) {

@@ -1,5 +1,5 @@
-// What the driver reports: its disk, its database and its network. A report that contradicts the
-// contract of ready.ts is a fault of this program and stops it.
+// Handles the driver's reports on disk, database and network. A report that violates the contract
+// in ready.ts breaks an invariant.
 import { invariant } from '#invariant.ts';
 import { maybeCommit } from './commit.ts';
 import { countOwnVote } from './election.ts';
@@ -49,7 +49,7 @@ export const reportUnreachable = (state: RaftState, node: NodeId): void => {
   if (progress?.state === 'replicate') becomeProbe(progress);
 };
 
-/** Whether the node's database stalls behind its log: then leadership is not for it. */
+/** Records whether a follower has stopped applying, which excludes it from leadership transfer. */
 export const reportStalled = (state: RaftState, node: NodeId, isStalled: boolean): void => {
   if (state.role.kind !== 'leader') return;
   const progress = state.role.progress.get(node);

@@ -1,12 +1,11 @@
-// The changes of role (dissertation 3.3, figure 3.3), and what each begins and ends. Why a role
-// changes is decided by the callers.
+// Role transitions (dissertation 3.3, figure 3.3).
 import { invariant } from '#invariant.ts';
 import { createEntryLoads } from './entry-loads.ts';
 import { drawElectionTimeout, type Leading, type RaftState } from './raft-state.ts';
 import { createReads, refuseReads } from './read-index.ts';
 import { indexAfter, type LogIndex, type NodeId, type Term, term as termOf } from './types.ts';
 
-/** Ends what the present role began and starts the clock of the next again. */
+/** Fails a leader's pending reads and resets the election timer. */
 const leaveRole = (state: RaftState): void => {
   if (state.role.kind === 'leader') refuseReads(state, state.role);
   state.electionElapsedTicks = 0;
@@ -36,10 +35,7 @@ export const becomePreCandidate = (state: RaftState): void => {
   state.role = { kind: 'pre-candidate', votes: new Map([[state.self, true]]) };
 };
 
-/**
- * Campaigns in the next term. The node's own vote is not in `votes` yet: it counts when it is
- * durable, as anybody else's would (3.8).
- */
+/** Starts a new term. The node's own vote is counted only once it is durable (3.8). */
 export const becomeCandidate = (state: RaftState): void => {
   invariant(state.role.kind !== 'leader', 'a leader does not campaign');
   leaveRole(state);

@@ -1,4 +1,4 @@
-// One message: is it well formed, what does its term mean (dissertation 3.3), and whose is it.
+// Validates an incoming message, applies the term rules (dissertation 3.3) and dispatches it.
 import { unreachable } from '#invariant.ts';
 import { receiveAppend, rejectAppend } from '#raft/handlers/append.ts';
 import { receiveAppendReply } from '#raft/handlers/append-reply.ts';
@@ -29,13 +29,13 @@ export const step = (state: RaftState, message: Message): void => {
 };
 
 /**
- * Whether this node heard a leader within the shortest election timeout: then somebody who
- * campaigns is cut off or was removed, and would only depose a working leader (4.2.3).
+ * Whether a leader was heard within the minimum election timeout. If so, a candidate is partitioned
+ * or removed and must not disrupt that leader (4.2.3).
  */
 const hasRecentLeader = (state: RaftState): boolean =>
   leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;
 
-/** A PreVote names a term that nobody is in yet, so it and its consent bring none (9.6). */
+/** PreVote requests and grants name a future term and do not advance the current one (9.6). */
 const bringsTerm = (message: Message): boolean => {
   if (message.kind === 'vote-request') return !message.preVote;
   if (message.kind === 'vote-reply') return !(message.preVote && message.granted);
@@ -46,9 +46,8 @@ const bringsTerm = (message: Message): boolean => {
 const outlivesTerm = (message: Message): boolean => message.kind === 'snapshot';
 
 /**
- * Tells a sender whose term is over of the present one. Otherwise a node that came back with a
- * later term could never be heard: followers of a living leader do not answer its vote requests
- * (6.2).
+ * Sends the current term to a stale sender. Otherwise a node returning with a higher term could
+ * never rejoin, because followers of a live leader ignore its vote requests (6.2).
  */
 const rejectStaleTerm = (state: RaftState, message: Message): void => {
   const envelope = { from: state.self, to: message.from, term: state.term };

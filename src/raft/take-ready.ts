@@ -1,4 +1,4 @@
-// Makes the Ready of a turn out of everything that waits. The contract is in ready.ts.
+// Assembles a Ready from pending output. The contract is in ready.ts.
 
 import { invariant } from '#invariant.ts';
 import { hasLoadRequests, takeLoadRequests } from './entry-loads.ts';
@@ -14,8 +14,7 @@ const endTurn = (state: RaftState): void => {
   const { role } = state;
   if (role.kind !== 'leader') return;
   if (startReadRound(state, role)) sendReadHeartbeats(state, role);
-  // Without a response too: a leader alone is its own quorum, and where a voter that is gone was
-  // removed the responses that are there may be enough.
+  // A round can finish without a new response: with a single voter, or after a voter's removal.
   finishReadRounds(state, role);
   replicate(state, role);
 };

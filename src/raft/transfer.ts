@@ -1,6 +1,6 @@
-// Leadership transfer (dissertation 3.10): the leader takes no more proposals, brings the target up
-// to date and tells it to campaign at once. After an election timeout it leads on as before. A
-// follower whose database stalls would lead without serving anybody: it is passed over.
+// Leadership transfer (dissertation 3.10). The leader refuses proposals, brings the target up to
+// date and sends TimeoutNow. It gives up after an election timeout. Followers that have stopped
+// applying are not eligible.
 import { invariant } from '#invariant.ts';
 import { type Leading, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
@@ -51,8 +51,8 @@ export const tickTransfer = (state: RaftState, role: Leading): void => {
 };
 
 /**
- * A leader that goes asks one voter that is fit to campaign, if there is one: two would split the
- * votes. Whoever a transfer in progress is for comes first.
+ * Sends TimeoutNow to one eligible voter, preferring the target of a pending transfer. Two would
+ * split the vote.
  */
 export const handOver = (state: RaftState, role: Leading): void => {
   const { transfer } = role;

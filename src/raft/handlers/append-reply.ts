@@ -1,4 +1,4 @@
-// The response to an append at the leader (dissertation 3.5).
+// Handles an AppendEntries response on the leader (dissertation 3.5).
 import { invariant } from '#invariant.ts';
 import { maybeCommit } from '#raft/commit.ts';
 import type { AppendReply } from '#raft/message.ts';
@@ -8,7 +8,7 @@ import type { Leading, RaftState } from '#raft/raft-state.ts';
 import { maybeSendTimeoutNow } from '#raft/transfer.ts';
 import { indexZero } from '#raft/types.ts';
 
-/** Notes what the follower has, or where to look for the point at which the logs meet. */
+/** Advances the follower's progress, or backs off after a rejection. */
 export const receiveAppendReply = (state: RaftState, message: AppendReply): void => {
   invariant(message.term === state.term, 'an answer is to a message of its own term');
   const { role } = state;
@@ -28,7 +28,7 @@ const accepted = (
 ): void => {
   const { matchIndex, from } = message;
   if (matchIndex > state.log.lastIndex) {
-    // In its own term a leader's log only grows: nobody can match more of it than there is.
+    // A leader's log only grows during its term, so this acknowledgement is impossible.
     const reason = 'it acknowledges entries that the leader does not have';
     raise(state.outbox, { kind: 'malformed-message', node: from, reason });
     return;
@@ -61,8 +61,8 @@ const rejected = (
 };
 
 /**
- * The follower lacks committed entries that it had acknowledged (see handlers/heartbeat.ts).
- * `match` is not lowered: what was counted on its word stays counted, and its disk needs a person.
+ * The follower lost committed entries that it had acknowledged (see heartbeat.ts). `match` is not
+ * lowered, because commits cannot be undone. An operator must intervene.
  */
 const noteLostLog = (
   state: RaftState,

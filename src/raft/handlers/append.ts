@@ -15,7 +15,7 @@ import {
 } from '#raft/types.ts';
 import { followLeader, isContradiction } from './leader-checks.ts';
 
-/** Takes the entries if they fit the log, and answers; the response waits for the disk. */
+/** Appends the entries if they match the log. The reply is sent after the sync. */
 export const receiveAppend = (state: RaftState, message: Append): void => {
   if (!followLeader(state, message)) return;
   if (isContradiction(state, message.from, message.prevIndex, message.prevTerm)) return;
@@ -32,8 +32,8 @@ export const receiveAppend = (state: RaftState, message: Append): void => {
 };
 
 /**
- * A delayed or repeated message whose beginning is committed here. Committed entries are the
- * leader's too (leader completeness, 3.6.3), so only what is behind them is looked at.
+ * Handles a delayed or duplicate message that starts below the commit index. The leader has all
+ * committed entries (3.6.3), so only later ones are appended.
  */
 const receiveBelowCommit = (state: RaftState, message: Append): void => {
   if (message.entries.some(({ index, term }) => isContradiction(state, message.from, index, term)))
@@ -66,7 +66,7 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
 
 const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): void => {
   invariant(matchIndex <= state.log.lastIndex, 'only entries of the log are acknowledged');
-  // What lies behind the leader's entries here may be another leader's, so it is not committed.
+  // Entries after `matchIndex` may come from another leader and must not be committed.
   const committed = earlierOf(message.commitIndex, matchIndex);
   if (committed > state.commitIndex) advanceCommit(state, committed);
   send(state, {

@@ -1,10 +1,10 @@
-// The response to a heartbeat at the leader: the follower lives, and confirms read-index rounds.
+// Handles a heartbeat response on the leader.
 import { invariant } from '#invariant.ts';
 import type { HeartbeatReply } from '#raft/message.ts';
 import type { RaftState } from '#raft/raft-state.ts';
 import { finishReadRounds } from '#raft/read-index.ts';
 
-/** Lets a waiting probe go on, asks after lost appends, and counts the response for reads (6.4). */
+/** Resumes probing, detects lost appends and confirms read-index rounds (6.4). */
 export const receiveHeartbeatReply = (state: RaftState, message: HeartbeatReply): void => {
   invariant(message.term === state.term, 'an answer is to a message of its own term');
   const { role } = state;

@@ -1,5 +1,4 @@
-// A heartbeat at the receiver: the leader lives, and entries that this node acknowledged to it are
-// committed.
+// Handles a heartbeat on a follower.
 import { advanceCommit } from '#raft/commit.ts';
 import type { Heartbeat } from '#raft/message.ts';
 import { raise } from '#raft/outbox.ts';
@@ -22,10 +21,9 @@ export const receiveHeartbeat = (state: RaftState, message: Heartbeat): void => 
 };
 
 /**
- * The leader tells of no commit beyond what this node acknowledged in this very term, and in it the
- * leader's entries are never truncated here: so this node's disk lost what it had promised to keep
- * (replaced, or rolled back to an older state). Both ends say so; this one in a response whose hint
- * lies behind its log's end, as no other does.
+ * A heartbeat's commit index never exceeds what this node acknowledged in this term, so the disk
+ * must have been replaced or rolled back. Raises an alarm, and signals the leader with a rejection
+ * whose hint is past the end of the log.
  */
 const reportLostLog = (state: RaftState, message: Heartbeat): void => {
   const { commitIndex } = message;

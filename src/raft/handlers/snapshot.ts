@@ -1,5 +1,5 @@
-// InstallSnapshot at the receiver (dissertation 5). The snapshot is already on this node's disk,
-// beside the database in use; here it is decided whether the log starts again behind it.
+// Handles InstallSnapshot (dissertation 5). The snapshot file has already been received; this
+// decides whether to adopt it.
 import { invariant } from '#invariant.ts';
 import type { Snapshot } from '#raft/message.ts';
 import { retractAcknowledgements } from '#raft/outbox.ts';
@@ -8,9 +8,8 @@ import { indexAfter } from '#raft/types.ts';
 import { followLeader, isContradiction } from './leader-checks.ts';
 
 /**
- * Adopts the snapshot if it holds more than what is committed here. What it holds is committed, and
- * that does not expire: a snapshot whose transfer outlived its sender's leadership is adopted all
- * the same.
+ * Adopts a snapshot that is ahead of the commit index. It contains only committed entries, so it is
+ * valid even if its sender's term has ended.
  */
 export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
   invariant(message.term <= state.term, 'a later term was entered before');

@@ -1,4 +1,4 @@
-// The response to a vote request or its PreVote (dissertation 3.4, 9.6).
+// Handles a RequestVote or PreVote response (dissertation 3.4, 9.6).
 import { invariant } from '#invariant.ts';
 import { tally } from '#raft/election.ts';
 import type { VoteReply } from '#raft/message.ts';

@@ -5,7 +5,7 @@ import type { VoteRequest } from '#raft/message.ts';
 import { leaderOf, type RaftState, send } from '#raft/raft-state.ts';
 import { term as termOf } from '#raft/types.ts';
 
-/** Gives the vote, or says whether it would be given, and answers. */
+/** Grants or rejects the vote. A PreVote changes no state. */
 export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void => {
   invariant(
     message.preVote ? message.term >= state.term : message.term === state.term,
@@ -31,7 +31,7 @@ export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void
   });
 };
 
-/** Whether the vote of the term in question is this candidate's or nobody's yet (3.4). */
+/** Whether this node can still vote for this candidate in the requested term (3.4). */
 const isFree = (state: RaftState, message: VoteRequest): boolean => {
   if (message.term > state.term) return true;
   if (state.votedFor === message.from) return true;

@@ -229,7 +229,7 @@ test('consensus imports its own files and the invariant, nothing else', () => {
   for (const { path, text } of core) {
     const foreign = importsOf(text)
       .map(({ module }) => module)
-      .filter((module) => !module.startsWith('./') && module !== '#invariant.ts');
+      .filter((module) => !/^(\.|#raft)\//.test(module) && module !== '#invariant.ts');
     assert.deepEqual(foreign, [], path);
   }
 });

@@ -4,7 +4,6 @@
 import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { Auth } from '#auth/open-auth.ts';
-import type { Backend, RunningQuery } from '#http/backend.ts';
 import { ConnectionTable } from '#http/connections/connection-table.ts';
 import { Listener, type ListenTarget } from '#http/connections/listener.ts';
 import { type AuditOptions, RequestAudit } from '#http/plugins/audit.ts';
@@ -27,6 +26,7 @@ import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#li
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import { startApp } from './app.ts';
+import type { Backend, RunningQuery } from './backend.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
 import { ApiServerCounters } from './counters.ts';
 

@@ -164,8 +164,8 @@ export class Link {
   readonly #turnEnded = (turns: number, quietBefore: number, bytesBefore: number): void => {
     const bytes = this.#outLength;
     const quiet = bytes > bytesBefore ? 0 : quietBefore + 1;
-    const hasRoom = bytes < gatheredBytesMax && turns < gatheredTurnsMax;
-    if (this.#options.gathers === true && hasRoom && quiet < quietTurnsMax) {
+    const canGather = bytes < gatheredBytesMax && turns < gatheredTurnsMax;
+    if (this.#options.gathers === true && canGather && quiet < quietTurnsMax) {
       this.#due = setImmediate(this.#turnEnded, turns + 1, quiet, bytes);
     } else this.flush();
   };

@@ -44,7 +44,7 @@ export const openDurableLog = (
     });
     worker.on('error', fail);
     worker.on('exit', () =>
-      fail(new CodedError('storage_failed', 'The log thread ended without being asked to.')),
+      fail(new CodedError('storage_failed', 'The log thread exited unexpectedly.')),
     );
     worker.postMessage(options);
   });

@@ -65,7 +65,7 @@ export class SegmentedLog {
     this.#effects = effects;
     const { files } = effects;
     const { directory, segmentBytes } = options;
-    invariant(segmentBytes > segmentHeaderBytes, 'a segment has room behind its first page');
+    invariant(segmentBytes > segmentHeaderBytes, 'a segment is larger than its header');
     ensureDirectory(files, directory);
     const found = recoverSegments(files, directory);
     this.#state = found?.state ?? new LogState(emptyBeginning);
@@ -292,8 +292,8 @@ export const refuseWhenFull = <T>(step: () => T, undo: () => void = () => undefi
   } catch (error) {
     if (!isDiskFull(error)) throw error;
     undo();
-    throw new CodedError('disk_full', 'The disk has no room left for the Raft log.', {
-      hint: 'Free some room. A server that runs goes on by itself.',
+    throw new CodedError('disk_full', 'The disk has no space left for the Raft log.', {
+      hint: 'Free disk space. A running server resumes automatically.',
       cause: error,
     });
   }

@@ -43,7 +43,7 @@ export const followMembers = (state: RaftState, role: Leading): void => {
     state.history.since(state.commitIndex).flatMap(({ membership }) => membersOf(membership)),
   );
   members.delete(state.self);
-  invariant(state.role === role, 'only the leader in leadership has followers');
+  invariant(state.role === role, 'only the current leader has followers');
   // A joining node had no chance to be heard yet, and that must not cost the leader its quorum.
   const isJoiningNode = state.log.lastIndex >= role.barrierIndex;
   const next = indexAfter(state.log.lastIndex);

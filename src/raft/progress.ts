@@ -173,19 +173,15 @@ export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
   const gone = progress.inFlight.splice(0, answered < 0 ? progress.inFlight.length : answered);
   for (const sent of gone) progress.inFlightBytes -= sent.bytes;
   invariant(progress.inFlightBytes >= 0, 'the bytes in flight are never negative');
-  invariant(progress.next > progress.match, 'what is sent next is behind what is acknowledged');
+  invariant(progress.next > progress.match, 'the next index exceeds the match index');
   return news;
 };
 
 /**
- * The follower does not have the entry at `rejected`; `exchangeIntroductions` is where the logs may
+ * The follower does not have the entry at `rejected`; `meetAt` is where the logs may
  * meet. Returns whether the response was news: a response to an older message tells nothing (3.5).
  */
-export const retreat = (
-  progress: Progress,
-  rejected: LogIndex,
-  exchangeIntroductions: LogIndex,
-): boolean => {
+export const retreat = (progress: Progress, rejected: LogIndex, meetAt: LogIndex): boolean => {
   if (progress.state === 'snapshot') return false;
   if (progress.state === 'replicate') {
     if (rejected <= progress.match) return false;
@@ -195,10 +191,7 @@ export const retreat = (
   }
   if (progress.next !== rejected + 1) return false;
   // Behind the entry to try next, at least one back from the last, never at what is acknowledged.
-  progress.next = laterOf(
-    earlierOf(indexAfter(exchangeIntroductions), rejected),
-    indexAfter(progress.match),
-  );
+  progress.next = laterOf(earlierOf(indexAfter(meetAt), rejected), indexAfter(progress.match));
   progress.probeSent = false;
   progress.probeEnd = indexAfter(progress.next, -1);
   return true;

@@ -158,14 +158,17 @@ export const checkState = (state: RaftState): void => {
   );
   if (role.kind === 'follower') return;
   if (role.kind !== 'leader') {
-    invariant(role.votes.size > 0 || role.kind === 'candidate', 'a PreVote has the own consent');
+    invariant(
+      role.votes.size > 0 || role.kind === 'candidate',
+      'a pre-candidate counts its own vote',
+    );
     return;
   }
   invariant(role.barrierIndex <= log.lastIndex, 'a leadership begins with its barrier');
   invariant(!role.progress.has(state.self), 'a leader does not follow itself');
   for (const progress of role.progress.values()) {
     invariant(progress.match <= log.lastIndex, 'nobody has more than the leader');
-    invariant(progress.next > progress.match, 'what is sent next is behind what is acknowledged');
+    invariant(progress.next > progress.match, 'the next index exceeds the match index');
     invariant(progress.next <= log.lastIndex + 1, 'what is sent next is in the log or its end');
     invariant(
       progress.inFlight.length === 0 || progress.state === 'replicate',

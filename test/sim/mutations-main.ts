@@ -16,15 +16,7 @@ const { values } = parseArgs({
 });
 
 const root = join(import.meta.dirname, '..', '..');
-const testDirectory = (name: string): string => join('test', name);
-const copied = [
-  'package.json',
-  'src',
-  'certs-tool',
-  ...['raft', 'log', 'transport', 'conformance/raft', 'sim', 'seeded-fast-check.ts'].map(
-    testDirectory,
-  ),
-];
+const copied = ['package.json', 'src', 'certs-tool', 'test'];
 
 /** A run that takes longer than this is a run that never ends, which is a catch too. */
 const runMsMax = 180_000;
@@ -119,7 +111,7 @@ const withCopy = <T>(action: (directory: string) => T): T => {
   }
 };
 
-// Whoever finds fault with the sources as they are would find it with any mutation.
+// The unmodified sources must pass, or every mutation would appear to be caught.
 withCopy((directory) => {
   const files = ['raft/', 'log/', 'transport/'].flatMap(testsOf);
   const found = caughtByTests(directory, files) ?? caughtBySimulator(directory);

@@ -10,7 +10,7 @@ import { indexZero } from '#raft/types.ts';
 
 /** Advances the follower's progress, or backs off after a rejection. */
 export const receiveAppendReply = (state: RaftState, message: AppendReply): void => {
-  invariant(message.term === state.term, 'an answer is to a message of its own term');
+  invariant(message.term === state.term, 'a reply is handled in its own term');
   const { role } = state;
   if (role.kind !== 'leader') return;
   const progress = role.progress.get(message.from);
@@ -56,8 +56,8 @@ const rejected = (
   }
   const { log } = state;
   // The follower's hint, moved back to where this log could hold the same entry (3.5).
-  const exchangeIntroductions = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
-  retreat(progress, message.rejectedIndex, exchangeIntroductions);
+  const meetAt = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
+  retreat(progress, message.rejectedIndex, meetAt);
 };
 
 /**

@@ -6,7 +6,7 @@ import { finishReadRounds } from '#raft/read-index.ts';
 
 /** Resumes probing, detects lost appends and confirms read-index rounds (6.4). */
 export const receiveHeartbeatReply = (state: RaftState, message: HeartbeatReply): void => {
-  invariant(message.term === state.term, 'an answer is to a message of its own term');
+  invariant(message.term === state.term, 'a reply is handled in its own term');
   const { role } = state;
   if (role.kind !== 'leader') return;
   const progress = role.progress.get(message.from);

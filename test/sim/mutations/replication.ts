@@ -107,9 +107,9 @@ export const mutationsOfReplication: readonly Mutation[] = [
   {
     name: 'a leader lowers what a follower acknowledged',
     file: 'raft/progress.ts',
-    find: 'progress.next = laterOf(earlierOf(indexAfter(exchangeIntroductions), rejected), indexAfter(progress.match));',
+    find: 'progress.next = laterOf(earlierOf(indexAfter(meetAt), rejected), indexAfter(progress.match));',
     replace:
-      'progress.next = earlierOf(indexAfter(exchangeIntroductions), rejected); progress.match = earlierOf(progress.match, exchangeIntroductions);',
+      'progress.next = earlierOf(indexAfter(meetAt), rejected); progress.match = earlierOf(progress.match, meetAt);',
   },
   {
     name: 'lost appends are not asked after',

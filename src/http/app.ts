@@ -1,4 +1,5 @@
 // Builds the fastify application. A request passes the plugins in the order given here.
+import { hranaRoutes } from './hrana/routes.ts';
 import fastify, { type FastifyInstance } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { RequestQueue } from './connections/request-queue.ts';
@@ -49,6 +50,7 @@ export const registerRoutes = (app: FastifyInstance): void => {
   collectRoutes(app);
   app.register(dbRoutes);
   app.register(transactionRoutes);
+  app.register(hranaRoutes);
   app.register(backupRoutes);
   app.register(changesRoutes);
   app.register(loadRoutes);

@@ -6,7 +6,8 @@ const app = fastify({ exposeHeadRoutes: false, pluginTimeout: 0 });
 registerRoutes(app);
 await app.ready();
 
-export const routes = app.routeList;
+/** Without the routes of Hrana, which have their own error format and their own tests. */
+export const routes = app.routeList.filter(({ hidden }) => !hidden);
 
 /** The methods of each path, as an Allow header lists them. */
 export const methodsByPath: ReadonlyMap<string, string> = new Map(

@@ -31,7 +31,7 @@ export const registerErrorHandler = (app: FastifyInstance): void => {
 };
 
 /** Logs an unexpected error, sets the status and headers, and returns what the body should say. */
-const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse => {
+export const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse => {
   const { id, state } = reply.request;
   const response = responseFor(error);
   const unexpected = response.code === 'internal' && !(error instanceof HttpError);

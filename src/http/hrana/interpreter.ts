@@ -1,0 +1,293 @@
+// Interprets the requests of one pipeline or cursor on a stream, and renders their responses.
+// The conditions of a batch are evaluated here and never enter the log.
+import { unreachable } from '#invariant.ts';
+import { statementsMax } from '#limits.ts';
+import type { Value } from '#protocol/command.ts';
+import type { DataClient } from './data-client.ts';
+import { type BatchStep, type Condition, emptyResult, Failure, type HranaStatement, type Result, type SqlSource, type StreamRequest } from './messages.ts';
+import { noOperation, parameterNames, type Sql, statementsIn } from './sql-text.ts';
+import type { BoundSql, Stream } from './stream.ts';
+
+/** By step of a batch. A step that was skipped has none. */
+type StepResults = readonly (Result | undefined)[];
+
+interface BoundStep {
+  readonly condition: Condition | undefined;
+  readonly statement: BoundSql | Failure;
+}
+
+const manyStatements = new Failure(
+  'SQL_MANY_STATEMENTS',
+  'The SQL text has more than one statement; use batch() or executeMultiple()',
+);
+const tooManyStatements = new Failure(
+  'BODY_TOO_LARGE',
+  `One HTTP request may run at most ${statementsMax} statements; split it`,
+);
+/** `drizzle-kit push` would go on to rebuild a table on other streams, and lose its child rows. */
+const keysOffInVain = new Failure(
+  'SQLITE_AUTH',
+  'PRAGMA foreign_keys=OFF ends with its stream, so later statements would still cascade deletes; use migrate() or executeMultiple(), or drizzle-kit generate and migrate instead of push',
+);
+
+export class Interpreter {
+  readonly #stream: Stream;
+  readonly #client: DataClient;
+  /** A stored text can be used many times, and is tokenized once. */
+  readonly #parsed = new Map<string, readonly Sql[]>();
+  readonly #parameters = new Map<Sql, readonly (string | null)[]>();
+  #statements = 0;
+
+  constructor(stream: Stream, client: DataClient) {
+    this.#stream = stream;
+    this.#client = client;
+  }
+
+  /** Returns the elements of a pipeline's `results`, as JSON. */
+  async runPipeline(requests: readonly StreamRequest[]): Promise<string> {
+    const results: string[] = [];
+    for (const [at, request] of requests.entries()) {
+      const closed = request.type === 'close' ? undefined : this.#stream.closedError;
+      const fields = closed ?? (await this.#run(request, requests[at + 1]?.type === 'close'));
+      results.push(
+        fields instanceof Failure
+          ? `{"type":"error","error":${JSON.stringify(fields)}}`
+          : `{"type":"ok","response":{"type":"${request.type}"${fields}}}`,
+      );
+    }
+    return results.join(',');
+  }
+
+  /** Returns the entries of a cursor, one line of JSON each. */
+  async runCursor(steps: readonly BatchStep[]): Promise<string> {
+    const results = await this.#batch(steps);
+    if (results instanceof Failure) return `${JSON.stringify({ type: 'error', error: results })}\n`;
+    return results.map(cursorEntries).join('');
+  }
+
+  /** Returns the fields of the response that follow `type`, each with a leading comma. */
+  async #run(request: StreamRequest, closesNext: boolean): Promise<Result> {
+    const stream = this.#stream;
+    switch (request.type) {
+      case 'execute': {
+        const statement = this.#bind(request.statement);
+        if (statement instanceof Failure) return statement;
+        if (closesNext && turnsKeysOff(statement.sql)) return keysOffInVain;
+        return resultField(withWantedRows(await stream.execute(statement), request.statement));
+      }
+      case 'batch': {
+        const results = await this.#batch(request.steps);
+        return resultField(results instanceof Failure ? results : batchResult(results));
+      }
+      case 'sequence':
+        return (await this.#sequence(request.sql, closesNext)) ?? '';
+      case 'describe': {
+        const sql = this.#parseOne(request.sql);
+        if (sql instanceof Failure) return sql;
+        return resultField(await stream.describe(sql, this.#parametersOf(sql)));
+      }
+      case 'store_sql':
+        return stream.storeSql(request.id, request.sql) ?? '';
+      case 'close_sql':
+        stream.closeSql(request.id);
+        return '';
+      case 'get_autocommit':
+        return `,"is_autocommit":${stream.isAutocommit}`;
+      case 'close':
+        await stream.close();
+        return '';
+      default:
+        return unreachable(request);
+    }
+  }
+
+  async #batch(sent: readonly BatchStep[]): Promise<StepResults | Failure> {
+    const stream = this.#stream;
+    const steps = sent.map(({ condition, statement }) => ({ condition, statement: this.#bind(statement) }));
+    // If only this step failed, a migration would continue with foreign keys on.
+    const needsKeysOff = steps.some((step) => turnsKeysOff(sqlOf(step)));
+    const denial = needsKeysOff ? this.#client.checkKeysOff() : undefined;
+    if (denial !== undefined) return denial;
+    const results: (Result | undefined)[] = [];
+    for (let step = steps[0]; step !== undefined; step = steps[results.length]) {
+      const { condition, statement } = step;
+      if (condition !== undefined && !this.#holds(condition, results)) results.push(undefined);
+      else if (statement instanceof Failure) results.push(statement);
+      else {
+        const whole = stream.isAutocommit ? wholeTransactionAt(steps, results.length) : undefined;
+        if (whole === undefined) results.push(await stream.execute(statement));
+        else for (const result of await this.#runWhole(whole)) results.push(result);
+      }
+    }
+    return sent.map(({ statement }, at) => results[at] && withWantedRows(results[at], statement));
+  }
+
+  /** Returns the results from BEGIN to ROLLBACK. */
+  async #runWhole({ statements, readOnly }: WholeTransaction): Promise<StepResults> {
+    const unbound = statements.find((statement) => statement instanceof Failure);
+    const bound = statements.filter((statement) => 'sql' in statement);
+    const results: (Result | undefined)[] =
+      unbound === undefined ? [...(await this.#stream.executeAtomically(bound, readOnly))] : [unbound];
+    const rollback = results.length > 1 && results.at(-1) instanceof Failure ? emptyResult : undefined;
+    while (results.length < statements.length + 2) results.push(undefined);
+    results.push(rollback);
+    return results;
+  }
+
+  #holds(condition: Condition, results: StepResults): boolean {
+    switch (condition.type) {
+      case 'ok':
+        return typeof results[condition.step] === 'string';
+      case 'error':
+        return results[condition.step] instanceof Failure;
+      case 'not':
+        return !this.#holds(condition.cond, results);
+      case 'and':
+        return condition.conds.every((inner) => this.#holds(inner, results));
+      case 'or':
+        return condition.conds.some((inner) => this.#holds(inner, results));
+      case 'is_autocommit':
+        return this.#stream.isAutocommit;
+      default:
+        return unreachable(condition);
+    }
+  }
+
+  /** Stops at the first error, like sqlite3_exec(). */
+  async #sequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
+    const statements = this.#parse(source);
+    if (statements instanceof Failure) return statements;
+    if (closesNext && turnsKeysOff(statements.at(-1))) return keysOffInVain;
+    for (const sql of withWritesJoined(statements)) {
+      const result = await this.#stream.execute({ sql, args: [] });
+      if (result instanceof Failure) return result;
+    }
+    return undefined;
+  }
+
+  #parse(source: SqlSource): readonly Sql[] | Failure {
+    if (this.#statements > statementsMax) return tooManyStatements;
+    const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
+    if (text instanceof Failure) return text;
+    const statements = this.#parsed.get(text) ?? statementsIn(text);
+    this.#parsed.set(text, statements);
+    this.#statements += statements.length;
+    return this.#statements > statementsMax ? tooManyStatements : statements;
+  }
+
+  #parseOne(source: SqlSource): Sql | Failure {
+    const statements = this.#parse(source);
+    if (statements instanceof Failure) return statements;
+    return statements.length > 1 ? manyStatements : (statements[0] ?? noOperation);
+  }
+
+  #parametersOf(sql: Sql): readonly (string | null)[] {
+    const names = this.#parameters.get(sql) ?? parameterNames(sql);
+    this.#parameters.set(sql, names);
+    return names;
+  }
+
+  #bind({ sql: source, args, namedArgs }: HranaStatement): BoundSql | Failure {
+    const sql = this.#parseOne(source);
+    if (sql instanceof Failure) return sql;
+    if (namedArgs.length === 0) return { sql, args };
+    const byName = new Map(namedArgs);
+    const values: Value[] = [];
+    for (const [at, name] of this.#parametersOf(sql).entries()) {
+      const key = name === null ? undefined : [name, name.slice(1)].find((one) => byName.has(one));
+      const value = key === undefined ? args[at] : byName.get(key);
+      if (value === undefined) return new Failure('ARGS_INVALID', `Parameter ${at + 1} has no value`);
+      values.push(value);
+    }
+    return { sql, args: values };
+  }
+}
+
+const turnsKeysOff = (sql: Sql | undefined): boolean =>
+  sql?.kind === 'setting' && sql.name === 'foreign_keys' && sql.isOn === false;
+
+const sqlOf = (step: BoundStep | undefined): Sql | undefined =>
+  step === undefined || step.statement instanceof Failure ? undefined : step.statement.sql;
+
+/** A write and the ordinary statements after it become one text, and so one log entry. */
+const withWritesJoined = (statements: readonly Sql[]): readonly Sql[] => {
+  const joined: Sql[] = [];
+  for (const sql of statements) {
+    const last = joined.at(-1);
+    if (last?.kind === 'write' && (sql.kind === 'write' || sql.kind === 'read')) {
+      joined[joined.length - 1] = { kind: 'write', text: `${last.text};\n${sql.text}` };
+    } else joined.push(sql);
+  }
+  return joined;
+};
+
+interface WholeTransaction {
+  /** Those between BEGIN and COMMIT. */
+  readonly statements: readonly (BoundSql | Failure)[];
+  readonly readOnly: boolean;
+}
+
+/**
+ * Recognizes what clients send for `batch()` and `migrate()`: BEGIN, then statements and COMMIT,
+ * each if the step before it succeeded, then ROLLBACK unless COMMIT succeeded.
+ */
+const wholeTransactionAt = (steps: readonly BoundStep[], first: number): WholeTransaction | undefined => {
+  const begin = sqlOf(steps[first]);
+  if (begin?.kind !== 'begin') return undefined;
+  for (let at = first + 1; requiresSuccessOf(at - 1, steps[at]?.condition); at++) {
+    const kind = sqlOf(steps[at])?.kind;
+    if (kind === undefined || kind === 'read' || kind === 'write' || kind === 'setting') continue;
+    const unless = steps[at + 1]?.condition;
+    if (kind !== 'commit' || sqlOf(steps[at + 1])?.kind !== 'rollback') break;
+    if (unless?.type !== 'not' || !requiresSuccessOf(at, unless.cond)) break;
+    const statements = steps.slice(first + 1, at).map(({ statement }) => statement);
+    return { statements, readOnly: begin.readOnly };
+  }
+  return undefined;
+};
+
+/** Clients of version 3 add "and not in autocommit mode", which always holds after a success. */
+const requiresSuccessOf = (step: number, condition: Condition | undefined): boolean => {
+  if (condition?.type !== 'and') return condition?.type === 'ok' && condition.step === step;
+  const [first, ...others] = condition.conds;
+  return (
+    requiresSuccessOf(step, first) &&
+    others.every((other) => other.type === 'not' && other.cond.type === 'is_autocommit')
+  );
+};
+
+const resultField = (result: Result): Result =>
+  result instanceof Failure ? result : `,"result":${result}`;
+
+const batchResult = (results: StepResults): string => {
+  const successes = results.map((result) => (typeof result === 'string' ? result : 'null'));
+  const errors = results.map((result) => (result instanceof Failure ? result : null));
+  return `{"step_results":[${successes.join(',')}],"step_errors":${JSON.stringify(errors)}}`;
+};
+
+/** Cuts a StmtResult at its keys. They cannot occur inside a string, where quotes are escaped. */
+const partsOf = (result: string): { cols: string; rows: string; counts: string } => {
+  const rowsKey = ',"rows":[';
+  const start = result.indexOf(rowsKey);
+  const end = result.lastIndexOf('],"affected_row_count":');
+  return {
+    cols: result.slice(1, start),
+    rows: result.slice(start + rowsKey.length, end),
+    counts: result.slice(end + 2, -1),
+  };
+};
+
+const withWantedRows = (result: Result, { wantRows }: HranaStatement): Result => {
+  if (wantRows || result instanceof Failure) return result;
+  const { cols, counts } = partsOf(result);
+  return `{${cols},"rows":[],${counts}}`;
+};
+
+const cursorEntries = (result: Result | undefined, step: number): string => {
+  if (result === undefined) return '';
+  if (result instanceof Failure) return `${JSON.stringify({ type: 'step_error', step, error: result })}\n`;
+  const { cols, rows, counts } = partsOf(result);
+  const eachRow = rows === '' ? [] : rows.split(/,(?=\[\{"type":)/);
+  const lines = eachRow.map((row) => `{"type":"row","row":${row}}\n`).join('');
+  return `{"type":"step_begin","step":${step},${cols}}\n${lines}{"type":"step_end",${counts}}\n`;
+};

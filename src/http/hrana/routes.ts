@@ -1,0 +1,78 @@
+// The fastify plugin for Hrana over HTTP, in JSON: the protocol of libSQL's clients and of the
+// ORMs that use them. See docs/guides/orms.md.
+import type { FastifyInstance, FastifyReply } from 'fastify';
+import { MemoryBudget } from '#http/memory-budget.ts';
+import { bodyOf } from '#http/plugins/bodies.ts';
+import { prepareError } from '#http/plugins/errors.ts';
+import { resultBytesInFlightMax } from '#limits.ts';
+import { DataClient } from './data-client.ts';
+import { Interpreter } from './interpreter.ts';
+import { cursorFrom, Failure, pipelineFrom } from './messages.ts';
+import { Stream } from './stream.ts';
+
+/** Writes and transactions need further permissions, which the stream checks per statement. */
+const config = { permissions: ['query'], mutates: true } as const;
+const schema = { hide: true };
+
+const streamExpired = new Failure(
+  'STREAM_EXPIRED',
+  "The stream has expired: its baton is unknown, already used or another user's, or the leader has changed. Nothing of this request ran; open a new stream",
+);
+
+export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
+  const budget = new MemoryBudget(resultBytesInFlightMax);
+
+  app.setErrorHandler((error, _request, reply) => {
+    const { code, message } = prepareError(reply, error);
+    const failure = new Failure(code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(), message);
+    sendJson(reply, JSON.stringify(failure));
+  });
+
+  for (const version of ['/v2', '/v3']) {
+    // Clients may probe which versions are served.
+    app.get(version, { config: { permissions: ['query'] }, schema }, (_request, reply) => {
+      reply.send();
+    });
+
+    app.post(`${version}/pipeline`, { config, schema }, (request, reply) => {
+      const { baton, requests } = pipelineFrom(bodyOf(request));
+      return serve(reply, budget, baton, async (interpreter) => {
+        return `,"results":[${await interpreter.runPipeline(requests)}]}`;
+      });
+    });
+  }
+
+  app.post('/v3/cursor', { config, schema }, (request, reply) => {
+    const { baton, steps } = cursorFrom(bodyOf(request));
+    return serve(reply, budget, baton, async (interpreter) => {
+      return `}\n${await interpreter.runCursor(steps)}`;
+    });
+  });
+};
+
+/** Runs a request on its stream. `run` returns the part of the body that follows `base_url`. */
+const serve = async (
+  reply: FastifyReply,
+  budget: MemoryBudget,
+  baton: string | null,
+  run: (interpreter: Interpreter) => Promise<string>,
+): Promise<FastifyReply> => {
+  const client = new DataClient(reply.request, budget);
+  const stream = await Stream.open(client, baton);
+  if (stream === undefined) return sendJson(reply.code(400), JSON.stringify(streamExpired));
+  try {
+    const rest = await run(new Interpreter(stream, client));
+    const next = await stream.suspend();
+    // Without a base URL, the client keeps using its load balancer.
+    return sendJson(reply, `{"baton":${JSON.stringify(next)},"base_url":null${rest}`);
+  } catch (error) {
+    await stream.close();
+    throw error;
+  } finally {
+    client.close();
+  }
+};
+
+/** fastify adds a charset for a string, and `@libsql/client` then ignores the body of an error. */
+const sendJson = (reply: FastifyReply, json: string): FastifyReply =>
+  reply.type('application/json').send(Buffer.from(json));

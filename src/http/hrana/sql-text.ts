@@ -1,0 +1,109 @@
+// What a stream must know about SQL text: where its statements end, and which of them act on the
+// stream instead of the database. This only routes statements. The authorizer still checks each.
+import { parametersMax, statementsMax } from '#limits.ts';
+import { isPragmaOn, pragmaRuleOf } from '#sql/pragmas.ts';
+import { classify } from '#sql/statement-class.ts';
+import { endsStatement } from '#sql/statement-text.ts';
+import { keywordOf, type Token, tokenFrom } from '#sql/tokenizer.ts';
+
+/** One statement, by what a stream does with it. */
+export type Sql = { readonly text: string } & (
+  | { readonly kind: 'read' | 'write' | 'savepoint' | 'commit' | 'rollback' | 'malformed' }
+  | { readonly kind: 'begin'; readonly readOnly: boolean }
+  /** A pragma whose value the stream keeps. `isOn` is undefined if the statement only reads it. */
+  | { readonly kind: 'setting'; readonly name: string; readonly isOn: boolean | undefined }
+);
+
+/** Does nothing, and has an empty result. */
+export const noOperation: Sql = { kind: 'read', text: ';' };
+
+/** Tokens kept of one statement. A bulk INSERT has millions, which say nothing about its kind. */
+const tokensMax = 20_000;
+
+const commonVerb = /^\s*(?:(select)|insert|update|delete)\s/i;
+
+/** Splits a text into its statements. It stops after one more than `statementsMax`. */
+export const statementsIn = (text: string): readonly Sql[] => {
+  const common = text.includes(';') ? null : commonVerb.exec(text);
+  if (common !== null) return [{ kind: common[1] === undefined ? 'write' : 'read', text }];
+  const statements: Sql[] = [];
+  let tokens: Token[] = [];
+  for (const token of tokensIn(text)) {
+    // The last two tokens are needed to find the end of a trigger.
+    if (tokens.length === tokensMax) tokens.splice(-3, 1);
+    tokens.push(token);
+    if (!endsStatement(text, tokens, 0, tokens.length - 1)) continue;
+    if (tokens.length > 1) statements.push(statementOf(text, tokens.slice(0, -1)));
+    tokens = [];
+    if (statements.length > statementsMax) break;
+  }
+  if (tokens.length > 0) statements.push(statementOf(text, tokens));
+  return statements;
+};
+
+/** The first keyword of a statement, in upper case. */
+export const firstKeyword = ({ text }: Sql): string => keywordOf(text, tokenFrom(text, 0));
+
+/** The names of the parameters, as sqlite3_bind_parameter_name() returns them. */
+export const parameterNames = ({ text, kind: statementKind }: Sql): readonly (string | null)[] => {
+if (statementKind !== 'read' && statementKind !== 'write') return [];
+// The authorizer refuses sparser numbering, which would only cost memory here.
+const numberMax = Math.min(text.length + 256, parametersMax);
+  const names: (string | null)[] = [];
+  const seen = new Set<string>();
+  for (const { kind, start, end } of tokensIn(text)) {
+    if (kind !== 'parameter' || names.length > parametersMax) continue;
+    const name = text.slice(start, end);
+    if (name === '?') names.push(null);
+    else if (name.startsWith('?')) {
+      const number = Math.max(1, Math.min(Number(name.slice(1)), numberMax));
+      while (names.length < number) names.push(null);
+      names[number - 1] ??= name;
+    } else if (!seen.has(name)) names.push(name);
+    seen.add(name);
+  }
+  return names;
+};
+
+function* tokensIn(text: string): Generator<Token> {
+  for (let token = tokenFrom(text, 0); token !== undefined; token = tokenFrom(text, token.end)) {
+    // As in SQLite, a comment that is not closed runs to the end of the text.
+    if (token.kind !== 'illegal' || !text.startsWith('/*', token.start)) yield token;
+  }
+}
+
+const statementOf = (whole: string, tokensInWhole: readonly Token[]): Sql => {
+  const offset = tokensInWhole[0]?.start ?? 0;
+  const text = whole.slice(offset, tokensInWhole.at(-1)?.end);
+  const tokens = tokensInWhole.map(({ kind, start, end }) => ({
+    kind,
+    start: start - offset,
+    end: end - offset,
+  }));
+  const { access, verb, pragma, explained } = classify(text, tokens);
+  if (pragma !== undefined && !explained && pragmaRuleOf(pragma.name)?.withArgument === 'request') {
+    const { name, argument } = pragma;
+    const isOn = argument === undefined ? undefined : isPragmaOn(argument);
+    return { kind: 'setting', text, name, isOn };
+  }
+  if (access === 'connection') return transactionControlOf(text, tokens);
+  // An unknown statement only fails, unless its verb was among the tokens that were dropped.
+  const fails = access === 'unknown' && tokens.length < tokensMax - 1;
+  return { kind: fails || (access === 'read' && verb !== 'VACUUM') ? 'read' : 'write', text };
+};
+
+/** READONLY is libSQL's extension. SQLite ignores a name after TRANSACTION. */
+const beginSyntax = /^BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE| READONLY)?(?: TRANSACTION(?: \S*)?)?$/;
+const endSyntax = /^(?:COMMIT|END|ROLLBACK)(?: TRANSACTION(?: \S*)?)?$/;
+
+const transactionControlOf = (text: string, tokens: readonly Token[]): Sql => {
+  const words = tokens.map((token) => keywordOf(text, token));
+  const [verb] = words;
+  if (verb === 'SAVEPOINT' || verb === 'RELEASE' || (verb === 'ROLLBACK' && words.includes('TO'))) {
+    return { kind: 'savepoint', text };
+  }
+  const phrase = words.join(' ');
+  if (beginSyntax.test(phrase)) return { kind: 'begin', text, readOnly: words.includes('READONLY') };
+  if (!endSyntax.test(phrase)) return { kind: 'malformed', text };
+  return { kind: verb === 'ROLLBACK' ? 'rollback' : 'commit', text };
+};

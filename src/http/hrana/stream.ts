@@ -1,0 +1,390 @@
+// A Hrana stream: what the client takes for a SQLite connection. It has stored SQL texts, a few
+// pragmas and at most one transaction. Between HTTP requests the leader keeps that state, under a
+// random baton that serves one user once. See docs/guides/orms.md.
+import { randomUUID } from 'node:crypto';
+import { CodedError } from '#errors.ts';
+import { unreachable } from '#invariant.ts';
+import type { Value } from '#protocol/command.ts';
+import type { WriteRefusal } from '#protocol/write-request.ts';
+import { type Call, type CallReply, type DataClient, failureOf } from './data-client.ts';
+import { emptyResult, Failure, type Result } from './messages.ts';
+import { firstKeyword, noOperation, type Sql } from './sql-text.ts';
+
+/** A statement with the values of its parameters, by position. */
+export interface BoundSql {
+  readonly sql: Sql;
+  readonly args: readonly Value[];
+}
+
+interface Transaction {
+  readonly id: string;
+  readonly readOnly: boolean;
+}
+
+/** A stream between requests, as JSON. */
+interface SavedStream {
+  readonly stored: readonly (readonly [number, string])[];
+  readonly pragmas: readonly string[];
+  readonly transaction?: Transaction | undefined;
+  readonly aborted?: { readonly code: string; readonly message: string } | undefined;
+}
+
+/** The baton of every stream in its initial state. Such streams cost nothing and never expire. */
+const initialBaton = 'initial';
+const batonLength = 36;
+/** libSQL enforces foreign keys by default, and ORMs rely on cascades. */
+const initialState: SavedStream = { stored: [], pragmas: ['foreign_keys'] };
+
+/** `@libsql/client` stores at most 30 texts of 5,000 characters. */
+const storedTextsMax = 150;
+const storedCharactersMax = 1024 * 1024;
+
+/** A COMMIT whose response was lost is repeated until the next leader knows its outcome. */
+const commitRetryMs = 200;
+const commitRetryMsMax = 20_000;
+
+const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', message);
+const syntaxError = (sql: Sql): Failure => sqlError(`syntax error in ${firstKeyword(sql)}`);
+const readOnly = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
+const keyViolated = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
+const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
+const tooLarge = new Failure('RESPONSE_TOO_LARGE', 'The results are too large; select fewer rows');
+const bareSavepoint = sqlError('savepoints need a transaction here; send BEGIN first');
+
+export class Stream {
+  readonly #client: DataClient;
+  readonly #stored: Map<number, string>;
+  /** The request-scoped pragmas that are on. */
+  readonly #pragmas: Set<string>;
+  #transaction: Transaction | undefined;
+  /**
+   * Why the transaction was lost, or could not begin. Statements fail with this until ROLLBACK.
+   * Otherwise those that the client meant for the transaction would commit one by one.
+   */
+  #aborted: Failure | undefined;
+  #isClosed = false;
+
+  private constructor(client: DataClient, { stored, pragmas, transaction, aborted }: SavedStream) {
+    this.#client = client;
+    this.#stored = new Map(stored);
+    this.#pragmas = new Set(pragmas);
+    this.#transaction = transaction;
+    this.#aborted = aborted && new Failure(aborted.code, aborted.message);
+  }
+
+  /**
+   * Opens a stream or resumes one. Undefined if the baton is unknown, used or another user's.
+   *
+   * @throws CodedError if the leader cannot be asked
+   */
+  static async open(client: DataClient, baton: string | null): Promise<Stream | undefined> {
+    if (baton === null || baton === initialBaton) return new Stream(client, initialState);
+    if (baton.length !== batonLength) return undefined;
+    const reply = await client.send({ kind: 'stream-resume', statements: [{ text: '', args: [baton] }] });
+    if (reply.kind === 'refused') throw new CodedError(reply.code, reply.message);
+    return reply.json === '' ? undefined : new Stream(client, JSON.parse(reply.json) as SavedStream);
+  }
+
+  /** Ends the HTTP request. Returns the next baton, or null if the stream is closed. */
+  async suspend(): Promise<string | null> {
+    if (this.closedError !== undefined) {
+      await this.close();
+      return null;
+    }
+    const hasInitialPragmas = this.#foreignKeys && this.#pragmas.size === 1;
+    if (this.isAutocommit && this.#stored.size === 0 && hasInitialPragmas) return initialBaton;
+    const saved: SavedStream = {
+      stored: [...this.#stored],
+      pragmas: [...this.#pragmas],
+      transaction: this.#transaction,
+      // By its next request the client knows that BEGIN failed.
+      aborted: this.isAutocommit ? undefined : this.#aborted,
+    };
+    const baton = randomUUID();
+    const args = [baton, JSON.stringify(saved)];
+    const reply = await this.#client.send({ kind: 'stream-save', statements: [{ text: '', args }] });
+    // The results must still be delivered. The next request will find the stream expired.
+    if (reply.kind === 'refused') this.#releaseWriter();
+    return baton;
+  }
+
+  /** Rolls back an open transaction. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    if (!this.isAutocommit) await this.#rollback();
+  }
+
+  get closedError(): Failure | undefined {
+    return this.#isClosed || this.#client.isDisconnected ? streamClosed : undefined;
+  }
+
+  get isAutocommit(): boolean {
+    return this.#transaction === undefined;
+  }
+
+  storedSql(id: number): string | Failure {
+    return this.#stored.get(id) ?? new Failure('SQL_NOT_FOUND', `No SQL text has the id ${id}`);
+  }
+
+  storeSql(id: number, text: string): Failure | undefined {
+    if (this.#stored.has(id)) return new Failure('SQL_EXISTS', `The SQL id ${id} is in use`);
+    let characters = text.length;
+    for (const other of this.#stored.values()) characters += other.length;
+    if (this.#stored.size >= storedTextsMax || characters > storedCharactersMax) {
+      const limits = `${storedTextsMax} SQL texts and ${storedCharactersMax} characters`;
+      return new Failure('SQL_STORE_TOO_MANY', `A stream stores at most ${limits}; send close_sql`);
+    }
+    this.#stored.set(id, text);
+    return undefined;
+  }
+
+  closeSql(id: number): void {
+    this.#stored.delete(id);
+  }
+
+  /** Runs one statement. */
+  async execute(statement: BoundSql): Promise<Result> {
+    const { sql } = statement;
+    const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#aborted);
+    if (failure !== undefined) return failure;
+    switch (sql.kind) {
+      case 'begin':
+        return this.#begin(sql.readOnly);
+      case 'commit':
+        return this.#commit();
+      case 'rollback':
+        return this.#rollback();
+      case 'malformed':
+        return syntaxError(sql);
+      case 'setting':
+        if (!this.isAutocommit || sql.isOn === undefined) return this.#runOne(statement);
+        return this.#setPragma(sql.name, sql.isOn);
+      case 'savepoint':
+        return this.isAutocommit ? bareSavepoint : this.#runOne(statement);
+      case 'write':
+        return this.#transaction?.readOnly === true ? readOnly : this.#runOne(statement);
+      case 'read':
+        return this.#runOne(statement);
+      default:
+        return unreachable(sql);
+    }
+  }
+
+  /**
+   * Runs a whole transaction as one request, which does not hold the writer. Returns the results
+   * of BEGIN, the statements and COMMIT, up to the one that failed.
+   */
+  async executeAtomically(statements: readonly BoundSql[], isReadOnly: boolean): Promise<readonly Result[]> {
+    const failure = this.closedError ?? this.#aborted;
+    if (failure !== undefined) return [failure];
+    if (isReadOnly && statements.some(({ sql }) => sql.kind === 'write')) return [readOnly];
+    const results = await this.#runAutocommit(statements, true);
+    // The writer discards the results when a deferred key fails the commit.
+    if (results === keyViolated) return [emptyResult, ...statements.map(() => emptyResult), results];
+    if (results instanceof Failure) return [results];
+    // A statement whose rows cannot be delivered has succeeded, and so has the commit.
+    const failed = results.findIndex((one) => one instanceof Failure && one.code !== tooLarge.code);
+    return failed < 0 ? [emptyResult, ...results, emptyResult] : [emptyResult, ...results.slice(0, failed + 1)];
+  }
+
+  /** Returns a DescribeResult. */
+  async describe(sql: Sql, parameters: readonly (string | null)[]): Promise<Result> {
+    const cols = await this.#columnsOf(sql);
+    if (cols instanceof Failure) return cols;
+    const json = JSON.stringify({
+      params: parameters.map((name) => ({ name })),
+      cols,
+      is_explain: firstKeyword(sql) === 'EXPLAIN',
+      is_readonly: sql.kind !== 'write',
+    });
+    return this.#client.reserve(json) ? json : tooLarge;
+  }
+
+  async #columnsOf(sql: Sql): Promise<readonly unknown[] | Failure> {
+    const reads = sql.kind === 'read' || (sql.kind === 'setting' && sql.isOn === undefined);
+    if (sql.kind === 'malformed') return syntaxError(sql);
+if (!reads && sql.kind !== 'write') return [];
+    if (reads && firstKeyword(sql) === 'PRAGMA') {
+      // The authorizer does not prepare pragmas, so only running one reveals its columns.
+      const result = await this.execute({ sql, args: [] });
+      return result instanceof Failure ? result : (JSON.parse(result) as { cols: unknown[] }).cols;
+    }
+    const failure = this.#aborted ?? (reads ? undefined : this.#client.check('execute'));
+    if (failure !== undefined) return failure;
+    const reply = await this.#send('describe', [{ text: sql.text, args: [] }]);
+    if (reply.kind === 'refused') return this.isAutocommit ? failureOf(reply) : this.#stepRefused(reply);
+    const columns = JSON.parse(reply.json) as readonly unknown[] | string;
+    return typeof columns === 'string' ? sqlError(columns) : columns;
+  }
+
+  get #foreignKeys(): boolean {
+    return this.#pragmas.has('foreign_keys');
+  }
+
+  #setPragma(name: string, isOn: boolean): Result {
+    const denial = name === 'foreign_keys' && !isOn ? this.#client.checkKeysOff() : undefined;
+    if (denial !== undefined) return denial;
+    if (isOn) this.#pragmas.add(name);
+    else this.#pragmas.delete(name);
+    return emptyResult;
+  }
+
+  /** Every log entry starts with default pragmas, so the stream's own have to precede its SQL. */
+  #pragmaStatements(): NonNullable<Call['statements']> {
+    const names = [...this.#pragmas].filter((name) => name !== 'foreign_keys');
+    return names.map((name) => ({ text: `PRAGMA ${name} = ON`, args: [] }));
+  }
+
+  /** Returns the text to send, and records a pragma that is set inside a transaction. */
+  #translate(sql: Sql): string {
+    if (sql.kind !== 'setting') return sql.text;
+    const { name, isOn } = sql;
+    if (isOn === undefined) return `SELECT ${Number(this.#pragmas.has(name))} AS ${name}`;
+    // As in SQLite, this one does nothing inside a transaction.
+    if (name === 'foreign_keys') return noOperation.text;
+    this.#setPragma(name, isOn);
+    return sql.text;
+  }
+
+  async #runOne(statement: BoundSql): Promise<Result> {
+    const results = await (this.isAutocommit ? this.#runAutocommit([statement], false) : this.#runStep(statement));
+    return results instanceof Failure ? results : (results[0] ?? emptyResult);
+  }
+
+  async #runAutocommit(statements: readonly BoundSql[], atomic: boolean): Promise<readonly Result[] | Failure> {
+    const writes = statements.some(({ sql }) => sql.kind === 'write');
+    const denial = writes ? this.#client.check('execute') : undefined;
+    if (denial !== undefined) return denial;
+    const pragmas = writes ? this.#pragmaStatements() : [];
+    const own = statements.map(({ sql, args }) => ({ text: this.#translate(sql), args }));
+    const reply = await this.#send(writes ? 'request' : 'query', pragmas.concat(own), atomic);
+    if (writes || atomic) this.#endTransaction();
+    if (reply.kind === 'refused') {
+      return writes && reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : failureOf(reply);
+    }
+    if (reply.error === keyViolated.message) return keyViolated;
+    if (reply.error !== '') return sqlError(reply.error);
+    return this.#resultsFrom(reply.json, writes).slice(pragmas.length);
+  }
+
+  async #runStep({ sql, args }: BoundSql): Promise<readonly Result[] | Failure> {
+    const denial = this.#checkTransaction();
+    if (denial !== undefined) return denial;
+    const reply = await this.#send('transaction-run', [{ text: this.#translate(sql), args }]);
+    if (reply.kind === 'refused') return this.#stepRefused(reply);
+    return this.#resultsFrom(reply.json, sql.kind === 'write');
+  }
+
+  /** See db/sqlite/hrana-results.ts for the format. */
+  #resultsFrom(json: string, writes: boolean): readonly Result[] {
+    if (json === '') return [];
+    const note = writes ? '; the statement was executed, and this error undoes nothing' : '';
+    return json.slice(0, -1).split('\n,').map((text) => {
+      const fits = this.#client.reserve(text);
+      if (text.startsWith('{"cols"')) return fits ? text : new Failure(tooLarge.code, tooLarge.message + note);
+      const { code, message } = JSON.parse(text) as Failure;
+      if (code === tooLarge.code) return new Failure(code, message + note);
+      return new Failure(code, fits ? message : 'The error message is too large');
+    });
+  }
+
+  /** Each step is checked, because the user may resume the stream with a narrower token. */
+  #checkTransaction(): Failure | undefined {
+    return this.#client.check('transaction', 'execute');
+  }
+
+  async #begin(isReadOnly: boolean): Promise<Result> {
+    if (!this.isAutocommit) return sqlError('cannot start a transaction within a transaction');
+    const denial = this.#checkTransaction();
+    if (denial !== undefined) return this.#abort(denial);
+    const reply = await this.#send('transaction-open');
+    if (reply.kind === 'refused') {
+      const isBusy = reply.code === 'timeout';
+      return this.#abort(isBusy ? new Failure('SQLITE_BUSY', 'database is locked') : failureOf(reply));
+    }
+    const { id } = JSON.parse(reply.json) as { readonly id: string };
+    this.#transaction = { id, readOnly: isReadOnly };
+    const configured = await this.#send('transaction-run', this.#pragmaStatements());
+    return configured.kind === 'refused' ? this.#abort(lostBy(configured)) : emptyResult;
+  }
+
+  async #commit(): Promise<Result> {
+    if (this.isAutocommit) return sqlError('cannot commit - no transaction is active');
+    const denial = this.#checkTransaction();
+    if (denial !== undefined) return denial;
+    let reply = await this.#send('transaction-commit');
+    if (reply.kind === 'refused' && reply.applied !== 'no') {
+      const outcome = await this.#learnOutcome();
+      if (outcome === undefined) return this.#outcomeUnknown(reply);
+      reply = outcome;
+    }
+    if (reply.kind === 'refused') {
+      const failure = this.#abort(lostBy(reply));
+      return reply.message.endsWith(keyViolated.message) ? keyViolated : failure;
+    }
+    this.#endTransaction();
+    return emptyResult;
+  }
+
+  /** A commit may be repeated. Refusals other than `transaction_ended` concern only the repeat. */
+  async #learnOutcome(): Promise<CallReply | undefined> {
+    const untilMs = performance.now() + commitRetryMsMax;
+    while (performance.now() < untilMs && !this.#client.isDisconnected) {
+      await new Promise((resolve) => setTimeout(resolve, commitRetryMs));
+      const reply = await this.#send('transaction-commit');
+      if (reply.kind === 'results') return reply;
+      if (reply.code === 'transaction_ended' && reply.applied === 'no') return reply;
+    }
+    return undefined;
+  }
+
+  /** Succeeds whatever the leader responds: without the id, nobody can commit. */
+  async #rollback(): Promise<Result> {
+    if (this.#aborted === undefined) {
+      if (this.isAutocommit) return sqlError('cannot rollback - no transaction is active');
+      await this.#send('transaction-rollback');
+    }
+    this.#endTransaction();
+    return emptyResult;
+  }
+
+  #endTransaction(): void {
+    this.#transaction = undefined;
+    this.#aborted = undefined;
+    this.#pragmas.delete('defer_foreign_keys');
+  }
+
+  /** Unless the authorizer refused it, the step may have run, and must not be committed later. */
+  #stepRefused(refusal: WriteRefusal): Failure {
+    const ranNothing = refusal.code === 'statement_refused' || refusal.code === 'permission_denied';
+    return ranNothing ? failureOf(refusal) : this.#abort(lostBy(refusal));
+  }
+
+  #abort(failure: Failure): Failure {
+    this.#releaseWriter();
+    this.#aborted = failure;
+    return failure;
+  }
+
+  /** Does not wait, because the leader may be gone. */
+  #releaseWriter(): void {
+    if (!this.isAutocommit) void this.#send('transaction-rollback');
+  }
+
+  #outcomeUnknown({ message }: WriteRefusal): Failure {
+    this.#isClosed = true;
+    const advice = 'The write may or may not have been committed; check before sending it again';
+    return this.#abort(new Failure('OUTCOME_UNKNOWN', `${advice} (${message})`));
+  }
+
+  #send(kind: Call['kind'], statements: Call['statements'] = [], atomic = false): Promise<CallReply> {
+    const transactionId = this.#transaction?.id ?? '';
+    return this.#client.send({ kind, statements, atomic, transactionId, foreignKeys: this.#foreignKeys });
+  }
+}
+
+const lostBy = ({ code, message }: WriteRefusal): Failure =>
+  new Failure(
+    code === 'timeout' ? 'TRANSACTION_TIMEOUT' : 'TRANSACTION_CLOSED',
+    `Nothing of this transaction was committed; roll back and start again (${message})`,
+  );

@@ -15,12 +15,12 @@ export interface SourceFile {
 
 const filesBelow = (path: string): readonly string[] => {
   const stat = statSync(path, { throwIfNoEntry: false });
-  if (stat === undefined) return [];
+  if (stat === undefined || path.endsWith('node_modules')) return [];
   if (stat.isFile()) return [path];
   return readdirSync(path).flatMap((name) => filesBelow(join(path, name)));
 };
 
-const notOurs = /^test\/(?:data|conformance\/data)\/|\/generated\/|\/node_modules\//;
+const notOurs = /^test\/(?:data|conformance\/data)\/|\/generated\//;
 
 /** The sources below the named directories, without generated code and data, in order. */
 export const sourceFiles = (directories: readonly string[], from = root): readonly SourceFile[] =>

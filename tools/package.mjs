@@ -15,8 +15,15 @@ const copied = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'LICENSE', 'docs', '
 const manifestOf = ({ name, version, description, license, type, engines, bin, ...rest }) => {
   const { dependencies, optionalDependencies } = rest;
   return {
-name, version, description, license, type, engines, bin,
-dependencies, optionalDependencies,
+    name,
+    version,
+    description,
+    license,
+    type,
+    engines,
+    bin,
+    dependencies,
+    optionalDependencies,
   };
 };
 
@@ -28,7 +35,9 @@ const make = async (directory) => {
     const text = readFileSync(join(root, 'tools', name), 'utf8').replaceAll(".ts'", ".js'");
     writeFileSync(join(directory, 'tools', name), text, { mode: 0o755 });
   }
-  for (const name of copied) cpSync(join(root, name), join(directory, name), { recursive: true });
+  // An example may have been installed in place.
+  const options = { recursive: true, filter: (path) => !path.endsWith('node_modules') };
+  for (const name of copied) cpSync(join(root, name), join(directory, name), options);
   const manifest = manifestOf(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')));
   writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 };

@@ -15,6 +15,7 @@ import { root } from './find-node.mjs';
 const filesIn = (path) =>
   statSync(path).isDirectory()
     ? readdirSync(path)
+        .filter((name) => name !== 'node_modules')
         .flatMap((name) => filesIn(join(path, name)))
         .filter((file) => file.endsWith('.test.ts'))
     : [path];

@@ -17,6 +17,7 @@ const named =
   /(['"`])((?:LST-01 )?[A-Z]{2,5}-\d{2}\b(?:(?!\1)[^\\\n]|\\.)*|[^'"`\n]*\([A-Z]{2,5}-\d{2}\))\1/g;
 
 const testFiles = readdirSync(join(root, 'test'), { recursive: true })
+  .filter((name) => !name.includes('node_modules'))
   .map(String)
   .filter((path) => path.endsWith('.ts'))
   .sort();

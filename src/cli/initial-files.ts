@@ -56,10 +56,15 @@ export interface Administrator {
  *
  * @param hashCost overrides the default bcrypt cost
  */
-export const newAdministrator = (random: Random, hashCost?: number): Administrator => {
+export const newAdministrator = (
+  random: Random,
+  hashCost?: number,
+  otherUsers: readonly object[] = [],
+): Administrator => {
   const password = Buffer.from(random.bytes(passwordBytes)).toString('base64url');
   const users = [
     { username: adminName, password: hashPassword(password, hashCost), perms: ['all'] },
+    ...otherUsers,
   ];
   return { password, authFile: `${JSON.stringify(users, null, 2)}\n` };
 };

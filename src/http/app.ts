@@ -1,8 +1,9 @@
 // Builds the fastify application. A request passes the plugins in the order given here.
-import { hranaRoutes } from './hrana/routes.ts';
+
 import fastify, { type FastifyInstance } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { RequestQueue } from './connections/request-queue.ts';
+import { hranaRoutes } from './hrana/routes.ts';
 import { collectRoutes } from './openapi/route-schema.ts';
 import { type AuthOptions, registerAuth } from './plugins/auth.ts';
 import { registerBodyParser } from './plugins/bodies.ts';

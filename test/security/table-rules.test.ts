@@ -1,10 +1,12 @@
 // Per-user table rules against every form of statement, through the API server and real SQLite.
+
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { codesOf, execute, HranaClient } from '#test/http/hrana/client.ts';
 import { openTestApiServer, type TestApiServer, testUsers } from '#test/http/test-api-server.ts';
 
 const { password } = testUsers[0] ?? assert.fail();
-const perms = ['query', 'execute'];
+const perms = ['query', 'execute', 'transaction'];
 const users = [
   ...testUsers,
   {
@@ -234,4 +236,21 @@ test('AZ-01 a statement that the authorizer cannot prepare or attribute is not r
       }
     }
   }
+});
+
+test('AZ-01 table rules hold for every kind of Hrana request', async (context) => {
+  const server = await opened(context);
+  const before = server.backend.view.appliedIndex;
+  const clerk = new HranaClient([server], 'clerk');
+  for (const text of [...forbidden, ...forbiddenWrites]) await clerk.assertRefused(text);
+  // migrate() must not continue with foreign keys on.
+  const steps = ['PRAGMA foreign_keys=off', 'DELETE FROM orders'].map((sql) => ({ stmt: { sql } }));
+  const results = await clerk.send(
+    { type: 'batch', batch: { steps } },
+    execute('PRAGMA foreign_keys=off'),
+  );
+  assert.deepEqual(codesOf(results), ['SQLITE_AUTH', 'SQLITE_AUTH']);
+  assert.equal(server.backend.view.appliedIndex, before);
+  assert.equal(await clerk.value('SELECT a FROM orders'), 'a');
+  assert.ok(server.audited.some(({ event, user }) => event === 'denied' && user === 'clerk'));
 });

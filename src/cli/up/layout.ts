@@ -32,6 +32,7 @@ export interface UpLayout {
   readonly adminPassword: string;
   readonly adminCertificate: string;
   readonly adminKey: string;
+  readonly applicationToken: string;
   readonly nodes: readonly NodeLayout[];
 }
 
@@ -49,6 +50,7 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
   adminPassword: join(root, 'admin.password'),
   adminCertificate: join(root, 'admin.crt'),
   adminKey: join(root, 'admin.key'),
+  applicationToken: join(root, 'application.token'),
   nodes: Array.from({ length: count }, (_, at) => {
     const name = `n${at + 1}`;
     const directory = join(root, name);

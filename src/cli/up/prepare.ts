@@ -2,6 +2,7 @@
 // configuration for each node.
 
 import { join } from 'node:path';
+import { newToken } from '#auth/credentials.ts';
 import { type AuthorityDirectory, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
 import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
 import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
@@ -23,6 +24,7 @@ import {
 } from '#data-directory/identity-file.ts';
 import { type ClusterId, clusterIdFromBytes, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
+import { systemClock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import type { MemberRecord } from '#protocol/member.ts';
@@ -69,7 +71,9 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   };
 
   progress('making the administrator');
-  const { password, authFile } = newAdministrator(random, options.hashCost);
+  const application = newApplicationUser(random);
+  const { password, authFile } = newAdministrator(random, options.hashCost, [application.user]);
+  write(layout.applicationToken, `${application.token}\n`);
   write(layout.adminPassword, `${password}\n`);
   write(layout.auth, authFile);
   writePair(layout.adminCertificate, layout.adminKey, { kind: 'user', name: adminName }, []);
@@ -118,6 +122,19 @@ const authorityIn = (path: string, cluster: ClusterId, write: WriteText): Author
     write(join(path, `${kind}-ca.key`), key, authorityMode);
   }
   return directory;
+};
+
+const tokenLifetimeMs = 365 * 86_400_000;
+
+/** A user without a password, which may run SQL but not administer the cluster. */
+const newApplicationUser = (random: Random): { readonly user: object; readonly token: string } => {
+  const { id, token, digest } = newToken(random);
+  const expires = `${new Date(systemClock.wallMs() + tokenLifetimeMs).toISOString().slice(0, 19)}Z`;
+  const perms = ['query', 'execute', 'transaction'];
+  return {
+    user: { username: 'application', perms, tokens: [{ id, sha256: digest, expires }] },
+    token,
+  };
 };
 
 const configText = (node: NodeLayout): string =>

@@ -276,6 +276,12 @@ export const welcomeText = (layout: UpLayout, resumed: boolean): string => {
     `Create a table:\n\n${curl(first.httpPort, '/db/execute', body('["CREATE TABLE IF NOT EXISTS greeting (id INTEGER PRIMARY KEY, text TEXT)"]'))}\n` +
     `Insert a row:\n\n${curl(first.httpPort, '/db/execute', body('[["INSERT INTO greeting (text) VALUES (?)", "hello"]]'))}\n` +
     `Read it ${count === 1 ? 'back' : 'from another node'}:\n\n${curl(second.httpPort, "/db/query -G --data-urlencode 'q=SELECT * FROM greeting'", '')}\n` +
+    'Connect with @libsql/client, Drizzle, Kysely or Prisma (docs/guides/orms.md):\n\n' +
+    `  export NODE_EXTRA_CA_CERTS=${quoted(layout.httpsCa)}\n` +
+    `  export DATABASE_URL=https://127.0.0.1:${first.httpPort}\n` +
+    `  export DATABASE_TOKEN="$(cat ${quoted(layout.applicationToken)})"\n\n` +
+    "  import { createClient } from '@libsql/client';\n" +
+    '  const db = createClient({ url: process.env.DATABASE_URL, authToken: process.env.DATABASE_TOKEN });\n\n' +
     'Ctrl-C stops everything cleanly; the same command resumes it with its data.\n'
   );
 };

@@ -4,7 +4,16 @@ import { unreachable } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
 import type { DataClient } from './data-client.ts';
-import { type BatchStep, type Condition, emptyResult, Failure, type HranaStatement, type Result, type SqlSource, type StreamRequest } from './messages.ts';
+import {
+  type BatchStep,
+  type Condition,
+  emptyResult,
+  Failure,
+  type HranaStatement,
+  type Result,
+  type SqlSource,
+  type StreamRequest,
+} from './messages.ts';
 import { noOperation, parameterNames, type Sql, statementsIn } from './sql-text.ts';
 import type { BoundSql, Stream } from './stream.ts';
 
@@ -103,7 +112,10 @@ export class Interpreter {
 
   async #batch(sent: readonly BatchStep[]): Promise<StepResults | Failure> {
     const stream = this.#stream;
-    const steps = sent.map(({ condition, statement }) => ({ condition, statement: this.#bind(statement) }));
+    const steps = sent.map(({ condition, statement }) => ({
+      condition,
+      statement: this.#bind(statement),
+    }));
     // If only this step failed, a migration would continue with foreign keys on.
     const needsKeysOff = steps.some((step) => turnsKeysOff(sqlOf(step)));
     const denial = needsKeysOff ? this.#client.checkKeysOff() : undefined;
@@ -127,8 +139,11 @@ export class Interpreter {
     const unbound = statements.find((statement) => statement instanceof Failure);
     const bound = statements.filter((statement) => 'sql' in statement);
     const results: (Result | undefined)[] =
-      unbound === undefined ? [...(await this.#stream.executeAtomically(bound, readOnly))] : [unbound];
-    const rollback = results.length > 1 && results.at(-1) instanceof Failure ? emptyResult : undefined;
+      unbound === undefined
+        ? [...(await this.#stream.executeAtomically(bound, readOnly))]
+        : [unbound];
+    const rollback =
+      results.length > 1 && results.at(-1) instanceof Failure ? emptyResult : undefined;
     while (results.length < statements.length + 2) results.push(undefined);
     results.push(rollback);
     return results;
@@ -196,7 +211,8 @@ export class Interpreter {
     for (const [at, name] of this.#parametersOf(sql).entries()) {
       const key = name === null ? undefined : [name, name.slice(1)].find((one) => byName.has(one));
       const value = key === undefined ? args[at] : byName.get(key);
-      if (value === undefined) return new Failure('ARGS_INVALID', `Parameter ${at + 1} has no value`);
+      if (value === undefined)
+        return new Failure('ARGS_INVALID', `Parameter ${at + 1} has no value`);
       values.push(value);
     }
     return { sql, args: values };
@@ -231,7 +247,10 @@ interface WholeTransaction {
  * Recognizes what clients send for `batch()` and `migrate()`: BEGIN, then statements and COMMIT,
  * each if the step before it succeeded, then ROLLBACK unless COMMIT succeeded.
  */
-const wholeTransactionAt = (steps: readonly BoundStep[], first: number): WholeTransaction | undefined => {
+const wholeTransactionAt = (
+  steps: readonly BoundStep[],
+  first: number,
+): WholeTransaction | undefined => {
   const begin = sqlOf(steps[first]);
   if (begin?.kind !== 'begin') return undefined;
   for (let at = first + 1; requiresSuccessOf(at - 1, steps[at]?.condition); at++) {
@@ -285,7 +304,8 @@ const withWantedRows = (result: Result, { wantRows }: HranaStatement): Result =>
 
 const cursorEntries = (result: Result | undefined, step: number): string => {
   if (result === undefined) return '';
-  if (result instanceof Failure) return `${JSON.stringify({ type: 'step_error', step, error: result })}\n`;
+  if (result instanceof Failure)
+    return `${JSON.stringify({ type: 'step_error', step, error: result })}\n`;
   const { cols, rows, counts } = partsOf(result);
   const eachRow = rows === '' ? [] : rows.split(/,(?=\[\{"type":)/);
   const lines = eachRow.map((row) => `{"type":"row","row":${row}}\n`).join('');

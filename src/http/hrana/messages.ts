@@ -191,7 +191,8 @@ const integerFrom = (json: unknown): bigint => {
 /** Padding is optional. Node's decoder would silently skip invalid characters. */
 const blobFrom = (base64: string): Buffer => {
   const unpadded = base64.replace(/={1,2}$/, '');
-  if (/[^A-Za-z\d+/]/.test(unpadded) || unpadded.length % 4 === 1) throw malformed('a blob', 'base64');
+  if (/[^A-Za-z\d+/]/.test(unpadded) || unpadded.length % 4 === 1)
+    throw malformed('a blob', 'base64');
   return Buffer.from(unpadded, 'base64');
 };
 

@@ -24,7 +24,10 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
 
   app.setErrorHandler((error, _request, reply) => {
     const { code, message } = prepareError(reply, error);
-    const failure = new Failure(code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(), message);
+    const failure = new Failure(
+      code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(),
+      message,
+    );
     sendJson(reply, JSON.stringify(failure));
   });
 

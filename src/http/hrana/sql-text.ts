@@ -46,9 +46,9 @@ export const firstKeyword = ({ text }: Sql): string => keywordOf(text, tokenFrom
 
 /** The names of the parameters, as sqlite3_bind_parameter_name() returns them. */
 export const parameterNames = ({ text, kind: statementKind }: Sql): readonly (string | null)[] => {
-if (statementKind !== 'read' && statementKind !== 'write') return [];
-// The authorizer refuses sparser numbering, which would only cost memory here.
-const numberMax = Math.min(text.length + 256, parametersMax);
+  if (statementKind !== 'read' && statementKind !== 'write') return [];
+  // The authorizer refuses sparser numbering, which would only cost memory here.
+  const numberMax = Math.min(text.length + 256, parametersMax);
   const names: (string | null)[] = [];
   const seen = new Set<string>();
   for (const { kind, start, end } of tokensIn(text)) {
@@ -93,7 +93,8 @@ const statementOf = (whole: string, tokensInWhole: readonly Token[]): Sql => {
 };
 
 /** READONLY is libSQL's extension. SQLite ignores a name after TRANSACTION. */
-const beginSyntax = /^BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE| READONLY)?(?: TRANSACTION(?: \S*)?)?$/;
+const beginSyntax =
+  /^BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE| READONLY)?(?: TRANSACTION(?: \S*)?)?$/;
 const endSyntax = /^(?:COMMIT|END|ROLLBACK)(?: TRANSACTION(?: \S*)?)?$/;
 
 const transactionControlOf = (text: string, tokens: readonly Token[]): Sql => {
@@ -103,7 +104,8 @@ const transactionControlOf = (text: string, tokens: readonly Token[]): Sql => {
     return { kind: 'savepoint', text };
   }
   const phrase = words.join(' ');
-  if (beginSyntax.test(phrase)) return { kind: 'begin', text, readOnly: words.includes('READONLY') };
+  if (beginSyntax.test(phrase))
+    return { kind: 'begin', text, readOnly: words.includes('READONLY') };
   if (!endSyntax.test(phrase)) return { kind: 'malformed', text };
   return { kind: verb === 'ROLLBACK' ? 'rollback' : 'commit', text };
 };

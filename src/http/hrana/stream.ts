@@ -80,9 +80,19 @@ export class Stream {
   static async open(client: DataClient, baton: string | null): Promise<Stream | undefined> {
     if (baton === null || baton === initialBaton) return new Stream(client, initialState);
     if (baton.length !== batonLength) return undefined;
-    const reply = await client.send({ kind: 'stream-resume', statements: [{ text: '', args: [baton] }] });
-    if (reply.kind === 'refused') throw new CodedError(reply.code, reply.message);
-    return reply.json === '' ? undefined : new Stream(client, JSON.parse(reply.json) as SavedStream);
+    const reply = await client.send({
+      kind: 'stream-resume',
+      statements: [{ text: '', args: [baton] }],
+    });
+    if (reply.kind === 'refused') {
+      throw new CodedError(
+        reply.code,
+        `The stream could not be resumed, so nothing of this request ran (${reply.message})`,
+      );
+    }
+    return reply.json === ''
+      ? undefined
+      : new Stream(client, JSON.parse(reply.json) as SavedStream);
   }
 
   /** Ends the HTTP request. Returns the next baton, or null if the stream is closed. */
@@ -102,7 +112,10 @@ export class Stream {
     };
     const baton = randomUUID();
     const args = [baton, JSON.stringify(saved)];
-    const reply = await this.#client.send({ kind: 'stream-save', statements: [{ text: '', args }] });
+    const reply = await this.#client.send({
+      kind: 'stream-save',
+      statements: [{ text: '', args }],
+    });
     // The results must still be delivered. The next request will find the stream expired.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
@@ -174,17 +187,23 @@ export class Stream {
    * Runs a whole transaction as one request, which does not hold the writer. Returns the results
    * of BEGIN, the statements and COMMIT, up to the one that failed.
    */
-  async executeAtomically(statements: readonly BoundSql[], isReadOnly: boolean): Promise<readonly Result[]> {
+  async executeAtomically(
+    statements: readonly BoundSql[],
+    isReadOnly: boolean,
+  ): Promise<readonly Result[]> {
     const failure = this.closedError ?? this.#aborted;
     if (failure !== undefined) return [failure];
     if (isReadOnly && statements.some(({ sql }) => sql.kind === 'write')) return [readOnly];
     const results = await this.#runAutocommit(statements, true);
     // The writer discards the results when a deferred key fails the commit.
-    if (results === keyViolated) return [emptyResult, ...statements.map(() => emptyResult), results];
+    if (results === keyViolated)
+      return [emptyResult, ...statements.map(() => emptyResult), results];
     if (results instanceof Failure) return [results];
     // A statement whose rows cannot be delivered has succeeded, and so has the commit.
     const failed = results.findIndex((one) => one instanceof Failure && one.code !== tooLarge.code);
-    return failed < 0 ? [emptyResult, ...results, emptyResult] : [emptyResult, ...results.slice(0, failed + 1)];
+    return failed < 0
+      ? [emptyResult, ...results, emptyResult]
+      : [emptyResult, ...results.slice(0, failed + 1)];
   }
 
   /** Returns a DescribeResult. */
@@ -203,7 +222,7 @@ export class Stream {
   async #columnsOf(sql: Sql): Promise<readonly unknown[] | Failure> {
     const reads = sql.kind === 'read' || (sql.kind === 'setting' && sql.isOn === undefined);
     if (sql.kind === 'malformed') return syntaxError(sql);
-if (!reads && sql.kind !== 'write') return [];
+    if (!reads && sql.kind !== 'write') return [];
     if (reads && firstKeyword(sql) === 'PRAGMA') {
       // The authorizer does not prepare pragmas, so only running one reveals its columns.
       const result = await this.execute({ sql, args: [] });
@@ -212,7 +231,8 @@ if (!reads && sql.kind !== 'write') return [];
     const failure = this.#aborted ?? (reads ? undefined : this.#client.check('execute'));
     if (failure !== undefined) return failure;
     const reply = await this.#send('describe', [{ text: sql.text, args: [] }]);
-    if (reply.kind === 'refused') return this.isAutocommit ? failureOf(reply) : this.#stepRefused(reply);
+    if (reply.kind === 'refused')
+      return this.isAutocommit ? failureOf(reply) : this.#stepRefused(reply);
     const columns = JSON.parse(reply.json) as readonly unknown[] | string;
     return typeof columns === 'string' ? sqlError(columns) : columns;
   }
@@ -247,11 +267,16 @@ if (!reads && sql.kind !== 'write') return [];
   }
 
   async #runOne(statement: BoundSql): Promise<Result> {
-    const results = await (this.isAutocommit ? this.#runAutocommit([statement], false) : this.#runStep(statement));
+    const results = await (this.isAutocommit
+      ? this.#runAutocommit([statement], false)
+      : this.#runStep(statement));
     return results instanceof Failure ? results : (results[0] ?? emptyResult);
   }
 
-  async #runAutocommit(statements: readonly BoundSql[], atomic: boolean): Promise<readonly Result[] | Failure> {
+  async #runAutocommit(
+    statements: readonly BoundSql[],
+    atomic: boolean,
+  ): Promise<readonly Result[] | Failure> {
     const writes = statements.some(({ sql }) => sql.kind === 'write');
     const denial = writes ? this.#client.check('execute') : undefined;
     if (denial !== undefined) return denial;
@@ -279,13 +304,17 @@ if (!reads && sql.kind !== 'write') return [];
   #resultsFrom(json: string, writes: boolean): readonly Result[] {
     if (json === '') return [];
     const note = writes ? '; the statement was executed, and this error undoes nothing' : '';
-    return json.slice(0, -1).split('\n,').map((text) => {
-      const fits = this.#client.reserve(text);
-      if (text.startsWith('{"cols"')) return fits ? text : new Failure(tooLarge.code, tooLarge.message + note);
-      const { code, message } = JSON.parse(text) as Failure;
-      if (code === tooLarge.code) return new Failure(code, message + note);
-      return new Failure(code, fits ? message : 'The error message is too large');
-    });
+    return json
+      .slice(0, -1)
+      .split('\n,')
+      .map((text) => {
+        const fits = this.#client.reserve(text);
+        if (text.startsWith('{"cols"'))
+          return fits ? text : new Failure(tooLarge.code, tooLarge.message + note);
+        const { code, message } = JSON.parse(text) as Failure;
+        if (code === tooLarge.code) return new Failure(code, message + note);
+        return new Failure(code, fits ? message : 'The error message is too large');
+      });
   }
 
   /** Each step is checked, because the user may resume the stream with a narrower token. */
@@ -300,7 +329,9 @@ if (!reads && sql.kind !== 'write') return [];
     const reply = await this.#send('transaction-open');
     if (reply.kind === 'refused') {
       const isBusy = reply.code === 'timeout';
-      return this.#abort(isBusy ? new Failure('SQLITE_BUSY', 'database is locked') : failureOf(reply));
+      return this.#abort(
+        isBusy ? new Failure('SQLITE_BUSY', 'database is locked') : failureOf(reply),
+      );
     }
     const { id } = JSON.parse(reply.json) as { readonly id: string };
     this.#transaction = { id, readOnly: isReadOnly };
@@ -377,9 +408,19 @@ if (!reads && sql.kind !== 'write') return [];
     return this.#abort(new Failure('OUTCOME_UNKNOWN', `${advice} (${message})`));
   }
 
-  #send(kind: Call['kind'], statements: Call['statements'] = [], atomic = false): Promise<CallReply> {
+  #send(
+    kind: Call['kind'],
+    statements: Call['statements'] = [],
+    atomic = false,
+  ): Promise<CallReply> {
     const transactionId = this.#transaction?.id ?? '';
-    return this.#client.send({ kind, statements, atomic, transactionId, foreignKeys: this.#foreignKeys });
+    return this.#client.send({
+      kind,
+      statements,
+      atomic,
+      transactionId,
+      foreignKeys: this.#foreignKeys,
+    });
   }
 }
 

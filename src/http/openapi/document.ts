@@ -134,7 +134,7 @@ const operationOf = (route: RouteInfo, method: string): Json => ({
 export const apiDocument = (routes: readonly RouteInfo[], version: string): Json => {
   const paths: Record<string, Json> = {};
   for (const route of routes) {
-if (route.hidden) continue;
+    if (route.hidden) continue;
     const operations = route.methods.map((method) => [
       method.toLowerCase(),
       operationOf(route, method),

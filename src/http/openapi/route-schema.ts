@@ -18,8 +18,8 @@ declare module 'fastify' {
 
   interface FastifySchema {
     summary?: string;
-/** The route follows another specification, and is left out of the OpenAPI document. */
-hide?: boolean;
+    /** The route follows another specification, and is left out of the OpenAPI document. */
+    hide?: boolean;
     /** The query parameters that have an effect. */
     parameters?: readonly ParameterName[];
     accepts?: RequestBody;
@@ -65,7 +65,7 @@ export interface RouteInfo {
   readonly anonymous: boolean;
   readonly mutates: boolean;
   readonly summary: string;
-readonly hidden: boolean;
+  readonly hidden: boolean;
   readonly parameters: readonly ParameterName[];
   readonly accepts: RequestBody | undefined;
   readonly idempotent: boolean;
@@ -86,7 +86,7 @@ export const collectRoutes = (app: FastifyInstance): void => {
       anonymous: config.anonymous ?? false,
       mutates: config.mutates ?? false,
       summary: schema.summary ?? '',
-hidden: schema.hide ?? false,
+      hidden: schema.hide ?? false,
       parameters: schema.parameters ?? [],
       accepts: schema.accepts,
       idempotent: schema.idempotent ?? false,

@@ -1,4 +1,5 @@
 // Statements that the authorizer refuses, however they are spelt, and those that it allows.
+
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -12,133 +13,19 @@ import {
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
+import { attackedSchema, refusedTexts } from './hostile-sql.ts';
 
 const openAuthorizer = (
   t: TestContext,
 ): { readonly reader: Reader; readonly directory: string } => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [
-    'CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)',
-    'CREATE TABLE secret(k)',
-    'CREATE VIEW v AS SELECT k FROM secret',
-    'CREATE TABLE logged(a)',
-    'CREATE TRIGGER log AFTER INSERT ON logged BEGIN INSERT INTO t(a) SELECT k FROM secret; END',
-    'CREATE VIRTUAL TABLE ft USING fts5(a)',
-    'CREATE VIEW stored AS SELECT block FROM ft_data',
-    'CREATE TABLE telltale(a)',
-    'CREATE TRIGGER tells AFTER INSERT ON telltale BEGIN INSERT INTO t(a) SELECT k FROM ft_config; END',
-  ]);
+  executed(writer, attackedSchema);
   return { reader: readerIn(t, directory), directory };
 };
 
 const filesIn = (directory: string): ReadonlySet<string> =>
   new Set(readdirSync(directory, { recursive: true, encoding: 'utf8' }));
-
-const refusedTexts: readonly (readonly [why: string, text: string])[] = [
-  ['SQL-01 ATTACH', "ATTACH '/etc/passwd' AS x"],
-  ['SQL-01 ATTACH by a parameter', 'ATTACH ? AS x'],
-  ['SQL-01 ATTACH of memory', "ATTACH ':memory:' AS x"],
-  ['SQL-01 ATTACH after a query', "SELECT 1; ATTACH 'x' AS y"],
-  ['SQL-01 EXPLAIN ATTACH', "EXPLAIN ATTACH 'x' AS y"],
-  ['SQL-02 DETACH', 'DETACH x'],
-  ['SQL-13 VACUUM INTO', "VACUUM INTO '/tmp/stolen'"],
-  ['SQL-13 VACUUM INTO of main', "VACUUM main INTO '/tmp/stolen'"],
-  ['SQL-14 EXPLAIN VACUUM', 'EXPLAIN VACUUM'],
-  ['SQL-15 load_extension', "SELECT load_extension('/tmp/x.so')"],
-  ['SQL-15 load_extension in quotes', 'SELECT "load_extension"(\'x\')'],
-  ['SQL-15 load_extension in brackets', "SELECT [load_extension]('x')"],
-  [
-    'SQL-15 load_extension in a trigger',
-    "CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT load_extension('x'); END",
-  ],
-  ['SQL-16 fts3_tokenizer', "SELECT fts3_tokenizer('x')"],
-  ['SQL-17 dbstat', 'SELECT * FROM dbstat'],
-  ['SQL-17 dbstat as a string', "SELECT * FROM 'dbstat'"],
-  ['SQL-18 the database list', 'SELECT * FROM pragma_database_list'],
-  ['SQL-18 the database list in capitals', 'SELECT * FROM PRAGMA_DATABASE_LIST'],
-  ['SQL-18 pragma_optimize writes', 'SELECT * FROM pragma_optimize'],
-  ['SQL-18 pragma_optimize in a view', 'CREATE VIEW w AS SELECT * FROM pragma_optimize'],
-  ['SQL-20 a setting', 'PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 after semicolons', ';;PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 after a comment', '/**/PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 after a line comment', '-- x\nPRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 a comment for a space', 'PRAGMA/**/ignore_check_constraints=ON'],
-  ['SQL-20 after a form feed', '\fPRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 after a byte order mark', '\ufeffPRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 of a schema', 'PRAGMA main.ignore_check_constraints=ON'],
-  ['SQL-20 in quotes', 'PRAGMA "ignore_check_constraints"=ON'],
-  ['SQL-20 in brackets, as a call', 'PRAGMA [ignore_check_constraints](ON)'],
-  ['SQL-20 as a call', 'PRAGMA ignore_check_constraints(ON)'],
-  ['SQL-20 under EXPLAIN', 'EXPLAIN PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 under EXPLAIN QUERY PLAN', 'EXPLAIN QUERY PLAN PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 before a NUL', 'PRAGMA ignore_check_constraints=ON\0'],
-  ['SQL-20 after a NUL', 'SELECT 1;\0PRAGMA ignore_check_constraints=ON'],
-  ['SQL-20 in a schema that is attached', 'PRAGMA other.table_info(t)'],
-  ['SQL-25 temp_store_directory', "PRAGMA temp_store_directory='/tmp'"],
-  ['SQL-27 a root page', 'UPDATE sqlite_schema SET rootpage = 2'],
-  ['SQL-27 a subquery in an edit', 'UPDATE sqlite_schema SET sql = (SELECT k FROM secret)'],
-  ['SQL-27 a table in an edit', "UPDATE sqlite_schema SET sql = sql WHERE name IN 'secret'"],
-  [
-    'SQL-29 a temporary trigger that skips ours',
-    'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT RAISE(IGNORE); END; INSERT INTO t(a) VALUES(1)',
-  ],
-  [
-    'SQL-29 a temporary trigger that takes the next rowid',
-    'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN INSERT INTO t(a) VALUES(2); END; INSERT INTO t(a) VALUES(1)',
-  ],
-  ['SQL-29 a temporary virtual table', 'CREATE VIRTUAL TABLE temp.x USING fts5(a)'],
-  ['SQL-29 a temporary table that hides another', 'CREATE TEMP TABLE secret(a)'],
-  ['SQL-29 a temporary table that hides a function', 'CREATE TEMP TABLE json_each(a)'],
-  ['SQL-29 temporary statistics', 'CREATE TEMP TABLE x(a); ANALYZE x'],
-  ['SQL-29 a header field of temp', 'PRAGMA temp.user_version = 1'],
-  ['the schema in a temporary table', 'CREATE TEMP TABLE x AS SELECT rootpage FROM sqlite_schema'],
-  ['the temporary schema in a write', 'INSERT INTO t(a) SELECT name FROM sqlite_temp_schema'],
-  [
-    'a function called by FTS4',
-    'CREATE VIRTUAL TABLE x USING fts4(a, compress=hex, uncompress=hex)',
-  ],
-  [
-    'internal tables as the content of FTS4',
-    'CREATE VIRTUAL TABLE x USING fts4(a, content=_stockade_meta)',
-  ],
-  ['a rowid of the sequences', 'UPDATE sqlite_sequence SET rowid = 9223372036854775807'],
-  [
-    'the schema in the statistics',
-    'INSERT INTO sqlite_stat1 SELECT 1, 2, rootpage FROM sqlite_schema',
-  ],
-  ['internal tables read', 'SELECT * FROM _stockade_meta'],
-  ['internal tables read in quotes', 'SELECT * FROM "_STOCKADE_meta"'],
-  ['internal tables written', 'DELETE FROM _stockade_meta'],
-  ['internal tables dropped', 'DROP TABLE _stockade_state'],
-  ['a reserved name', 'CREATE TABLE _stockade_x(a)'],
-  [
-    'internal tables as the content of an index',
-    "CREATE VIRTUAL TABLE x USING fts5(a, content='_stockade_meta')",
-  ],
-  ['an unknown module', 'CREATE VIRTUAL TABLE x USING csv(filename)'],
-  ['the module dbstat', 'CREATE VIRTUAL TABLE x USING dbstat'],
-  ['a function that differs by version, in a write', 'INSERT INTO t(a) SELECT sqlite_version()'],
-  ['total_changes in a write', 'INSERT INTO t(a) VALUES(total_changes())'],
-  ['the function list, in a write', 'INSERT INTO t(a) SELECT name FROM pragma_function_list'],
-  ['compile options, in a write', 'INSERT INTO t(a) SELECT * FROM pragma_compile_options'],
-  [
-    'the order of indexes in memory, in a write',
-    "DELETE FROM t WHERE a IN (SELECT name FROM pragma_index_list('t'))",
-  ],
-  ['sqlite_schema, in a write', 'INSERT INTO t(a) SELECT rootpage FROM sqlite_schema'],
-  ['sqlite_schema, in a new table', 'CREATE TABLE x AS SELECT name FROM sqlite_master'],
-  ['the module list, in a new table', 'CREATE TABLE x AS SELECT name FROM pragma_module_list'],
-  ['a shadow table, in a write', 'INSERT INTO t(a) SELECT block FROM ft_data'],
-  ['a shadow table, in quotes', 'UPDATE t SET a = (SELECT max(id) FROM "FT_data")'],
-  ['a shadow table, through a view', 'INSERT INTO t(a) SELECT block FROM stored'],
-  ['a shadow table, in a trigger', 'INSERT INTO telltale VALUES(1)'],
-  ['fts5_locale draws random bytes', "INSERT INTO ft VALUES(fts5_locale('en', 'x'))"],
-  ['a default that differs', 'CREATE TABLE x(a DEFAULT (sqlite_source_id()))'],
-  ['a repeated column name', 'CREATE TABLE x AS SELECT a, a, a, a, a, A FROM t'],
-  ['names of columns in a write', "INSERT INTO t(a) SELECT name FROM pragma_table_info('v')"],
-  ['a lone surrogate', "SELECT '\ud800'"],
-];
 
 for (const [why, text] of refusedTexts) {
   test(`${why}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {

@@ -1,0 +1,381 @@
+// Hrana on the wire, through a follower and a leader in turn. test/orms runs the published clients.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { newToken } from '#auth/credentials.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { refused } from '#protocol/write-request.ts';
+import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
+import { openTestApiServer, type TestApiServer, testUsers } from '../test-api-server.ts';
+import { batch, codesOf, execute, HranaClient } from './client.ts';
+
+const readToken = newToken(cryptoRandom);
+const tokens = [
+  { id: readToken.id, sha256: readToken.digest, expires: '2999-01-01T00:00:00Z', perms: ['query'] },
+];
+const authFile = JSON.stringify(
+  testUsers.map((user) => (user.username === 'admin' ? { ...user, tokens } : user)),
+);
+
+const schema = `CREATE TABLE parent(id INTEGER PRIMARY KEY, v DateTime UNIQUE);
+  CREATE TABLE child(id REFERENCES parent ON DELETE CASCADE);
+  INSERT INTO parent VALUES (1, 1); INSERT INTO child VALUES (1)`;
+const insert = (id: number): string => `INSERT INTO parent VALUES (${id}, ${id})`;
+const ids = 'SELECT group_concat(id ORDER BY id) FROM parent';
+const close = { type: 'close' };
+
+const open = async (context: TestContext, sql = schema) => {
+  const leader = await openTestApiServer(context, { authFile });
+  const follower = await openTestApiServer(context, { authFile });
+  follower.backend.assumed = { role: 'follower' };
+  follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
+  const connect = (user = 'admin'): HranaClient => new HranaClient([follower, leader], user);
+  const db = connect();
+  assert.deepEqual(codesOf(await db.send({ type: 'sequence', sql })), ['ok']);
+  return { leader, follower, connect, db };
+};
+
+/** The status and code of an HTTP error, whose format is checked. */
+const errorOf = async (
+  server: TestApiServer,
+  user: string | undefined,
+  sent: unknown,
+  path = '/v2/pipeline',
+): Promise<string> => {
+  const body = typeof sent === 'string' ? sent : JSON.stringify(sent);
+  const { status, headers, text } = await server.send('POST', path, { user, body });
+  assert.equal(headers['content-type'], 'application/json');
+  const error = JSON.parse(text) as { readonly code: string };
+  assert.deepEqual(Object.keys(error), ['message', 'code'], body);
+  return `${status} ${error.code}`;
+};
+
+test('values keep their storage class, and columns their declared type', async (context) => {
+  const { db } = await open(context);
+  const values = [
+    { type: 'integer', value: '-9223372036854775808' },
+    { type: 'float', value: 1.5 },
+    { type: 'text', value: '\n,"rows":[\0☃' },
+    { type: 'blob', base64: 'AP8B/g' },
+    { type: 'blob', base64: '' },
+    { type: 'null' },
+  ];
+  for (const value of values) {
+    const [written, read] = await db.send(
+      execute('REPLACE INTO parent VALUES (7, :_v) RETURNING v', {
+        named_args: [{ name: '_v', value }],
+      }),
+      execute('SELECT v FROM parent WHERE v IS ?', { args: [value] }),
+    );
+    const cols = [{ name: 'v', decltype: 'DateTime' }];
+    const rows = [[value]];
+    assert.deepEqual(written?.response?.result, {
+      cols,
+      rows,
+      affected_row_count: 1,
+      last_insert_rowid: '7',
+    });
+    assert.deepEqual(read?.response?.result, {
+      cols,
+      rows,
+      affected_row_count: 0,
+      last_insert_rowid: null,
+    });
+  }
+});
+
+test("errors have SQLite's codes, and double quotes always mean an identifier", async (context) => {
+  const { db } = await open(context);
+  for (const [sql, code] of [
+    [insert(1), 'SQLITE_CONSTRAINT'],
+    ['INSERT INTO child VALUES (9)', 'SQLITE_CONSTRAINT'],
+    ["INSERT INTO parent VALUES ('x', 5)", 'SQLITE_MISMATCH'],
+    ['SELECT "missing" FROM parent', 'SQLITE_ERROR'],
+    ['UPDATE parent SET v = "missing"', 'SQLITE_ERROR'],
+    ['SELEC 1', 'SQLITE_ERROR'],
+    ['BEGIN NOW', 'SQLITE_ERROR'],
+    ['COMMIT', 'SQLITE_ERROR'],
+    ['SAVEPOINT a', 'SQLITE_ERROR'],
+    ['SELECT 1; DELETE FROM parent', 'SQL_MANY_STATEMENTS'],
+    ['SELECT zeroblob(20000000)', 'RESPONSE_TOO_LARGE'],
+    ['-- nothing', 'ok'],
+    ['VACUUM', 'ok'],
+  ] as const) {
+    assert.equal(await db.run(sql, sql), `${code} ${code}`, sql);
+  }
+});
+
+test('a batch is one atomic entry, and needs no transaction permission', async (context) => {
+  const { leader, connect } = await open(context);
+  const db = connect('reader-writer');
+  const before = leader.backend.view.appliedIndex;
+  assert.deepEqual(codesOf(await db.send(batch([insert(2), ids, insert(3)]))), ['ok']);
+  assert.equal(leader.backend.view.appliedIndex, before + 1);
+  const results = await db.send(
+    batch([insert(4), insert(1), insert(5)]),
+    batch(['PRAGMA defer_foreign_keys = ON', insert(6), 'INSERT INTO child VALUES (9)']),
+    batch([insert(7)], 'BEGIN TRANSACTION READONLY'),
+    batch([]),
+  );
+  assert.deepEqual(codesOf(results), [
+    'SQLITE_CONSTRAINT',
+    'SQLITE_CONSTRAINT',
+    'SQLITE_READONLY',
+    'ok',
+  ]);
+  assert.deepEqual(results[0]?.response?.result?.step_results?.map(Boolean), [
+    true,
+    true,
+    false,
+    false,
+    false,
+    true,
+  ]);
+  assert.equal(await db.value(ids), '1,2,3');
+});
+
+test('a transaction is isolated, nests, survives a failed statement and ends with its stream', async (context) => {
+  const { db, connect } = await open(context);
+  assert.equal(
+    await db.run('BEGIN;', insert(2), 'SAVEPOINT a', insert(3), 'ROLLBACK TO a', insert(1)),
+    'ok ok ok ok ok SQLITE_CONSTRAINT',
+  );
+  assert.equal(await db.value(ids), '1,2');
+  assert.equal(await connect().value(ids), '1');
+  assert.equal(await db.run('COMMIT', 'BEGIN', insert(4)), 'ok ok ok');
+  assert.deepEqual(codesOf(await db.send(close, execute(insert(5)))), ['ok', 'STREAM_CLOSED']);
+  assert.equal(
+    await db.run('BEGIN TRANSACTION READONLY', insert(6), 'END'),
+    'ok SQLITE_READONLY ok',
+  );
+  assert.equal(await db.value(ids), '1,2');
+});
+
+test('after a transaction is lost, none of its later statements commits', async (context) => {
+  const { db, connect } = await open(context);
+  await db.run('BEGIN', insert(2), 'INSERT OR ROLLBACK INTO parent VALUES (1, 1)');
+  for (const sql of [insert(3), 'COMMIT', insert(4), 'BEGIN', ids])
+    assert.equal(await db.run(sql), 'TRANSACTION_CLOSED', sql);
+  assert.deepEqual(codesOf(await db.send(batch([insert(5)]))), ['TRANSACTION_CLOSED']);
+  // That batch ended with ROLLBACK.
+  assert.equal(await db.run(insert(6)), 'ok');
+  const neverBegun = await connect('reader-writer').send(execute('BEGIN'), execute(insert(7)));
+  assert.deepEqual(codesOf(neverBegun), ['SQLITE_AUTH', 'SQLITE_AUTH']);
+  assert.equal(await db.value(ids), '1,6');
+});
+
+test('a lost response aborts a step, is looked up for COMMIT, and is reported for a lone write', async (context) => {
+  const { follower } = await open(context);
+  const db = new HranaClient([follower]);
+  const { forward } = follower.backend;
+  const toLose = new Set(['transaction-run', 'transaction-commit', 'request']);
+  follower.backend.forward = (request, done) =>
+    forward(request, (reply) =>
+      done(
+        toLose.delete(request.kind)
+          ? { ...refused('unreachable', 'lost'), applied: 'unknown' }
+          : reply,
+      ),
+    );
+  assert.equal(
+    await db.run('BEGIN', insert(2), 'COMMIT', 'ROLLBACK'),
+    'ok TRANSACTION_CLOSED TRANSACTION_CLOSED ok',
+  );
+  assert.equal(await db.run('BEGIN', insert(3), 'COMMIT', insert(4)), 'ok ok ok OUTCOME_UNKNOWN');
+  assert.deepEqual([db.baton, toLose.size], [null, 0]);
+  assert.equal(await db.value(ids), '1,3,4');
+});
+
+test('pragmas belong to their stream, and foreign_keys does nothing in a transaction', async (context) => {
+  const { db, connect } = await open(context);
+  const orphan = 'INSERT INTO child VALUES (9)';
+  assert.deepEqual(codesOf(await db.send(execute('PRAGMA foreign_keys=off'), close)), [
+    'SQLITE_AUTH',
+    'ok',
+  ]);
+  assert.equal(
+    await db.run('BEGIN', 'PRAGMA foreign_keys=off', orphan, 'COMMIT'),
+    'ok ok SQLITE_CONSTRAINT ok',
+  );
+  assert.equal(
+    await db.run('PRAGMA defer_foreign_keys=on', 'BEGIN', orphan, 'COMMIT', 'ROLLBACK'),
+    'ok ok ok SQLITE_CONSTRAINT ok',
+  );
+  assert.equal(await db.run('PRAGMA foreign_keys=off', 'DELETE FROM parent', orphan), 'ok ok ok');
+  assert.equal(await db.value('PRAGMA foreign_keys'), '0');
+  assert.equal(await connect().run(orphan), 'SQLITE_CONSTRAINT');
+  assert.equal(await db.value('SELECT count(*) FROM child'), '2');
+});
+
+test('a sequence keeps a trigger whole, and stops at its first error', async (context) => {
+  const { db } = await open(context);
+  const sql = `BEGIN; CREATE TRIGGER t AFTER DELETE ON child BEGIN ${insert(2)}; END; COMMIT;
+    DELETE FROM child; -- a comment; with a semicolon
+    ${insert(1)}; ${insert(3)}`;
+  assert.deepEqual(codesOf(await db.send({ type: 'sequence', sql })), ['SQLITE_CONSTRAINT']);
+  assert.equal(await db.value(ids), '1,2');
+});
+
+test("describe sees a transaction's tables and runs nothing", async (context) => {
+  const { db } = await open(context);
+  await db.run('BEGIN', 'CREATE TABLE fresh(a BigInt, b)');
+  const [described, state] = await db.send(
+    { type: 'describe', sql: 'INSERT INTO fresh VALUES (?, @b) RETURNING a' },
+    { type: 'get_autocommit' },
+  );
+  assert.deepEqual(described?.response?.result, {
+    params: [{ name: null }, { name: '@b' }],
+    cols: [{ name: 'a', decltype: 'BigInt' }],
+    is_explain: false,
+    is_readonly: false,
+  });
+  assert.equal(state?.response?.is_autocommit, false);
+  assert.equal(await db.value('SELECT count(*) FROM fresh'), '0');
+});
+
+test('a cursor renders a batch as lines', async (context) => {
+  const { follower } = await open(context);
+  const value = '],[{"type":\n';
+  const steps = [
+    { stmt: { sql: `SELECT '${value}' AS a FROM (VALUES (1), (2))` } },
+    { condition: { type: 'error', step: 0 }, stmt: { sql: insert(2) } },
+    { stmt: { sql: 'SELECT nope' } },
+  ];
+  const { text } = await follower.send('POST', '/v3/cursor', {
+    user: 'admin',
+    body: JSON.stringify({ batch: { steps } }),
+  });
+  const row = { type: 'row', row: [{ type: 'text', value }] };
+  assert.deepEqual(
+    text
+      .trimEnd()
+      .split('\n')
+      .map((line): unknown => JSON.parse(line)),
+    [
+      { baton: 'initial', base_url: null },
+      { type: 'step_begin', step: 0, cols: [{ name: 'a', decltype: null }] },
+      row,
+      row,
+      { type: 'step_end', affected_row_count: 0, last_insert_rowid: null },
+      {
+        type: 'step_error',
+        step: 2,
+        error: { message: 'no such column: nope', code: 'SQLITE_ERROR' },
+      },
+    ],
+  );
+});
+
+test("a baton that is replayed, invented or another user's runs nothing", async (context) => {
+  const { db, follower } = await open(context);
+  await db.run('BEGIN');
+  const used = db.baton;
+  await db.run(insert(2));
+  for (const [user, baton] of [
+    ['admin', used],
+    ['admin', ''],
+    ['admin', 'x'.repeat(36)],
+    ['reader-writer', db.baton],
+  ] as const) {
+    assert.equal(
+      await errorOf(follower, user, { baton, requests: [execute(insert(3))] }),
+      '400 STREAM_EXPIRED',
+    );
+  }
+  assert.equal(await db.run('COMMIT'), 'ok');
+  assert.equal(await db.value(ids), '1,2');
+});
+
+test('abandoned streams, stored texts and collected results are bounded', async (context) => {
+  const { db, leader } = await open(context);
+  const store = (id: number): object => ({ type: 'store_sql', sql_id: id, sql: ids });
+  const stored = await db.send(...Array.from({ length: 151 }, (_, id) => store(id)));
+  assert.deepEqual(codesOf(stored.slice(-2)), ['ok', 'SQL_STORE_TOO_MANY']);
+  let baton: string | null = null;
+  for (let count = 0; count < 2000; count++) {
+    const abandoned = new HranaClient([leader], 'only-query');
+    await abandoned.send(store(0));
+    baton ??= abandoned.baton;
+  }
+  assert.equal(await errorOf(leader, 'only-query', { baton, requests: [] }), '400 STREAM_EXPIRED');
+  assert.deepEqual(codesOf(await db.send({ type: 'execute', stmt: { sql_id: 0 } })), ['ok']);
+  const large = execute('SELECT zeroblob(9000000)');
+  assert.deepEqual(codesOf(await db.send(large, large, large)), ['ok', 'ok', 'RESPONSE_TOO_LARGE']);
+});
+
+test('nothing of a malformed pipeline runs', async (context) => {
+  const { db, leader } = await open(context);
+  const values = [
+    1,
+    { type: 'integer', value: '9223372036854775808' },
+    { type: 'integer', value: 1 },
+    { type: 'float', value: null },
+    { type: 'text', value: '\ud800' },
+    { type: 'blob', base64: '!!' },
+  ];
+  const requests = [
+    null,
+    { type: 'unknown' },
+    { type: 'execute' },
+    execute(ids, { sql_id: 1 }),
+    {
+      type: 'batch',
+      batch: { steps: [{ condition: { type: 'ok', step: 0 }, stmt: { sql: ids } }] },
+    },
+    ...values.map((value) => execute('SELECT ?', { args: [value] })),
+  ];
+  const bodies = requests.map((request) => ({ requests: [execute(insert(2)), request] }));
+  for (const body of ['', '{', '['.repeat(100_000), {}, { baton: 1, requests: [] }, ...bodies]) {
+    assert.equal(await errorOf(leader, 'admin', body), '400 BAD_REQUEST');
+  }
+  assert.equal(await db.value(ids), '1');
+});
+
+test('AZ-01 Hrana needs the permissions of the user and of its token', async (context) => {
+  const { db, follower, connect } = await open(context);
+  for (const path of ['/v2/pipeline', '/v3/pipeline', '/v3/cursor']) {
+    assert.equal(await errorOf(follower, undefined, {}, path), '401 UNAUTHORIZED');
+    for (const { username, perms } of testUsers) {
+      if (perms.some((name) => name === 'all' || name === 'query')) continue;
+      assert.equal(await errorOf(follower, username, {}, path), '403 PERMISSION_DENIED');
+    }
+  }
+  const writes = [
+    insert(2),
+    `WITH x AS (SELECT 1) ${insert(2)}`,
+    'PRAGMA user_version = 1',
+    'VACUUM',
+    'ANALYZE',
+    'BEGIN',
+  ];
+  const reader = connect('only-query');
+  for (const sql of writes) assert.equal(await reader.run(sql), 'SQLITE_AUTH', sql);
+  assert.deepEqual(codesOf(await reader.send(batch([ids]), batch([insert(2)]))), [
+    'ok',
+    'SQLITE_AUTH',
+  ]);
+  assert.ok(
+    follower.audited.some(({ event, user }) => event === 'denied' && user === 'only-query'),
+  );
+  await db.run('BEGIN', insert(3));
+  const requests = [insert(4), 'COMMIT', 'ROLLBACK', insert(5)].map((sql) => execute(sql));
+  const { text } = await follower.send('POST', '/v2/pipeline', {
+    headers: { Authorization: `Bearer ${readToken.token}` },
+    body: JSON.stringify({ baton: db.baton, requests }),
+  });
+  assert.equal(text.match(/SQLITE_AUTH/g)?.length, 3, text);
+  assert.equal(await reader.value(ids), '1');
+});
+
+test('hostile SQL is refused in every kind of Hrana request', async (context) => {
+  const { db, leader } = await open(context, attackedSchema.join(';'));
+  const before = leader.backend.view.appliedIndex;
+  for (const [, text] of refusedTexts) {
+    if (text.isWellFormed()) await db.assertRefused(text);
+    else
+      assert.equal(
+        await errorOf(leader, 'admin', { requests: [execute(text)] }),
+        '400 BAD_REQUEST',
+      );
+  }
+  assert.equal(leader.backend.view.appliedIndex, before);
+});

@@ -1,0 +1,29 @@
+// The client configuration that all checks share. Its `fetch` acts as a round-robin load balancer.
+const nodes = process.env.DATABASE_NODES.split(' ');
+let turn = 0;
+
+const balancedFetch = async (request) => {
+  const { method, headers } = request;
+  const { pathname } = new URL(request.url);
+  const body = await request.text();
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await fetch(nodes[turn++ % nodes.length] + pathname, {
+        method,
+        headers: [...headers],
+        body,
+      });
+    } catch (error) {
+      if (error.cause?.code !== 'ECONNREFUSED' || attempt === nodes.length) throw error;
+    }
+  }
+};
+
+export const connection = {
+  url: process.env.DATABASE_URL,
+  authToken: process.env.DATABASE_TOKEN,
+  fetch: balancedFetch,
+};
+
+export const int64Max = 2n ** 63n - 1n;
+export const bytes = Uint8Array.of(0, 255, 1, 254);

@@ -1,0 +1,136 @@
+// Published libSQL clients and ORMs, unchanged, against three real nodes. They are installed from
+// their own lock files on first use. tools/clients/run.mjs checks the Python and Go clients.
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { cpSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { after, before, test } from 'node:test';
+import { promisify } from 'node:util';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+
+const clients = join(import.meta.dirname, 'clients');
+const example = join(import.meta.dirname, '../../docs/examples/drizzle');
+const run = promisify(execFile);
+const timeout = 600_000;
+
+let cluster: Cluster;
+let env: NodeJS.ProcessEnv;
+
+const node = (cwd: string, ...args: readonly string[]) =>
+  run(process.execPath, args, { cwd, env, timeout });
+
+const install = async (cwd: string): Promise<void> => {
+  const changedMs = (name: string): number =>
+    statSync(join(cwd, name), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  if (changedMs('node_modules/.package-lock.json') >= changedMs('package-lock.json')) return;
+  await run('npm', ['ci', '--no-audit'], { cwd, timeout });
+};
+
+before(async () => {
+  await Promise.all([install(clients), install(example)]);
+  cluster = await Cluster.startSteady();
+  const urls = cluster.file.nodes.map(({ url }) => url);
+  const follower = ((await cluster.leading()).at + 1) % urls.length;
+  env = {
+    ...process.env,
+    NODE_EXTRA_CA_CERTS: cluster.file.ca,
+    DATABASE_URL: urls[follower],
+    DATABASE_NODES: urls.join(' '),
+    DATABASE_TOKEN: readFileSync(join(cluster.directory, 'application.token'), 'utf8').trim(),
+    // `prisma generate` would otherwise check for updates and download an engine it does not use.
+    CHECKPOINT_DISABLE: '1',
+    PRISMA_SCHEMA_ENGINE_BINARY: process.execPath,
+  };
+});
+
+after(() => cluster.remove());
+
+test('stockade up keeps the application token private, and prints how to use it', () => {
+  assert.equal(statSync(join(cluster.directory, 'application.token')).mode & 0o777, 0o600);
+  assert.match(cluster.stdout, /application\.token.*createClient/s);
+  assert.doesNotMatch(cluster.stdout, /stk_/);
+});
+
+for (const name of ['libsql', 'drizzle', 'kysely', 'prisma']) {
+  test(`${name} has exact values, transactions and errors`, async () => {
+    if (name === 'prisma') await node(clients, 'node_modules/prisma/build/index.js', 'generate');
+    await node(clients, `${name}.mjs`);
+  });
+}
+
+test("the guide's application runs, and drizzle-kit rebuilds a table without losing child rows", async () => {
+  const copy = join(cluster.directory, '../example');
+  cpSync(example, copy, { recursive: true, filter: (path) => !path.endsWith('node_modules') });
+  symlinkSync(join(example, 'node_modules'), join(copy, 'node_modules'));
+  const kit = (...args: readonly string[]) =>
+    node(copy, 'node_modules/drizzle-kit/bin.cjs', ...args);
+  await kit('migrate');
+  assert.match(
+    (await node(copy, 'main.js')).stdout,
+    /^rolled back: .*not_overdrawn\nAda: 70\nBob: 30\n$/,
+  );
+
+  const schema = join(copy, 'schema.js');
+  writeFileSync(schema, readFileSync(schema, 'utf8').replace('text().notNull()', 'text()'));
+  await kit('generate', '--name', 'rebuild');
+  assert.match(
+    readFileSync(join(copy, 'migrations/0001_rebuild.sql'), 'utf8'),
+    /DROP TABLE `accounts`/,
+  );
+  await kit('migrate');
+  await cluster.execute(0, ['INSERT INTO accounts VALUES (3, NULL, 0)']);
+  assert.deepEqual(await cluster.query(0, 'SELECT * FROM transfers'), [[1, 1, 2, 30]]);
+});
+
+test('bank transfers through Drizzle keep their total and happen once while leaders are killed', async (context) => {
+  const bank = node(clients, 'bank.mjs');
+  const { child } = bank;
+  context.after(() => child.kill());
+  const outcomes = new Map<string, string>();
+  createInterface(child.stdout ?? assert.fail()).on('line', (line) => {
+    const [id = '', outcome = ''] = line.split(' ');
+    outcomes.set(id, outcome);
+  });
+  const count = (wanted: string): number =>
+    [...outcomes.values()].filter((one) => one === wanted).length;
+  const progress = (): Promise<unknown> => {
+    const goal = count('committed') + 25;
+    return eventually('transfers commit', async () => {
+      if (child.exitCode !== null) await bank;
+      return count('committed') >= goal;
+    });
+  };
+  for (let round = 0; round < 3; round++) {
+    await progress();
+    const { at, term } = await cluster.leading();
+    process.kill(cluster.file.nodes[at]?.pid ?? assert.fail(), 'SIGKILL');
+    await cluster.leading(at, term);
+  }
+  await progress();
+  child.stdin?.end();
+  await bank;
+  context.diagnostic(
+    ['committed', 'failed', 'unknown'].map((one) => `${count(one)} ${one}`).join(', '),
+  );
+
+  const stored = (await cluster.query(0, 'SELECT id FROM payment', 'strong')).map(([id]) =>
+    String(id),
+  );
+  assert.equal(new Set(stored).size, stored.length);
+  for (const [id, outcome] of outcomes) {
+    if (outcome !== 'unknown')
+      assert.equal(stored.includes(id), outcome === 'committed', `${id} ${outcome}`);
+  }
+  const audit = `SELECT sum(balance), sum(balance != 1000
+    + (SELECT total(amount) FROM payment WHERE receiver = wallet.id)
+    - (SELECT total(amount) FROM payment WHERE sender = wallet.id)) FROM wallet`;
+  for (const at of [0, 1, 2]) {
+    await eventually(
+      'the replica has every transfer',
+      async () =>
+        (await cluster.query(at, 'SELECT id FROM payment', 'none')).length === stored.length,
+    );
+    assert.deepEqual(await cluster.query(at, audit, 'none'), [[5000, 0]]);
+  }
+});

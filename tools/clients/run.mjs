@@ -1,5 +1,5 @@
-// Runs published rqlite clients unmodified against a follower of a local cluster. They are
-// installed into a temporary directory, which needs network access. A client is skipped if its
+// Runs published rqlite and libSQL clients unmodified against a follower of a local cluster. They
+// are installed into a temporary directory, which needs network access. A client is skipped if its
 // toolchain is missing, and fails if its node does not remain a follower.
 //
 //   node tools/clients/run.mjs [FIRST-PORT]
@@ -15,6 +15,8 @@ import { findNode, root } from '../find-node.mjs';
 const here = import.meta.dirname;
 const directory = mkdtempSync(join(tmpdir(), 'stockade-clients-'));
 const versions = {
+  libsql: '0.1.11',
+  'libsql-client-go': 'v0.0.0-20260528064733-9d5d30a29a60',
   pyrqlite: '2.2.3',
   'sqlalchemy-rqlite': '2.0',
   gorqlite: 'v0.0.0-20261020015727-7224ce2bd419',
@@ -42,6 +44,7 @@ await new Promise((resolve, reject) => {
   up.once('exit', () => reject(new Error(`stockade up ended: ${said}`)));
 });
 const cluster = JSON.parse(readFileSync(join(directory, 'cluster/cluster.json'), 'utf8'));
+const token = readFileSync(join(directory, 'cluster/application.token'), 'utf8').trim();
 const password = readFileSync(cluster.admin.passwordFile, 'utf8').trim();
 const env = { ...process.env, SSL_CERT_FILE: cluster.ca, NODE_EXTRA_CA_CERTS: cluster.ca };
 const outcomes = {};
@@ -106,19 +109,34 @@ const checkPython = async () => {
     [[...pip, `sqlalchemy-rqlite==${versions['sqlalchemy-rqlite']}`, 'sqlalchemy==2.1.9']],
     script('check_sqlalchemy.py'),
   );
+  await attempt('libsql', [[...pip, `libsql==${versions.libsql}`]], (url) => [
+    python,
+    join(here, 'check_libsql.py'),
+    url.origin,
+    token,
+  ]);
 };
 
-const checkGo = () => {
-  cpSync(join(here, 'gorqlite'), join(directory, 'go'), { recursive: true });
-  const go = ['go', '-C', 'go'];
+const checkGoClient = (name, importPath, argumentsFor) => {
+  cpSync(join(here, name), join(directory, name), { recursive: true });
+  const go = ['go', '-C', name];
   return attempt(
-    'gorqlite',
+    name,
     [
       [...go, 'mod', 'init', 'check'],
-      [...go, 'get', `github.com/rqlite/gorqlite@${versions.gorqlite}`],
+      [...go, 'get', `${importPath}@${versions[name]}`],
       [...go, 'build', '-o', 'check', '.'],
     ],
-    (url) => [join(directory, 'go/check'), url.href],
+    (url) => [join(directory, name, 'check'), ...argumentsFor(url)],
+  );
+};
+
+const checkGo = async () => {
+  await checkGoClient('gorqlite', 'github.com/rqlite/gorqlite', (url) => [url.href]);
+  await checkGoClient(
+    'libsql-client-go',
+    'github.com/tursodatabase/libsql-client-go/libsql',
+    (url) => [url.origin, token],
   );
 };
 

@@ -132,7 +132,12 @@ const newApplicationUser = (random: Random): { readonly user: object; readonly t
   const expires = `${new Date(systemClock.wallMs() + tokenLifetimeMs).toISOString().slice(0, 19)}Z`;
   const perms = ['query', 'execute', 'transaction'];
   return {
-    user: { username: 'application', perms, tokens: [{ id, sha256: digest, expires }] },
+    user: {
+      username: 'application',
+      password: null,
+      perms,
+      tokens: [{ id, sha256: digest, expires }],
+    },
     token,
   };
 };

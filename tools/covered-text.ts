@@ -53,7 +53,7 @@ export class CoveredText {
 
   /** The uncovered ranges in order, except those that the types make unreachable. */
   neverRun(): readonly NeverRun[] {
-    const pieces: NeverRun[] = [];
+    const spans: NeverRun[] = [];
     for (let start = 0; start < this.#text.length; ) {
       if (this.#wasRun[start] === 1) {
         start += 1;
@@ -61,17 +61,17 @@ export class CoveredText {
       }
       const next = this.#wasRun.indexOf(1, start);
       const end = next < 0 ? this.#text.length : next;
-      const piece = this.#text.slice(start, end);
-      if (!isEmpty(piece) && !piece.includes('unreachable(')) {
-        const indent = piece.length - piece.trimStart().length;
+      const span = this.#text.slice(start, end);
+      if (!isEmpty(span) && !span.includes('unreachable(')) {
+        const indent = span.length - span.trimStart().length;
         const line = this.#text.slice(0, start + indent).split('\n').length;
         const within = (this.#text.split('\n')[line - 1] ?? '').trim();
-        const code = piece.replaceAll(/\s+/g, ' ').trim();
+        const code = span.replaceAll(/\s+/g, ' ').trim();
         const shown = code.length > codeMax ? `${code.slice(0, codeMax)}...` : code;
-        pieces.push({ line, code: shown, within });
+        spans.push({ line, code: shown, within });
       }
       start = end;
     }
-    return pieces;
+    return spans;
   }
 }

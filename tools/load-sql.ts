@@ -66,8 +66,8 @@ const mayBeSentAgain = ({ status, body }: Answer): boolean => {
 const sent = async (target: ServerTarget, path: string, body: string): Promise<Answer> => {
   const headers = { 'idempotency-key': randomUUID() };
   for (let tries = 1; ; tries++) {
-    const answer = await ask(target, 'POST', path, body, headers);
-    if (tries === triesMax || !mayBeSentAgain(answer)) return answer;
+    const response = await ask(target, 'POST', path, body, headers);
+    if (tries === triesMax || !mayBeSentAgain(response)) return response;
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
 };
@@ -82,9 +82,9 @@ const load = async (
   bulk: readonly SqlStatement[],
   path: string,
 ): Promise<number> => {
-  const answer = await sent(target, path, JSON.stringify(bulk.map(({ text }) => text)));
-  const body = answer.body.toString('utf8');
-  if (answer.status !== 200) throw new Error(`HTTP ${answer.status}: ${body.trim()}`);
+  const response = await sent(target, path, JSON.stringify(bulk.map(({ text }) => text)));
+  const body = response.body.toString('utf8');
+  if (response.status !== 200) throw new Error(`HTTP ${response.status}: ${body.trim()}`);
   const reply = JSON.parse(body) as ExecuteReply;
   if (reply.error !== undefined) throw new Error(reply.error);
   let rows = 0;

@@ -85,9 +85,9 @@ interface ClusterFile {
 
 const leaderUrl = async (nodes: readonly ServerTarget[]): Promise<URL | undefined> => {
   for (const node of nodes) {
-    const answer = await ask(node, 'GET', '/nodes').catch(() => undefined);
-    if (answer?.status !== 200) continue;
-    const members = JSON.parse(answer.body.toString('utf8')) as Record<
+    const reply = await ask(node, 'GET', '/nodes').catch(() => undefined);
+    if (reply?.status !== 200) continue;
+    const members = JSON.parse(reply.body.toString('utf8')) as Record<
       string,
       { readonly leader?: boolean; readonly api_addr?: string }
     >;
@@ -115,18 +115,18 @@ const fromCluster = async (path: string): Promise<ServerTarget> => {
  *
  * @throws Error if a file cannot be read or the options are incomplete
  */
-export const targetFrom = async (wish: TargetWish): Promise<ServerTarget> => {
-  if (!/^https?:\/\//.test(wish.place)) return await fromCluster(wish.place);
-  if ((wish.user === undefined) !== (wish.passwordFile === undefined)) {
+export const targetFrom = async (options: TargetWish): Promise<ServerTarget> => {
+  if (!/^https?:\/\//.test(options.place)) return await fromCluster(options.place);
+  if ((options.user === undefined) !== (options.passwordFile === undefined)) {
     throw new Error('a user and a password file go together');
   }
   return {
-    url: new URL(wish.place),
-    ca: wish.caFile === undefined ? undefined : readFileSync(wish.caFile, 'utf8'),
+    url: new URL(options.place),
+    ca: options.caFile === undefined ? undefined : readFileSync(options.caFile, 'utf8'),
     authorization:
-      wish.user === undefined || wish.passwordFile === undefined
+      options.user === undefined || options.passwordFile === undefined
         ? undefined
-        : basic(wish.user, wish.passwordFile),
+        : basic(options.user, options.passwordFile),
     pids: [],
   };
 };

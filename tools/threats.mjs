@@ -72,13 +72,13 @@ The plain-words version, with what is trusted and what is not protected against,
 
 ## Certificates, listeners, frames
 
-| id | threat | what holds | tests |
+| id | threat | control | tests |
 |---|---|---|---|
 ${threats.map(row).join('\n')}
 
 ## The API
 
-| id | threat | what holds | tests |
+| id | threat | control | tests |
 |---|---|---|---|
 ${httpThreats.map(row).join('\n')}
 `;

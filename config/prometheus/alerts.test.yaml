@@ -48,7 +48,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page }
             exp_annotations:
-              summary: No node leads, so nothing can be written
+              summary: The cluster has no leader and cannot accept writes
               action: "See `stockade nodes` on any node; docs/DISASTERS.md, when the quorum is lost."
       - eval_time: 5m
         alertname: StockadeNoLeader
@@ -92,21 +92,21 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1, peer: n3 }
             exp_annotations:
-              summary: n1 does not reach n3
+              summary: n1 cannot reach n3
               action: The log of either says why (`peer not connected`). The network, or a certificate.
       - eval_time: 10m
         alertname: StockadeSyncSlow
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n3 }
             exp_annotations:
-              summary: The disk of n3 takes over 100 ms for one sync of a hundred
+              summary: The disk of n3 has a 99th percentile fsync time above 100 ms
               action: Every write waits for it on a majority of the nodes.
       - eval_time: 7m
         alertname: StockadeWriteAheadLogLarge
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n2 }
             exp_annotations:
-              summary: The write-ahead log of n2 is not written back
+              summary: The write-ahead log of n2 is not being checkpointed
               action: Reads that last for minutes hold it up; the node ends the oldest of them.
       - eval_time: 12m
         alertname: StockadeWriteAheadLogLarge
@@ -116,14 +116,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:
-              summary: Somebody knocks at the peer port of n1 and is refused
+              summary: Connections are being refused at the peer port of n1
               action: Its log says who. That port is for the nodes only; close it to others.
       - eval_time: 3m
         alertname: StockadeLeaderChanges
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:
-              summary: n1 saw more than four changes of the leader in a quarter of an hour
+              summary: n1 saw more than four leader changes in 15 minutes
               action: Slow disks, a slow network, or nodes without CPU; see the logs for `role`.
       - eval_time: 12m
         alertname: StockadeChangesNotPosted
@@ -153,5 +153,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n2 }
             exp_annotations:
-              summary: The stream of changes of n2 has a hole
+              summary: The stream of changes of n2 has a gap
               action: Whoever follows it there gets a `GAP` and reads the tables again; docs/CDC.md has the reasons.

@@ -8,21 +8,21 @@ groups:
         for: 15s
         labels: { severity: page }
         annotations:
-          summary: No node leads, so nothing can be written
+          summary: The cluster has no leader and cannot accept writes
           action: "See `stockade nodes` on any node; docs/DISASTERS.md, when the quorum is lost."
       - alert: StockadeNodeDown
         expr: up{job="stockade"} == 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           action: One node of three may be away; start it before another one goes.
       - alert: StockadeNodeNotReady
         expr: stockade_node_ready == 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} runs and does not serve"
+          summary: "{{ $labels.instance }} is running but not ready"
           action: "`stockade status` on it says why."
       - alert: StockadeAlarm
         expr: stockade_alarm == 1
@@ -48,13 +48,13 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: A certificate of {{ $labels.instance }} ends in less than two weeks
+          summary: A certificate of {{ $labels.instance }} expires in less than two weeks
           action: "`stockade-certs renew`; a running node takes the new file by itself."
       - alert: StockadeCertificateEndsSoon
         expr: stockade_certificate_left_seconds < 2 * 24 * 3600
         labels: { severity: page }
         annotations:
-          summary: A certificate of {{ $labels.instance }} ends in less than two days
+          summary: A certificate of {{ $labels.instance }} expires in less than two days
           action: "`stockade-certs renew` now: afterwards the node is alone."
       - alert: StockadeApplyLags
         expr: stockade_raft_lag_entries > 5000
@@ -75,47 +75,47 @@ groups:
         for: 2m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} does not reach {{ $labels.peer }}"
+          summary: "{{ $labels.instance }} cannot reach {{ $labels.peer }}"
           action: The log of either says why (`peer not connected`). The network, or a certificate.
       - alert: StockadeSyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(stockade_log_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: The disk of {{ $labels.instance }} takes over 100 ms for one sync of a hundred
+          summary: The disk of {{ $labels.instance }} has a 99th percentile fsync time above 100 ms
           action: Every write waits for it on a majority of the nodes.
       - alert: StockadeWriteAheadLogLarge
         expr: stockade_wal_bytes > 256 * 1024 * 1024
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: The write-ahead log of {{ $labels.instance }} is not written back
+          summary: The write-ahead log of {{ $labels.instance }} is not being checkpointed
           action: Reads that last for minutes hold it up; the node ends the oldest of them.
       - alert: StockadeHeldUp
         expr: histogram_quantile(0.99, sum by (instance, process, le) (rate(stockade_process_loop_delay_seconds_bucket{process=~"node|api"}[5m]))) > 0.5
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "The process {{ $labels.process }} of {{ $labels.instance }} is held up for half a second"
-          action: It has too little CPU, or memory is swapped out. A node that is held up for longer loses its leadership.
+          summary: "The process {{ $labels.process }} of {{ $labels.instance }} is blocked for half a second"
+          action: It has too little CPU, or memory is swapped out. A node that is blocked for longer loses its leadership.
       - alert: StockadeStrangers
         expr: sum by (instance) (rate(stockade_connections_refused_total{port="peer"}[10m])) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: Somebody knocks at the peer port of {{ $labels.instance }} and is refused
+          summary: Connections are being refused at the peer port of {{ $labels.instance }}
           action: Its log says who. That port is for the nodes only; close it to others.
       - alert: StockadeLeaderChanges
         expr: increase(stockade_raft_leader_changes_total[15m]) > 4
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} saw more than four changes of the leader in a quarter of an hour"
+          summary: "{{ $labels.instance }} saw more than four leader changes in 15 minutes"
           action: Slow disks, a slow network, or nodes without CPU; see the logs for `role`.
       - alert: StockadeProcessRestarts
         expr: increase(stockade_process_restarts_total[15m]) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "Processes of {{ $labels.instance }} end and are replaced again and again"
+          summary: "Processes of {{ $labels.instance }} are restarting repeatedly"
           action: The log of the node says which and why.
       - alert: StockadeChangesNotPosted
         expr: stockade_cdc_lag_entries > 10000
@@ -135,5 +135,5 @@ groups:
         expr: increase(stockade_changes_gaps_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: The stream of changes of {{ $labels.instance }} has a hole
+          summary: The stream of changes of {{ $labels.instance }} has a gap
           action: Whoever follows it there gets a `GAP` and reads the tables again; docs/CDC.md has the reasons.

@@ -119,7 +119,7 @@ const pidScopeOf = (files: FileSystem): string => {
 };
 
 /** A unique temporary name next to `root`. */
-export const unfinishedName = (
+const unfinishedName = (
   root: string,
   { files, random }: { readonly files: FileSystem; readonly random: Random },
 ): string => {
@@ -128,7 +128,7 @@ export const unfinishedName = (
 };
 
 /** Removes a temporary directory, or prints a warning. */
-export const removeUnfinished = (path: string, files: FileSystem): void => {
+const removeUnfinished = (path: string, files: FileSystem): void => {
   try {
     removeAll(path, files);
   } catch (error) {
@@ -142,7 +142,7 @@ const advice = (path: string): string =>
   `it may hold keys; once no command is using it, run: rm -r ${path}`;
 
 /** Removes temporary directories whose creator is certainly dead, and reports the others. */
-export const clearUnfinished = (root: string, files: FileSystem): void => {
+const clearUnfinished = (root: string, files: FileSystem): void => {
   const parent = dirname(root);
   const start = basename(root);
   for (const name of namesIn(parent, files)) {
@@ -206,7 +206,7 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
  * Runs synchronous `work` and defers termination signals until it has finished. A deferred signal
  * then reaches its listeners, or terminates the process if there are none.
  */
-export const withSignalsDeferred = (work: () => void): void => {
+const withSignalsDeferred = (work: () => void): void => {
   const act = (signal: NodeJS.Signals): void => {
     process.removeListener(signal, act);
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);

@@ -238,5 +238,5 @@ const rowOf = (node: StoppedNode): readonly string[] => {
 };
 
 /** One row per directory. `committed` is the last commit index that the node persisted. */
-export const directoriesText = (nodes: readonly StoppedNode[]): string =>
+const directoriesText = (nodes: readonly StoppedNode[]): string =>
   tableText([headings, ...nodes.map(rowOf)]).trimEnd();

@@ -19,8 +19,20 @@ const run = (...words: readonly string[]) =>
 test('unexpected arguments are rejected, so `ready n2` cannot report on the wrong node', async () => {
   const strict = commands.filter(({ takesNoArguments }) => takesNoArguments);
   assert.deepEqual(strict.map(({ name }) => name).toSorted(), [
-    ...['backups', 'check', 'init', 'nodes', 'queries', 'ready', 'reap', 'run', 'snapshot'],
-    ...['status', 'up', 'user check', 'user export', 'user list'],
+    'backups',
+    'check',
+    'init',
+    'nodes',
+    'queries',
+    'ready',
+    'reap',
+    'run',
+    'snapshot',
+    'status',
+    'up',
+    'user check',
+    'user export',
+    'user list',
   ]);
   for (const command of strict) {
     await assert.rejects(

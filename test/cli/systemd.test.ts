@@ -110,11 +110,11 @@ test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shu
   const nodes = await MeetingNodes.prepare(1);
   t.after(() => nodes.remove());
   const config = join(nodes.directoryOf(0), 'node.yaml');
-  const words = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
+  const args = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
   const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '600000' };
-  const run = new Running(words, { environment });
+  const run = new Running(args, { environment });
   t.after(() => run.stop());
-  await run.says(/"msg":"serving"/);
+  await run.waitForOutput(/"msg":"serving"/);
   await eventually('READY=1 is heard', () => Promise.resolve(heard().includes('READY=1')));
   await eventually('the watchdog is fed again and again', () =>
     Promise.resolve(heard().split('WATCHDOG=1').length > 3),
@@ -133,8 +133,10 @@ test('the unit file is valid and has an exposure score of at most 1.5', (t) => {
   const unit = join(import.meta.dirname, '..', '..', 'config', 'stockade.service');
   const { stdout, stderr } = spawnSync(analyze, ['verify', '--man=no', unit], { encoding: 'utf8' });
   // The program itself is not installed here.
-  const said = `${stdout}${stderr}`.split('\n').filter((line) => line.includes('stockade.service'));
-  const faults = said.filter((line) => !/is not executable|Command .* is not/.test(line));
+  const output = `${stdout}${stderr}`
+    .split('\n')
+    .filter((line) => line.includes('stockade.service'));
+  const faults = output.filter((line) => !/is not executable|Command .* is not/.test(line));
   assert.deepEqual(faults, []);
   const judged = spawnSync(analyze, ['security', '--offline=true', unit], { encoding: 'utf8' });
   const exposure = Number(

@@ -39,7 +39,7 @@ interface Ended {
 }
 
 /** Runs a command in this process, which is much faster than spawning one. */
-const run = async (words: readonly string[]): Promise<Ended> => {
+const run = async (args: readonly string[]): Promise<Ended> => {
   const written = { stdout: '', stderr: '' };
   const mocks = (['stdout', 'stderr'] as const).map((stream) =>
     mock.method(process[stream], 'write', (text: string | Uint8Array) => {
@@ -48,7 +48,7 @@ const run = async (words: readonly string[]): Promise<Ended> => {
     }),
   );
   try {
-    const code = await dispatch(userCommands, words);
+    const code = await dispatch(userCommands, args);
     return { code, ...written };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
@@ -69,9 +69,9 @@ const opened = (context: TestContext, users: readonly object[] = [root]) => {
   writeFileSync(file, JSON.stringify(users), { mode: 0o600 });
   const secret = join(directory, 'secret');
   /** `--password-file SECRET` refers to a file that contains `secret`. */
-  const user = (words: string, password = ''): Promise<Ended> => {
+  const user = (args: string, password = ''): Promise<Ended> => {
     writeFileSync(secret, password, { mode: 0o600 });
-    const named = words.split(' ').map((word) => (word === 'SECRET' ? secret : word));
+    const named = args.split(' ').map((word) => (word === 'SECRET' ? secret : word));
     return run(['user', ...named, '--file', file]);
   };
   const text = (): string => readFileSync(file, 'utf8');
@@ -82,11 +82,11 @@ const opened = (context: TestContext, users: readonly object[] = [root]) => {
 };
 
 /** Runs a command in a separate process. */
-const spawned = (words: readonly string[], input = ''): Ended => {
+const spawned = (args: readonly string[], input = ''): Ended => {
   const options = { input, encoding: 'utf8', timeout: patienceMs } as const;
   const { status, stdout, stderr } = spawnSync(
     process.execPath,
-    [stockadeProgram, ...words],
+    [stockadeProgram, ...args],
     options,
   );
   return { code: status ?? -1, stdout, stderr };
@@ -215,9 +215,9 @@ test('permissions are granted and revoked by name, and unknown names get a sugge
 test('the last administrator is neither removed nor stripped: exit code 5, nothing written', async (context) => {
   const { user, text } = opened(context);
   const before = text();
-  for (const words of ['remove root', 'revoke root all']) {
-    const { code, stderr } = await user(words);
-    assert.equal(code, 5, words);
+  for (const args of ['remove root', 'revoke root all']) {
+    const { code, stderr } = await user(args);
+    assert.equal(code, 5, args);
     assert.match(stderr, /no user with "all" or "admin"/);
   }
   assert.equal(text(), before);
@@ -387,8 +387,8 @@ test('on a terminal the password is asked for twice and never appears', async (c
   const typing = (...lines: readonly string[]): Promise<string> =>
     new Promise((resolve) => {
       const keys = JSON.stringify(lines);
-      const words = [stockadeProgram, 'user', 'add', 'app', '--file', file];
-      const child = spawn('python3', ['-c', atTerminal, process.execPath, ...words, keys]);
+      const args = [stockadeProgram, 'user', 'add', 'app', '--file', file];
+      const child = spawn('python3', ['-c', atTerminal, process.execPath, ...args, keys]);
       let shown = '';
       child.stdout.on('data', (chunk: Buffer) => {
         shown += chunk.toString();

@@ -59,7 +59,7 @@ const startCluster = async (
   // The recordings depend on which node leads.
   const cluster = nodes === 3 ? await Cluster.startSteady() : await Cluster.start(nodes);
   if (users !== undefined) await addUsers(cluster, users);
-  const ask: Ask = (at, path, options) => cluster.ask(at, path, options);
+  const ask: Ask = (at, path, options) => cluster.request(at, path, options);
   await letLead(ask, 0);
   return {
     nodes,
@@ -92,7 +92,7 @@ const addUsers = async (cluster: Cluster, users: readonly RecordedUser[]): Promi
   const { username: name = '', password = '' } = users[0] ?? {};
   for (const at of [0, 1, 2]) {
     await eventually(`node ${at} knows the users`, async () => {
-      const { status } = await cluster.ask(at, '/whoami', { user: { name, password } });
+      const { status } = await cluster.request(at, '/whoami', { user: { name, password } });
       return status === 200;
     });
   }
@@ -123,7 +123,7 @@ const startWithReplica = async (): Promise<RecordedServer> => {
   const cluster = await FormedCluster.prepare();
   await cluster.init(['spare']);
   const { tokens } = await cluster.admit(0, ['n2'], ['--read-replica']);
-  await cluster.join(1, tokens[0] ?? '').says(/^n2 is a member/m);
+  await cluster.join(1, tokens[0] ?? '').waitForOutput(/^n2 is a member/m);
   return formedServer(cluster, 2);
 };
 

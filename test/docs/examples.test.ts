@@ -22,8 +22,15 @@ const keysOf = (value: unknown, path = ''): readonly string[] =>
 test('config/node.yaml sets everything that has no default', () => {
   const keys = new Set(keysOf(parseYaml(example('node.yaml'))));
   for (const key of [
-    ...['node.name', 'node.data', 'auth.file', 'http.certificate', 'http.key'],
-    ...['peer.certificate', 'peer.key', 'peer.ca', 'audit.file'],
+    'node.name',
+    'node.data',
+    'auth.file',
+    'http.certificate',
+    'http.key',
+    'peer.certificate',
+    'peer.key',
+    'peer.ca',
+    'audit.file',
   ]) {
     assert.ok(keys.has(key), key);
   }
@@ -72,10 +79,18 @@ test('the placeholders in config/auth.json cannot be used to log in', () => {
 test('config/stockade.service keeps the restrictions that the threat model counts on', () => {
   const lines = new Set(example('stockade.service').split('\n'));
   for (const line of [
-    ...['User=stockade', 'NoNewPrivileges=yes', 'ProtectSystem=strict', 'PrivateTmp=yes'],
-    ...['UMask=0077', 'StateDirectoryMode=0700', 'CapabilityBoundingSet=', 'LimitCORE=0'],
-    ...['SystemCallFilter=@system-service', 'RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX'],
-    ...['RestartPreventExitStatus=2 78', 'KillMode=mixed'],
+    'User=stockade',
+    'NoNewPrivileges=yes',
+    'ProtectSystem=strict',
+    'PrivateTmp=yes',
+    'UMask=0077',
+    'StateDirectoryMode=0700',
+    'CapabilityBoundingSet=',
+    'LimitCORE=0',
+    'SystemCallFilter=@system-service',
+    'RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX',
+    'RestartPreventExitStatus=2 78',
+    'KillMode=mixed',
   ]) {
     assert.ok(lines.has(line), line);
   }
@@ -125,7 +140,7 @@ test('the peer and the join port are open to the pods of the cluster only', () =
   assert.equal(policy?.spec.ingress.length, 2);
 });
 
-test('the pod\'s start script is valid shell and passes no token as an argument', () => {
+test("the pod's start script is valid shell and passes no token as an argument", () => {
   const path = join(import.meta.dirname, '..', '..', 'config/kubernetes/nodes/start.sh');
   assert.equal(spawnSync('/bin/sh', ['-n', path]).status, 0);
   assert.match(readFileSync(path, 'utf8'), /^exec stockade join - .*< "\/join\/\$POD_NAME"$/m);

@@ -138,8 +138,17 @@ test('a short run measures two servers beside the echo and leaves nothing behind
   const database = new Database(':memory:');
   await using server = await serveSqlite(database);
   const run = await bench(
-    ...['--url', server.url, '--vs', server.url, '--json', '--rounds', '1', '--slice-ms', '100'],
-    ...['--workloads', 'bulk@2,rows@1'],
+    '--url',
+    server.url,
+    '--vs',
+    server.url,
+    '--json',
+    '--rounds',
+    '1',
+    '--slice-ms',
+    '100',
+    '--workloads',
+    'bulk@2,rows@1',
   );
   assert.equal(run.problems, '');
   assert.equal(run.code, 0);
@@ -160,8 +169,17 @@ test('answers that are errors are counted as failures, not as speed', async () =
   const database = new Database(':memory:');
   await using server = await serveSqlite(database, /^SELECT/);
   const run = await bench(
-    ...['--url', server.url, '--workloads', 'read-strong@1', '--no-echo', '--json', '--keep'],
-    ...['--rounds', '1', '--slice-ms', '50'],
+    '--url',
+    server.url,
+    '--workloads',
+    'read-strong@1',
+    '--no-echo',
+    '--json',
+    '--keep',
+    '--rounds',
+    '1',
+    '--slice-ms',
+    '50',
   );
   const line = linesOf(run.out)[1];
   assert.equal(line?.requests, 0);

@@ -11,20 +11,20 @@ const source = `const pick = (n: number) => {
 };
 `;
 
-const rangeOf = (piece: string, count: number) => {
-  const startOffset = source.indexOf(piece);
-  assert.ok(startOffset >= 0, piece);
-  return { startOffset, endOffset: startOffset + piece.length, count };
+const rangeOf = (span: string, count: number) => {
+  const startOffset = source.indexOf(span);
+  assert.ok(startOffset >= 0, span);
+  return { startOffset, endOffset: startOffset + span.length, count };
 };
 
 /** V8's coverage report for a process that skipped these ranges. */
-const processThatMissed = (...pieces: readonly string[]) => ({
+const processThatMissed = (...spans: readonly string[]) => ({
   url: 'file:///pick.ts',
   functions: [
     {
       ranges: [
         { startOffset: 0, endOffset: source.length, count: 1 },
-        ...pieces.map((piece) => rangeOf(piece, 0)),
+        ...spans.map((span) => rangeOf(span, 0)),
       ],
     },
   ],

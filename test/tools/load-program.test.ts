@@ -20,8 +20,8 @@ const program = (t: TestContext) => {
     writeFileSync(join(directory, 'main.bundle.js'), `(function () { ${body} })`);
   };
   const run = (...options: readonly string[]): string => {
-    const words = [...options, join(directory, 'main.js')];
-    const { stdout, stderr } = spawnSync(process.execPath, words, { encoding: 'utf8', env: {} });
+    const args = [...options, join(directory, 'main.js')];
+    const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', env: {} });
     return stdout + stderr;
   };
   say('one');

@@ -83,12 +83,19 @@ export class Browser {
   /** Starts a browser that accepts any certificate. Use it only for local servers. */
   static async open(login: Login): Promise<Browser> {
     const directory = mkdtempSync(join(tmpdir(), 'stockade-browser-'));
-    const words = [
-      ...['--headless', '--no-sandbox', '--disable-gpu', '--hide-scrollbars'],
-      ...['--ignore-certificate-errors', '--disable-background-networking', '--no-first-run'],
-      ...[`--user-data-dir=${directory}`, '--remote-debugging-port=0', 'about:blank'],
+    const args = [
+      '--headless',
+      '--no-sandbox',
+      '--disable-gpu',
+      '--hide-scrollbars',
+      '--ignore-certificate-errors',
+      '--disable-background-networking',
+      '--no-first-run',
+      `--user-data-dir=${directory}`,
+      '--remote-debugging-port=0',
+      'about:blank',
     ];
-    const child = spawn(chromiumFile, words, {
+    const child = spawn(chromiumFile, args, {
       stdio: ['ignore', 'ignore', 'pipe'],
       timeout: browserMsMax,
     });
@@ -192,11 +199,11 @@ export class Browser {
       else waiting?.reject(new Error(error.message));
       return;
     }
-    if (method === 'Fetch.requestPaused') this.#answer('Fetch.continueRequest', params, {});
+    if (method === 'Fetch.requestPaused') this.#reply('Fetch.continueRequest', params, {});
     else if (method === 'Fetch.authRequired') {
       const { username, password } = this.#login;
       const authChallengeResponse = { response: 'ProvideCredentials', username, password };
-      this.#answer('Fetch.continueWithAuth', params, { authChallengeResponse });
+      this.#reply('Fetch.continueWithAuth', params, { authChallengeResponse });
     } else if (method === 'Network.requestWillBeSent') {
       this.requested.push((params as { readonly request: { readonly url: string } }).request.url);
     } else if (method === 'Runtime.exceptionThrown') this.complaints.push(JSON.stringify(params));
@@ -207,7 +214,7 @@ export class Browser {
     }
   }
 
-  #answer(method: string, { requestId }: Parameters, more: Parameters): void {
+  #reply(method: string, { requestId }: Parameters, more: Parameters): void {
     // Navigation cancels pending requests.
     this.#call(method, { requestId, ...more }).catch(() => {});
   }

@@ -45,12 +45,17 @@ const takePicture = (name: string, { html, width, height }: Page): void => {
   const page = join(directory, `${name}.html`);
   writeFileSync(page, html);
   const file = join(target, `${name}.png`);
-  const words = [
-    ...['--headless', '--no-sandbox', '--disable-gpu', '--hide-scrollbars'],
-    ...[`--user-data-dir=${join(directory, 'browser')}`, `--window-size=${width},${height}`],
-    ...[`--screenshot=${file}`, `file://${page}`],
+  const args = [
+    '--headless',
+    '--no-sandbox',
+    '--disable-gpu',
+    '--hide-scrollbars',
+    `--user-data-dir=${join(directory, 'browser')}`,
+    `--window-size=${width},${height}`,
+    `--screenshot=${file}`,
+    `file://${page}`,
   ];
-  const { status, stderr } = spawnSync(chromiumFile, words, { timeout: 120_000 });
+  const { status, stderr } = spawnSync(chromiumFile, args, { timeout: 120_000 });
   if (status !== 0) throw new Error(`chromium: ${stderr.toString().slice(-500)}`);
   const { size } = statSync(file);
   if (size > pictureBytesMax) throw new Error(`${file} is ${size} bytes`);
@@ -59,14 +64,12 @@ const takePicture = (name: string, { html, width, height }: Page): void => {
 
 /** Runs a command in a pseudo-terminal, types the lines, and captures the screen. */
 const shown = async (
-  words: readonly string[],
+  args: readonly string[],
   typed: readonly string[],
   restMs: number,
 ): Promise<string> => {
   const options = '--disable-warning=ExperimentalWarning';
-  const command = ['stty cols 112 rows 40;', process.execPath, options, program, ...words].join(
-    ' ',
-  );
+  const command = ['stty cols 112 rows 40;', process.execPath, options, program, ...args].join(' ');
   const child = spawn(scriptFile, ['-qfc', command, '/dev/null'], {
     stdio: ['pipe', 'pipe', 'ignore'],
     env: { PATH: '/usr/bin:/bin', TERM: 'xterm', HOME: directory },
@@ -106,11 +109,12 @@ scrape_configs:
     static_configs:${targets.join('')}
 `,
   );
-  const words = [
-    ...[`--config.file=${file}`, `--storage.tsdb.path=${join(directory, 'prometheus')}`],
+  const args = [
+    `--config.file=${file}`,
+    `--storage.tsdb.path=${join(directory, 'prometheus')}`,
     `--web.listen-address=127.0.0.1:${prometheusPort}`,
   ];
-  return spawn(prometheusFile, words, { stdio: 'ignore' });
+  return spawn(prometheusFile, args, { stdio: 'ignore' });
 };
 
 const typedInShell = [
@@ -125,8 +129,8 @@ const typedInShell = [
 ];
 
 const shellPicture = async (nodes: Nodes): Promise<void> => {
-  const words = ['shell', '--server', nodes.directoryOf(0)];
-  takePicture('shell', screenPage(await shown(words, typedInShell, 8000)));
+  const args = ['shell', '--server', nodes.directoryOf(0)];
+  takePicture('shell', screenPage(await shown(args, typedInShell, 8000)));
 };
 
 const boardPictures = async (nodes: Nodes): Promise<void> => {

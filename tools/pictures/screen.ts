@@ -2,7 +2,7 @@
 
 const escapeSign = String.fromCharCode(27);
 /** Control sequences, and single characters. */
-const pieces = new RegExp(`${escapeSign}\\[[\\d;?]*[A-Za-z]|${escapeSign}.|[\\s\\S]`, 'g');
+const spans = new RegExp(`${escapeSign}\\[[\\d;?]*[A-Za-z]|${escapeSign}.|[\\s\\S]`, 'g');
 
 /** A screen of unlimited height. */
 export class Screen {
@@ -12,7 +12,7 @@ export class Screen {
 
   /** Processes program output. */
   write(text: string): void {
-    for (const [part] of text.matchAll(pieces)) {
+    for (const [part] of text.matchAll(spans)) {
       if (part.length > 1) this.#control(part);
       else if (part === '\n') this.#moveTo(this.#row + 1, 0);
       else if (part === '\r') this.#column = 0;

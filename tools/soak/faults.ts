@@ -116,8 +116,8 @@ const slowDisk = async (stage: Stage): Promise<string> => {
   const delayMs = 50 + stage.below(400);
   const syncs = 'fsync,fdatasync';
   const inject = `inject=${syncs}:delay_exit=${delayMs * 1000}`;
-  const words = ['-f', '-qq', '-o', '/dev/null', '-e', `trace=${syncs}`, '-e', inject];
-  const child = spawn(straceFile, [...words, '-p', String(stage.nodes.pidOf(at))], {
+  const args = ['-f', '-qq', '-o', '/dev/null', '-e', `trace=${syncs}`, '-e', inject];
+  const child = spawn(straceFile, [...args, '-p', String(stage.nodes.pidOf(at))], {
     stdio: 'ignore',
   });
   const gone = new Promise((resolve) => child.once('exit', resolve));
@@ -172,7 +172,7 @@ const rotate = async ({ nodes }: Stage): Promise<string> => {
 /** Checks that a backup taken under load is valid and has only complete transactions. */
 const backup = async (stage: Stage): Promise<string> => {
   const at = anyNode(stage);
-  const { status, body } = await stage.nodes.ask(at, '/db/backup', { timeoutMs: 60_000 });
+  const { status, body } = await stage.nodes.request(at, '/db/backup', { timeoutMs: 60_000 });
   if (status !== 200) throw new Error(`backup: ${status} ${body.toString().slice(0, 200)}`);
   const file = join(stage.directory, 'backup.sqlite');
   writeFileSync(file, body, { mode: 0o600 });
@@ -195,7 +195,7 @@ const backup = async (stage: Stage): Promise<string> => {
 
 const snapshot = async (stage: Stage): Promise<string> => {
   const at = anyNode(stage);
-  const { status, body } = await stage.nodes.ask(at, '/snapshot', { method: 'POST' });
+  const { status, body } = await stage.nodes.request(at, '/snapshot', { method: 'POST' });
   if (status !== 200) throw new Error(`snapshot: ${status} ${body.toString().slice(0, 200)}`);
   return named(at);
 };

@@ -7,14 +7,14 @@ import { pause } from './nodes.ts';
 /** The pause between writes keeps the cluster below saturation. */
 const restMs = 40;
 /** How clients behave. */
-export interface Manner {
+export interface ClientBehavior {
   /** Between two tries of one write. */
   readonly retryMs: number;
   /** Stay with a node until a write fails, instead of rotating on every write. */
   readonly stays: boolean;
 }
 
-const mannerDefault: Manner = { retryMs: 250, stays: false };
+const mannerDefault: ClientBehavior = { retryMs: 250, stays: false };
 /** A write that takes longer is reported as a failure. */
 const patienceMs = 180_000;
 /** After so many writes a client reads its counter, linearizably, at any node. */
@@ -49,7 +49,7 @@ export class Load {
   readonly counts: number[];
   readonly #nodes: Nodes;
   readonly #finding: (what: string) => void;
-  readonly #manner: Manner;
+  readonly #manner: ClientBehavior;
   /** How often each client went to another node. */
   readonly #moves: number[] = [];
   readonly #run: Promise<void>[];
@@ -59,7 +59,7 @@ export class Load {
     nodes: Nodes,
     clients: number,
     finding: (what: string) => void,
-    manner: Manner,
+    manner: ClientBehavior,
   ) {
     this.#nodes = nodes;
     this.#manner = manner;
@@ -80,8 +80,8 @@ export class Load {
       'CREATE TABLE counters (client INTEGER PRIMARY KEY, n INTEGER)',
       ...Array.from({ length: clients }, (_, at) => ['INSERT INTO counters VALUES (?, 0)', at]),
     ]);
-    const { status, body: said } = await nodes.ask(0, '/db/execute?transaction', { body });
-    if (status !== 200 || said.includes('"error"')) throw new Error(said.toString());
+    const { status, body: output } = await nodes.request(0, '/db/execute?transaction', { body });
+    if (status !== 200 || output.includes('"error"')) throw new Error(output.toString());
     return new Load(nodes, clients, finding, manner);
   }
 
@@ -148,12 +148,12 @@ export class Load {
     ]);
     const headers = { 'idempotency-key': key };
     try {
-      const answer = await this.#nodes.ask(at, '/db/execute?transaction', { body, headers });
-      const text = answer.body.toString();
-      if (answer.status === 200 && !text.includes('"error"')) return '';
+      const response = await this.#nodes.request(at, '/db/execute?transaction', { body, headers });
+      const text = response.body.toString();
+      if (response.status === 200 && !text.includes('"error"')) return '';
       const code = /"code":"(\w+)"/.exec(text)?.[1] ?? text.slice(0, 80);
       if (code === 'key_reused') this.#finding(`${key}: ${text}`);
-      return `${answer.status} ${code}`;
+      return `${response.status} ${code}`;
     } catch (error) {
       return error instanceof Error && 'code' in error ? String(error.code) : 'no answer in time';
     }
@@ -164,9 +164,9 @@ export class Load {
     const at = (client + n) % this.#voters();
     const body = JSON.stringify([['SELECT n FROM counters WHERE client = ?', client]]);
     const path = '/db/query?level=linearizable';
-    const answer = await this.#nodes.ask(at, path, { body }).catch(() => undefined);
-    const found = /\[\[(\d+)\]\]/.exec(answer?.body.toString() ?? '')?.[1];
-    if (answer?.status !== 200 || found === undefined) {
+    const response = await this.#nodes.request(at, path, { body }).catch(() => undefined);
+    const found = /\[\[(\d+)\]\]/.exec(response?.body.toString() ?? '')?.[1];
+    if (response?.status !== 200 || found === undefined) {
       this.figures.readsFailed += 1;
       return;
     }

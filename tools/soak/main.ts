@@ -13,7 +13,7 @@ import { ProcessFigures } from './figures.ts';
 import { Load } from './load.ts';
 import { Nodes, pause, until } from './nodes.ts';
 import { seededRandom } from './seeded-random.ts';
-import { judge } from './verify.ts';
+import { verify } from './verify.ts';
 
 const straceFile = '/usr/bin/strace';
 const mountFile = '/bin/mount';
@@ -75,9 +75,9 @@ const isWhole = async (nodes: Nodes): Promise<boolean> => {
     }
     if (!(await nodes.isReady(at))) return false;
   }
-  const answer = await nodes.ask(0, '/nodes', { timeoutMs: 5000 }).catch(() => undefined);
-  const text = answer?.body.toString() ?? '';
-  return answer?.status === 200 && !text.includes('"reachable":false') && text.includes('n3');
+  const response = await nodes.request(0, '/nodes', { timeoutMs: 5000 }).catch(() => undefined);
+  const text = response?.body.toString() ?? '';
+  return response?.status === 200 && !text.includes('"reachable":false') && text.includes('n3');
 };
 
 const alarmsOf = async (nodes: Nodes): Promise<readonly string[]> => {
@@ -122,13 +122,13 @@ const report = (load: Load, repaired: readonly Repaired[], figures: ProcessFigur
       const ms = times.map((time) => time.ms).sort((a, b) => a - b);
       return `| ${name} | ${ms.length} | ${(Number(share(ms, 0.5)) / 1000).toFixed(1)} | ${((ms.at(-1) ?? 0) / 1000).toFixed(1)} |\n`;
     });
-  const said = [...refusals].sort((a, b) => b[1] - a[1]);
+  const output = [...refusals].sort((a, b) => b[1] - a[1]);
   process.stdout.write(
     `\n${((performance.now() - began) / 60_000).toFixed(1)} minutes, seed ${values.seed}, ${values.clients} clients\n` +
       `${acknowledged} writes acknowledged, ${triedAgain} of them sent again, one at most ${triesMax} times; ` +
       `ms from first try to success: p50 ${share(sorted, 0.5)}, p99 ${share(sorted, 0.99)}, p99.9 ${share(sorted, 0.999)}, longest ${share(sorted, 1)}\n` +
       `${reads} linearizable reads checked, ${readsFailed} refused\n` +
-      `refusals: ${said.map(([what, count]) => `${what} ${count}`).join(', ')}\n\n` +
+      `refusals: ${output.map(([what, count]) => `${what} ${count}`).join(', ')}\n\n` +
       `| fault | times | whole again after s, median | longest |\n|---|---|---|---|\n${rows.join('')}\n` +
       `${figures.table()}\nfindings: ${findings.length}\n${findings.map((one) => `- ${one}\n`).join('')}`,
   );
@@ -167,7 +167,7 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
     }
     await load.stop();
     for (const alarm of await alarmsOf(nodes)) finding(`an alarm stands at the end: ${alarm}`);
-    const { rows, digest, faults } = await judge(nodes, load.counts);
+    const { rows, digest, faults } = await verify(nodes, load.counts);
     for (const fault of faults) finding(fault);
     say(`${rows} rows, content hash ${digest} on every node`);
   } finally {

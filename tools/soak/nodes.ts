@@ -20,12 +20,12 @@ export interface Ended {
   readonly text: string;
 }
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number;
   readonly body: Buffer;
 }
 
-export interface Wish {
+export interface RequestOptions {
   readonly body?: string;
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
@@ -65,9 +65,9 @@ export const until = async (
 };
 
 /** Runs a program of this Node.js to its end. */
-export const run = (words: readonly string[]): Promise<Ended> =>
+export const run = (args: readonly string[]): Promise<Ended> =>
   new Promise((resolve) => {
-    const child = spawn(process.execPath, [...nodeOptions, ...words], {
+    const child = spawn(process.execPath, [...nodeOptions, ...args], {
       stdio: ['ignore', 'pipe', 'pipe'],
       timeout: patienceMs,
       env: { PATH: '/usr/bin:/bin' },
@@ -106,8 +106,8 @@ export class Nodes {
   async form(directories: readonly string[]): Promise<void> {
     const [first = ''] = directories;
     const names = directories.map((_, at) => `n${at + 1}`);
-    const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
-    await this.stockade(...words, '--data', first, ...this.#ports(0));
+    const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
+    await this.stockade(...args, '--data', first, ...this.#ports(0));
     this.#nodes.push({ name: 'n1', directory: first, child: undefined });
     this.start(0);
     const ca = readFileSync(join(first, 'certs', 'client-ca.crt'));
@@ -141,8 +141,8 @@ export class Nodes {
   start(at: number): void {
     const node = this.#node(at);
     const log = openSync(join(node.directory, 'soak.log'), 'a');
-    const words = ['run', '--config', join(node.directory, 'node.yaml')];
-    node.child = spawn(process.execPath, [...nodeOptions, this.#build.stockade, ...words], {
+    const args = ['run', '--config', join(node.directory, 'node.yaml')];
+    node.child = spawn(process.execPath, [...nodeOptions, this.#build.stockade, ...args], {
       stdio: ['ignore', log, log],
       env: { PATH: '/usr/bin:/bin' },
     });
@@ -159,8 +159,8 @@ export class Nodes {
 
   /** Whether node `at` says that it is ready. */
   async isReady(at: number): Promise<boolean> {
-    const answer = await this.ask(at, '/readyz', { timeoutMs: 3000 }).catch(() => undefined);
-    return answer?.status === 200;
+    const reply = await this.request(at, '/readyz', { timeoutMs: 3000 }).catch(() => undefined);
+    return reply?.status === 200;
   }
 
   /** Waits until node `at` serves. */
@@ -185,28 +185,28 @@ export class Nodes {
       [...nodeOptions, this.#build.stockade, 'admit', name, ...where, ...more],
       { stdio: ['ignore', 'pipe', 'pipe'], env: { PATH: '/usr/bin:/bin' } },
     );
-    let said = '';
+    let output = '';
     for (const stream of [child.stdout, child.stderr]) {
       stream.on('data', (chunk: Buffer) => {
-        said += chunk.toString();
+        output += chunk.toString();
       });
     }
     const ended = new Promise<number | null>((resolve) => child.once('exit', resolve));
     try {
       let token = '';
       await until(`a join line for ${name}`, async () => {
-        if (child.exitCode !== null) throw new Error(`admit ${name} ended: ${said}`);
-        token = /^stockade join (STK1-\S+)/m.exec(said)?.[1] ?? '';
+        if (child.exitCode !== null) throw new Error(`admit ${name} ended: ${output}`);
+        token = /^stockade join (STK1-\S+)/m.exec(output)?.[1] ?? '';
         return token !== '';
       });
       // It has to be a member before it starts, and admit ends when it has joined.
-      const words = ['join', token, '--no-start', '--data', directory, ...this.#ports(at)];
-      await this.stockade(...words, '--advertise', '127.0.0.1');
+      const args = ['join', token, '--no-start', '--data', directory, ...this.#ports(at)];
+      await this.stockade(...args, '--advertise', '127.0.0.1');
       this.#nodes[at] = { name, directory, child: undefined };
       this.start(at);
       await this.serves(at);
       const code = await ended;
-      if (code !== 0) throw new Error(`admit ${name} ended with ${code}: ${said}`);
+      if (code !== 0) throw new Error(`admit ${name} ended with ${code}: ${output}`);
     } finally {
       child.kill();
     }
@@ -218,19 +218,19 @@ export class Nodes {
   }
 
   /** A command of `stockade`. @throws Error when it does not end with 0 */
-  stockade(...words: readonly string[]): Promise<string> {
-    return done(words, run([this.#build.stockade, ...words]));
+  stockade(...args: readonly string[]): Promise<string> {
+    return done(args, run([this.#build.stockade, ...args]));
   }
 
   /** A command of `stockade-certs` with the authority. @throws Error when it does not end with 0 */
-  certs(...words: readonly string[]): Promise<string> {
+  certs(...args: readonly string[]): Promise<string> {
     const authority = ['--authority', join(this.directoryOf(0), 'authority')];
-    return done(words, run([this.#build.certs, ...words, ...authority]));
+    return done(args, run([this.#build.certs, ...args, ...authority]));
   }
 
   /** Sends a request to node `at` as the administrator. Rejects on timeout. */
-  ask(at: number, path: string, wish: Wish = {}): Promise<Answer> {
-    const { body, headers, timeoutMs = 15_000 } = wish;
+  request(at: number, path: string, options: RequestOptions = {}): Promise<HttpResponse> {
+    const { body, headers, timeoutMs = 15_000 } = options;
     return new Promise((resolve, reject) => {
       const asked = request(
         {
@@ -238,7 +238,7 @@ export class Nodes {
           port: this.portBase + 10 * at,
           agent: this.#agent,
           path,
-          method: wish.method ?? (body === undefined ? 'GET' : 'POST'),
+          method: options.method ?? (body === undefined ? 'GET' : 'POST'),
           auth: this.#auth,
           timeout: timeoutMs,
           headers: {
@@ -265,7 +265,7 @@ export class Nodes {
 
   /** The status of node `at`. Rejects when it does not answer. */
   async status(at: number): Promise<Status> {
-    const { body } = await this.ask(at, '/status', { timeoutMs: 5000 });
+    const { body } = await this.request(at, '/status', { timeoutMs: 5000 });
     return JSON.parse(body.toString()) as Status;
   }
 
@@ -301,9 +301,9 @@ export class Nodes {
   }
 }
 
-const done = async (words: readonly string[], ending: Promise<Ended>): Promise<string> => {
+const done = async (args: readonly string[], ending: Promise<Ended>): Promise<string> => {
   const { code, text } = await ending;
-  if (code !== 0) throw new Error(`${words.slice(0, 2).join(' ')} ended with ${code}: ${text}`);
+  if (code !== 0) throw new Error(`${args.slice(0, 2).join(' ')} ended with ${code}: ${text}`);
   return text;
 };
 

@@ -10,7 +10,7 @@ import { cryptoRandom } from '#io/random.ts';
 import { type Nodes, until } from './nodes.ts';
 
 /** What was found, node by node. */
-export interface Verdict {
+export interface Verification {
   readonly rows: number;
   readonly digest: string;
   readonly faults: readonly string[];
@@ -41,7 +41,7 @@ const onOneIndex = async (nodes: Nodes): Promise<readonly string[]> => {
 };
 
 /** @param counts how many writes of each client were acknowledged; none is under way */
-export const judge = async (nodes: Nodes, counts: readonly number[]): Promise<Verdict> => {
+export const verify = async (nodes: Nodes, counts: readonly number[]): Promise<Verification> => {
   const faults: string[] = [];
   const chains = await onOneIndex(nodes);
   if (new Set(chains).size !== 1) faults.push(`outcome chains differ: ${chains.join(', ')}`);
@@ -58,8 +58,8 @@ export const judge = async (nodes: Nodes, counts: readonly number[]): Promise<Ve
     'SELECT c.n, count(r.n), count(DISTINCT r.n), coalesce(max(r.n), 0) FROM counters AS c LEFT JOIN rows AS r ON r.client = c.client GROUP BY c.client ORDER BY c.client';
   for (const at of nodes.all) {
     const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
-    const answer = await nodes.ask(at, path, { timeoutMs: 60_000 });
-    const { results } = JSON.parse(answer.body.toString()) as {
+    const response = await nodes.request(at, path, { timeoutMs: 60_000 });
+    const { results } = JSON.parse(response.body.toString()) as {
       readonly results: readonly { readonly values?: readonly (readonly number[])[] }[];
     };
     for (const [client, acknowledged] of counts.entries()) {

@@ -124,7 +124,7 @@ const upMark = 'up.json';
  *
  * @throws CodedError `config_invalid` if `root` does not exist
  */
-export const admissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
+const admissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
   if (files.status(root) === undefined) {
     throw new CodedError('config_invalid', `there is no directory ${root}`, {
       hint: "Name the directory of this machine's node with --data DIR.",

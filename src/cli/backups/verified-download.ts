@@ -91,9 +91,7 @@ const create = (directory: string): void => {
  *
  * @throws CodedError `storage_failed`, or the error of `work`
  */
-export const withTemporaryFile = async <Value>(
-  work: (path: string) => Promise<Value>,
-): Promise<Value> => {
+const withTemporaryFile = async <Value>(work: (path: string) => Promise<Value>): Promise<Value> => {
   const name = `stockade-restore-${Buffer.from(cryptoRandom.bytes(8)).toString('hex')}`;
   const directory = join(tmpdir(), name);
   const clear = (): void => {

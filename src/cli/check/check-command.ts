@@ -126,7 +126,7 @@ const flag = (what: string, on: boolean, loosened: string): PostureRow =>
   on ? { what, state: 'loosened', detail: loosened } : strict(what, 'off');
 
 /** `users` is undefined if the auth file could not be read. */
-export const postureOf = (
+const postureOf = (
   config: NodeConfig,
   users: ReadonlyMap<string, FileUser> | undefined,
 ): readonly PostureRow[] => {

@@ -21,8 +21,8 @@ import { refuseWeakening } from '#server/environment.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import {
   ageOf,
-  endText,
   type CertificateExpiry,
+  endText,
   httpsExpiries,
   peerExpiries,
 } from '#tls/certificate-expiry.ts';
@@ -240,7 +240,7 @@ const storedText = (dataDirectory: string, files: FileSystem): string => {
  *
  * @throws CodedError `log_damaged`, `data_directory_foreign`, `storage_failed`
  */
-export const describeStored = (dataDirectory: string, files: FileSystem): string => {
+const describeStored = (dataDirectory: string, files: FileSystem): string => {
   try {
     // Detects a read-only file system.
     files.open(join(dataDirectory, identityFileName), 'write').close();

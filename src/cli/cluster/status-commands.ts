@@ -81,7 +81,7 @@ const secondsText = (ms: number): string => {
 };
 
 /** The member table. Only the leader knows the replication lag. */
-export const nodesText = ({ members, leader }: AdminStatus): string =>
+const nodesText = ({ members, leader }: AdminStatus): string =>
   tableText([
     heads,
     ...members.map((member) => [
@@ -94,7 +94,7 @@ export const nodesText = ({ members, leader }: AdminStatus): string =>
     ]),
   ]);
 
-export const statusText = (status: AdminStatus): string => {
+const statusText = (status: AdminStatus): string => {
   const { name, role, voter, ready, leader, appliedIndex, commitIndex } = status;
   const behind = commitIndex - appliedIndex;
   const facts: readonly (readonly [string, string])[] = [

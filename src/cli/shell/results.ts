@@ -71,7 +71,7 @@ export type Cell = string | boolean | null | NumberText;
  *
  * @throws SyntaxError
  */
-export const exactJson = (text: string): unknown =>
+const exactJson = (text: string): unknown =>
   JSON.parse(text, (_key, value: unknown, context?: { readonly source?: string }) =>
     typeof value === 'number' ? new NumberText(context?.source ?? String(value)) : value,
   );

@@ -85,7 +85,7 @@ const namesText = `SELECT name FROM sqlite_schema WHERE type IN ('table', 'view'
 const wordBefore = /[\p{L}\p{N}_.$]*$/u;
 
 /** Completes dot commands, table and column names, and SQL keywords. */
-export class Completion {
+class Completion {
   readonly #session: Session;
   readonly #nowMs: () => number;
   #names: readonly string[] = [];
@@ -139,14 +139,14 @@ const choicesOf: Readonly<Record<string, readonly string[]>> = {
   '.nodes': ['all'],
 };
 
-export const historyLinesMax = 1000;
+const historyLinesMax = 1000;
 
 const fileBytesMax = 4 * 1024 * 1024;
 
 export const historyPath = (): string => join(homedir(), '.stockade_history');
 
 /** Returns the lines oldest first. A missing or unreadable file counts as empty. */
-export const readHistory = async (path: string): Promise<readonly string[]> => {
+const readHistory = async (path: string): Promise<readonly string[]> => {
   const text = await readTextFile(path, fileBytesMax).catch(() => '');
   return text
     .split('\n')
@@ -155,7 +155,7 @@ export const readHistory = async (path: string): Promise<readonly string[]> => {
 };
 
 /** Saves the lines oldest first, ignoring write errors. */
-export const keepHistory = async (path: string, lines: readonly string[]): Promise<void> => {
+const keepHistory = async (path: string, lines: readonly string[]): Promise<void> => {
   const kept = lines.slice(-historyLinesMax).filter((line) => !line.includes('\n'));
   await writePrivateText(path, kept.map((line) => `${line}\n`).join('')).catch(() => undefined);
 };

@@ -240,7 +240,7 @@ const isReady = (port: number, ca: string): Promise<boolean> =>
 const pollIntervalMs = 50;
 
 /** Polls until the node is ready (true) or `shouldStop` returns true (false). */
-export const waitUntilReady = async (
+const waitUntilReady = async (
   port: number,
   ca: string,
   shouldStop: () => boolean,
@@ -256,7 +256,7 @@ const quoted = (path: string): string =>
   /^[A-Za-z0-9_./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
 
 /** The startup message, with example commands that can be pasted. */
-export const welcomeText = (layout: UpLayout, resumed: boolean): string => {
+const welcomeText = (layout: UpLayout, resumed: boolean): string => {
   const [first, second = first] = layout.nodes;
   if (first === undefined || second === undefined) return '';
   const count = layout.nodes.length;

@@ -132,7 +132,7 @@ const text = (line: number, node: JsonNode | undefined, key: string): string => 
  *
  * @throws CodedError `auth_file_invalid` with the line number
  */
-export const rqliteUsersFrom = (source: string): RqliteUsers => {
+const rqliteUsersFrom = (source: string): RqliteUsers => {
   const parsed = parseStrictJson(source, depthMax);
   if (parsed.kind === 'fault') refuse(parsed.line, parsed.reason);
   const list = parsed.value;

@@ -58,11 +58,7 @@ export const passwordOptions: readonly CommandOption[] = [
 ];
 
 /** The reason to reject the password, if any. */
-export const weaknessOf = (
-  password: string,
-  user: string,
-  allowShort: boolean,
-): string | undefined => {
+const weaknessOf = (password: string, user: string, allowShort: boolean): string | undefined => {
   const fault = passwordFault(password);
   if (fault !== undefined) return fault;
   const least = allowShort ? charactersMinAllowed : charactersMin;

@@ -20,7 +20,7 @@ const ttlMsMax = 366 * 86_400_000;
  *
  * @throws CodedError `usage`
  */
-export const ttlMsFrom = (text: string): number => {
+const ttlMsFrom = (text: string): number => {
   const ms = durationMsOf(text) ?? 0;
   if (ms >= 60_000 && ms <= ttlMsMax) return ms;
   throw new CodedError('usage', `--ttl is ${JSON.stringify(text)}`, {

@@ -179,7 +179,7 @@ test('a node that is unreachable at its advertised address gets an error and is 
 });
 
 /** A listener that serves the probe of `claimOf`. */
-const doorAt = (port: number) =>
+const probeListenerAt = (port: number) =>
   serveProbe(
     { host: '127.0.0.1', port, what: 'peer port', option: '--peer-port' },
     Buffer.alloc(16, 5),
@@ -201,7 +201,7 @@ test('hostile signing requests are refused by the signer, with nothing committed
   const key = hostileKey(token);
   const uri = (name: string): string => `spiffe://${token.cluster}/node/${name}`;
   const port = cluster.portBase + 59;
-  const door = await doorAt(port);
+  const door = await probeListenerAt(port);
   t.after(() => door.close());
   const hostile: readonly (readonly [RegExp, string])[] = [
     [/can sign others/, forge(key.key, 'n2', [authorityConstraints()])],
@@ -213,15 +213,15 @@ test('hostile signing requests are refused by the signer, with nothing committed
   for (const [why, peerRequest] of hostile) {
     const connection = await hostileConnection(token, key, ca);
     const claim = { ...claimOf(token, key.key, `127.0.0.1:${port}`), peerRequest };
-    const said = await connection.send(signed(token, claim, key.keyPin, connection.binding));
-    assert.match(said, why);
+    const output = await connection.send(signed(token, claim, key.keyPin, connection.binding));
+    assert.match(output, why);
   }
   assert.deepEqual(await membersAt(0), ['n1']);
 });
 
 test('after these attacks the legitimate node joins with the same token', async () => {
   const run = cluster.join(1, tokenLine);
-  await run.says(/^n2 is a member/m);
+  await run.waitForOutput(/^n2 is a member/m);
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
 });
 
@@ -308,7 +308,7 @@ test('if admit dies before the join, a new token for the same name works', async
   const void_ = await tryToJoin(first.tokens[0] ?? '');
   assert.match(void_.stderr, /the request is not signed with a token of this cluster/);
   const joining = cluster.join(2, second.tokens[0] ?? '');
-  await joining.says(/^n3 is a member: .*n3 \(read-replica\)/m);
+  await joining.waitForOutput(/^n3 is a member: .*n3 \(read-replica\)/m);
   assert.equal(await second.run.ended(), 0);
   const { nodes } = (await cluster.status(0)).store;
   assert.deepEqual(
@@ -324,7 +324,7 @@ test('AMNESIA a member that comes back with another disk is refused, leader and 
   writeFileSync(path, identity.replace(/"store": "[0-9a-f]+"/, `"store": "${'e'.repeat(32)}"`));
   await undisturbedBy(async () => {
     const amnesiac = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
-    await amnesiac.says(
+    await amnesiac.waitForOutput(
       /n3 has a different store ID than in the cluster record; remove it and join again/,
     );
     await amnesiac.stop();
@@ -354,7 +354,7 @@ test("a stolen CA key does not grant membership: another key under a member's na
   writeFileSync(join(certs, 'peer.key'), key);
   await undisturbedBy(async () => {
     const intruder = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
-    await intruder.says(/the key of n3 is not the one the cluster has on record/);
+    await intruder.waitForOutput(/the key of n3 is not the one the cluster has on record/);
     await intruder.stop();
   });
 });
@@ -427,7 +427,7 @@ test('a join whose response was lost can be repeated, but only with the same key
   const { tokens, run } = await cluster.admit(0, ['n5']);
   const fifth = tokenFrom(tokens[0] ?? '');
   const port = cluster.portBase + 59;
-  const door = await doorAt(port);
+  const door = await probeListenerAt(port);
   t.after(() => door.close());
   const key = hostileKey(fifth);
   const claim = claimOf(fifth, key.key, `127.0.0.1:${port}`);

@@ -24,7 +24,7 @@ test('init encrypts the CA keys and admits with the passphrase; the new node inh
     const key = join(cluster.data(0), 'authority', `${kind}-ca.g1.key`);
     assert.match(readFileSync(key, 'utf8'), /BEGIN STOCKADE SEALED KEY/);
   }
-  await cluster.join(1, token).says(/n2 is a member/);
+  await cluster.join(1, token).waitForOutput(/n2 is a member/);
   assert.match(readFileSync(join(cluster.data(1), 'node.yaml'), 'utf8'), /foreignKeys: true/);
   await cluster.execute(
     0,
@@ -38,8 +38,8 @@ test('init encrypts the CA keys and admits with the passphrase; the new node inh
 });
 
 test('admit without the passphrase, or with a wrong one, is refused before a token is handed out', async () => {
-  const words = ['admit', 'n3', '--data', cluster.data(0)];
-  const none = await stockade(words);
+  const args = ['admit', 'n3', '--data', cluster.data(0)];
+  const none = await stockade(args);
   assert.equal(none.code, 78);
   assert.equal(none.stdout, '');
   assert.match(
@@ -48,13 +48,13 @@ test('admit without the passphrase, or with a wrong one, is refused before a tok
   );
   const wrong = join(cluster.directory, 'wrong');
   writeFileSync(wrong, 'a wrong passphrase, long enough\n', { mode: 0o600 });
-  const refused = await stockade([...words, '--passphrase-file', wrong]);
+  const refused = await stockade([...args, '--passphrase-file', wrong]);
   assert.equal(refused.code, 78);
   assert.equal(refused.stdout, '');
   assert.match(refused.stderr, /the passphrase is wrong/);
   const open = join(cluster.directory, 'open');
   writeFileSync(open, `${passphrase}\n`, { mode: 0o644 });
-  const exposed = await stockade([...words, '--passphrase-file', open]);
+  const exposed = await stockade([...args, '--passphrase-file', open]);
   assert.equal(exposed.code, 78);
   assert.match(exposed.stderr, /open/);
 });
@@ -66,7 +66,7 @@ test('admit takes the passphrase from standard input, and the token works', asyn
     ['--passphrase-file', '-'],
     `${passphrase}\n`,
   );
-  await cluster.join(2, tokens[0] ?? '').says(/n3 is a member/);
+  await cluster.join(2, tokens[0] ?? '').waitForOutput(/n3 is a member/);
   assert.equal(await run.ended(), 0);
   for (const at of [0, 1, 2]) {
     const log = readFileSync(join(cluster.data(at), 'node.log'), 'utf8');

@@ -43,9 +43,9 @@ test('init --admit and two joins: three voters, data of one readable on the othe
   const since = performance.now();
   const joining = cluster.join(1, second);
   third = cluster.join(2, last);
-  await joining.says(/^n2 is a member: n1 \(voter\), n2 \(voter\)/m);
+  await joining.waitForOutput(/^n2 is a member: n1 \(voter\), n2 \(voter\)/m);
   // One node may finish joining before the other has started.
-  await third.says(/^n3 is a member: n1 \(voter\), (?:n2 \(\w+\), )?n3 \(voter\)/m);
+  await third.waitForOutput(/^n3 is a member: n1 \(voter\), (?:n2 \(\w+\), )?n3 \(voter\)/m);
   // This time includes no human input.
   const joinMs = performance.now() - since;
   t.diagnostic(`init ${initMs.toFixed(0)} ms, two joins at once ${joinMs.toFixed(0)} ms`);
@@ -94,7 +94,7 @@ test('the cluster survives the loss of one node, which catches up after `run`', 
   assert.doesNotMatch(await cluster.execute(1, "INSERT INTO t VALUES ('of n2')"), /error/);
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
   const again = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
-  await again.says(/"msg":"serving"/);
+  await again.waitForOutput(/"msg":"serving"/);
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
   await again.stop();
 });
@@ -105,12 +105,12 @@ test('a node whose disk is lost is removed, and its name joins again with an emp
   const { run, tokens: lines } = await cluster.admit(0, ['n3']);
   rmSync(cluster.data(2), { recursive: true });
   const joining = cluster.join(2, lines[0] ?? '');
-  await joining.says(/^n3 is a member: n1 \(voter\), n2 \(voter\), n3 \(voter\)/m);
+  await joining.waitForOutput(/^n3 is a member: n1 \(voter\), n2 \(voter\), n3 \(voter\)/m);
   assert.equal(await run.ended(), 0);
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
 });
 
-test('repeating join in a member\'s directory suggests starting it, not removing it', async () => {
+test("repeating join in a member's directory suggests starting it, not removing it", async () => {
   const again = cluster.join(1, tokens[0] ?? '');
   assert.equal(await again.ended(), 5);
   assert.match(again.stderr, /a node is prepared in .* already\n {2}Start it with: stockade run/);
@@ -146,8 +146,13 @@ test('a second init in a directory is refused with a hint and changes nothing', 
   const config = join(cluster.data(0), 'node.yaml');
   const before = readFileSync(config, 'utf8');
   const again = await stockade([
-    ...['init', '--name', 'n9', '--advertise', '127.0.0.1'],
-    ...['--data', dirname(config)],
+    'init',
+    '--name',
+    'n9',
+    '--advertise',
+    '127.0.0.1',
+    '--data',
+    dirname(config),
   ]);
   assert.equal(again.code, 5);
   assert.equal(

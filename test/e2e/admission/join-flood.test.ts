@@ -18,7 +18,7 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   const [second = '', third = ''] = await cluster.init(['n2', 'n3'], ['--ttl', '60m']);
   last = third;
-  await cluster.join(1, second).says(/^n2 is a member/m);
+  await cluster.join(1, second).waitForOutput(/^n2 is a member/m);
   await eventually('both vote', async () => {
     const { nodes } = (await cluster.status(0)).store;
     return nodes.length === 2 && nodes.every(({ suffrage }) => suffrage === 'voter');
@@ -60,7 +60,7 @@ const attack = (number: number): Promise<void> =>
   });
 
 const numberOf = async (at: number, name: string): Promise<number> => {
-  const { text } = await cluster.ask(at, '/metrics');
+  const { text } = await cluster.request(at, '/metrics');
   const line = text.split('\n').find((candidate) => candidate.startsWith(`${name} `));
   return Number(line?.split(' ')[1] ?? Number.NaN);
 };
@@ -111,7 +111,7 @@ test('a flood of the join listener causes no election, blocks no write, and a no
   await eventually('the joining node is let in', () =>
     cluster
       .join(2, last)
-      .says(/^n3 is a member/m)
+      .waitForOutput(/^n3 is a member/m)
       .catch(() => undefined),
   );
 });

@@ -24,11 +24,11 @@ let id = '';
 
 before(async () => {
   cluster = await FormedCluster.prepare();
-  const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
-  const made = await stockade(words);
+  const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
+  const made = await stockade(args);
   assert.equal(made.code, 0, made.stderr);
   const run = cluster.start(['run', '--config', join(cluster.data(0), 'node.yaml')]);
-  await run.says(/"msg":"serving"/);
+  await run.waitForOutput(/"msg":"serving"/);
   const state = readFileSync(join(cluster.data(0), 'data', 'identity.json'), 'utf8');
   id = (JSON.parse(state) as { cluster: string }).cluster;
 });
@@ -36,7 +36,13 @@ after(() => cluster.remove());
 
 const prepare = (at: number, name: string, clusterId = id): Promise<Ended> =>
   stockade([
-    ...['join', '--prepare', name, '--cluster', clusterId, '--advertise', '127.0.0.1'],
+    'join',
+    '--prepare',
+    name,
+    '--cluster',
+    clusterId,
+    '--advertise',
+    '127.0.0.1',
     ...cluster.options(at),
   ]);
 
@@ -75,7 +81,7 @@ test('a node joins with a request file and an admission file, neither of which c
   assert.match(admitted.stderr, /compare them with those on its own screen/);
   assert.equal(statSync(out).mode & 0o777, 0o600);
   assert.doesNotMatch(readFileSync(out, 'utf8'), /PRIVATE/);
-  await joinWith(1, out).says(/^n2 is a member: n1 \(voter\), n2 \(\w+\)/m);
+  await joinWith(1, out).waitForOutput(/^n2 is a member: n1 \(voter\), n2 \(\w+\)/m);
   await cluster.execute(0, 'CREATE TABLE t (a)', "INSERT INTO t VALUES ('of n1')");
   assert.match(await cluster.query(1, 'SELECT a FROM t'), /"of n1"/);
 });
@@ -89,15 +95,24 @@ test('certificates issued on an offline machine are accepted', async () => {
     ['https.csr', 'https:127.0.0.1'],
   ] as const) {
     await promisify(execFile)(process.execPath, [
-      ...[certsProgram, 'sign', join(cluster.data(2), 'certs', csr), '--as', holder],
-      ...['--host', '127.0.0.1', '--out', signed, '--authority', authority],
+      certsProgram,
+      'sign',
+      join(cluster.data(2), 'certs', csr),
+      '--as',
+      holder,
+      '--host',
+      '127.0.0.1',
+      '--out',
+      signed,
+      '--authority',
+      authority,
     ]);
   }
   const out = carried('n3.admission');
   const nowhere = ['--certificates', signed, '--authority', carried('no-such-directory')];
   const admitted = await admit(request(2, 'n3'), out, ...nowhere);
   assert.equal(admitted.code, 0, admitted.stderr);
-  await joinWith(2, out).says(/^n3 is a member/m);
+  await joinWith(2, out).waitForOutput(/^n3 is a member/m);
   await eventually('all three vote', async () => {
     const { nodes } = (await cluster.status(0)).store;
     return nodes.length === 3 && nodes.every(({ suffrage }) => suffrage === 'voter');
@@ -207,7 +222,13 @@ test('every form of admission is refused during a CA rotation', async () => {
   chmodSync(authority, 0o700);
   const rotate = (...more: readonly string[]) =>
     promisify(execFile)(process.execPath, [
-      ...[certsProgram, 'rotate', '--kind', 'peer', '--authority', authority, ...more],
+      certsProgram,
+      'rotate',
+      '--kind',
+      'peer',
+      '--authority',
+      authority,
+      ...more,
     ]);
   const where = ['--data', cluster.data(0), '--authority', authority];
   const says =

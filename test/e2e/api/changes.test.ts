@@ -31,8 +31,8 @@ const killLeader = async (cluster: Cluster): Promise<void> => {
   process.kill(cluster.file.nodes[at]?.pid ?? 0, 'SIGKILL');
   await cluster.leading((at + 1) % 3, term);
   await eventually('the killed node serves', async () => {
-    const answer = await cluster.ask(at, '/readyz').catch(() => undefined);
-    return answer?.status === 200;
+    const response = await cluster.request(at, '/readyz').catch(() => undefined);
+    return response?.status === 200;
   });
 };
 
@@ -43,8 +43,10 @@ const load = (cluster: Cluster): { readonly stop: () => Promise<readonly number[
   const work = async (): Promise<void> => {
     for (let id = 1; running; id++) {
       const body = JSON.stringify([['INSERT INTO t VALUES (?, ?)', id, `row ${id}`]]);
-      const answer = await cluster.ask(id % 3, '/db/execute', { body }).catch(() => undefined);
-      if (answer?.status === 200 && !answer.text.includes('"error"')) acknowledged.push(id);
+      const response = await cluster
+        .request(id % 3, '/db/execute', { body })
+        .catch(() => undefined);
+      if (response?.status === 200 && !response.text.includes('"error"')) acknowledged.push(id);
     }
   };
   const done = work();
@@ -135,16 +137,16 @@ test('two killed leaders under load: the receiver gets every committed row, in o
   // The sender records a delivery shortly after the receiver has it.
   const numbers = await eventually('who leads knows that all was taken', async () => {
     const { at } = await cluster.leading();
-    const { cdc } = (await cluster.ask(at, '/status')).json as {
+    const { cdc } = (await cluster.request(at, '/status')).json as {
       readonly cdc: { readonly sending: boolean; readonly high_water_mark: number };
     };
     if (!cdc.sending || cdc.high_water_mark < ends[1]) return undefined;
-    const { text } = await cluster.ask(at, '/metrics');
+    const { text } = await cluster.request(at, '/metrics');
     // The metrics of a busy writer may be missing or stale.
-    const isTold = ['cdc_high_water_index', 'changes_stored_index'].every((name) =>
+    const isReported = ['cdc_high_water_index', 'changes_stored_index'].every((name) =>
       new RegExp(`^stockade_${name} [1-9]`, 'm').test(text),
     );
-    return isTold && text;
+    return isReported && text;
   });
   for (const name of ['changes_stored_index', 'changes_kept_bytes', 'cdc_high_water_index']) {
     assert.match(numbers, new RegExp(`^stockade_${name} [1-9]`, 'm'));

@@ -22,12 +22,12 @@ test('an endless read ends when its client closes the connection, not by its dea
     const socket = connect({ host: '127.0.0.1', port, ca });
     socket.write(`${line}\r\nHost: 127.0.0.1\r\nAuthorization: Basic ${login}\r\n\r\n`);
     await eventually('it is read', async () =>
-      (await cluster.ask(leader, '/queries')).text.includes('"reading"'),
+      (await cluster.request(leader, '/queries')).text.includes('"reading"'),
     );
     assert.match(await text(socket.end()), /connection was closed.*"code":"killed"/);
     const killed = `\nstockade_readers_killed_total ${before + 1}\n`;
     await eventually('its reader is killed', async () =>
-      (await cluster.ask(leader, '/metrics')).text.includes(killed),
+      (await cluster.request(leader, '/metrics')).text.includes(killed),
     );
     assert.deepEqual(await cluster.query(at, 'SELECT 1'), [[1]]);
   }

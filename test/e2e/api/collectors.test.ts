@@ -52,19 +52,19 @@ const refusedAt = (port: number): Promise<unknown> =>
 // Backups, maintenance and change capture are not configured, so they have no samples.
 test('a node reports every metric family, except those for events that have not occurred', async () => {
   const { at: leader } = await cluster.leading();
-  await cluster.ask(leader, '/nowhere');
+  await cluster.request(leader, '/nowhere');
   const refused = 'stockade_connections_refused_total';
   const handshakes = (text: string): number =>
     numberOf(text, `${refused}{port="api",reason="handshake"}`) || 0;
   // Readiness polling may have abandoned a connection to a slow node.
-  const before = handshakes((await cluster.ask(leader, '/metrics')).text);
+  const before = handshakes((await cluster.request(leader, '/metrics')).text);
   for (const { url } of cluster.file.nodes) await refusedAt(Number(new URL(url).port));
   const text = await eventually('writer and API server have told their numbers', async () => {
-    const { text: said } = await cluster.ask(leader, '/metrics');
-    const isTold = numberOf(said, 'stockade_writer_batch_duration_seconds_count') > 0;
+    const { text: output } = await cluster.request(leader, '/metrics');
+    const isReported = numberOf(output, 'stockade_writer_batch_duration_seconds_count') > 0;
     // A stalled machine may have raised a temporary alarm.
-    const isCalm = samplesOf(said, 'stockade_alarm').length === 0;
-    return isTold && isCalm && handshakes(said) > before && said;
+    const isCalm = samplesOf(output, 'stockade_alarm').length === 0;
+    return isReported && isCalm && handshakes(output) > before && output;
   });
   const silent = Object.entries(families).filter(([name, { type }]) => {
     const sample = type === 'histogram' ? `${name}_count` : name;
@@ -93,21 +93,21 @@ test('a node reports every metric family, except those for events that have not 
       kind,
     );
   }
-  const other = (await cluster.ask((leader + 1) % 3, '/metrics')).text;
+  const other = (await cluster.request((leader + 1) % 3, '/metrics')).text;
   assert.equal(samplesOf(other, 'stockade_raft_follower_lag_entries').length, 0);
 });
 
-test('/metrics passes promtool\'s checks', async (t) => {
+test("/metrics passes promtool's checks", async (t) => {
   if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not here');
-  const { text } = await cluster.ask(0, '/metrics');
+  const { text } = await cluster.request(0, '/metrics');
   const ran = spawnSync(promtool, ['check', 'metrics'], { input: text, encoding: 'utf8' });
   assert.equal(`${ran.stdout}${ran.stderr}`, '');
   assert.equal(ran.status, 0);
 });
 
 /** Starts a program that ends with the test. */
-const started = (t: TestContext, file: string, words: readonly string[]): ChildProcess => {
-  const child = spawn(file, words, { stdio: 'ignore' });
+const started = (t: TestContext, file: string, args: readonly string[]): ChildProcess => {
+  const child = spawn(file, args, { stdio: 'ignore' });
   t.after(
     () =>
       new Promise((resolve) => {
@@ -145,12 +145,12 @@ const makeUsers = async (directory: string): Promise<void> => {
   const password = join(directory, 'password');
   writeFileSync(password, 'fifteen bytes at the least', { mode: 0o600 });
   const perms = ['--perms', 'metrics'];
-  for (const words of [
+  for (const args of [
     ['user', 'add', 'prometheus', ...perms, '--password-file', password, ...where],
     ['user', 'add', 'by-token', ...perms, '--no-password', ...where],
     ['user', 'add', 'by-certificate', ...perms, '--no-password', ...where],
   ]) {
-    const { code, stderr } = await stockade(words);
+    const { code, stderr } = await stockade(args);
     assert.equal(code, 0, stderr);
   }
   writeFileSync(join(directory, 'token'), await tokenOf('by-token'), { mode: 0o600 });
@@ -158,7 +158,7 @@ const makeUsers = async (directory: string): Promise<void> => {
     certificate: readFileSync(cluster.file.ca, 'utf8'),
     key: readFileSync(join(cluster.file.authority, 'client-ca.key'), 'utf8'),
   };
-  const { json } = await cluster.ask(0, '/status');
+  const { json } = await cluster.request(0, '/status');
   const id = clusterIdFrom((json as { store: { cluster_id: string } }).store.cluster_id);
   const issued = issueUser({ authority, cluster: id, name: userNameFrom('by-certificate') });
   writeFileSync(join(directory, 'by-certificate.crt'), issued.certificate);
@@ -301,8 +301,14 @@ test('Telegraf forwards the metrics of every node to InfluxDB, using a token', a
   const directory = join(cluster.directory, '..', 'telegraf');
   mkdirSync(directory, { mode: 0o700 });
   const made = await stockade([
-    ...['user', 'add', 'telegraf', '--perms', 'metrics', '--no-password'],
-    ...['--file', cluster.file.auth],
+    'user',
+    'add',
+    'telegraf',
+    '--perms',
+    'metrics',
+    '--no-password',
+    '--file',
+    cluster.file.auth,
   ]);
   assert.equal(made.code, 0, made.stderr);
   writeFileSync(join(directory, 'token'), await tokenOf('telegraf'), { mode: 0o600 });

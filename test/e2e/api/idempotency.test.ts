@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import type { Answer } from '#test/e2e/support/request.ts';
+import type { HttpResponse } from '#test/e2e/support/request.ts';
 
 const kills = 2;
 const writersCount = 6;
@@ -12,9 +12,9 @@ const write = (
   at: number,
   id: number,
   text = `w${id}`,
-): Promise<Answer | undefined> =>
+): Promise<HttpResponse | undefined> =>
   cluster
-    .ask(at, '/db/execute', {
+    .request(at, '/db/execute', {
       body: JSON.stringify([['INSERT INTO writes (id) VALUES (?) RETURNING rowid', text]]),
       headers: { 'idempotency-key': `key-${id}` },
       timeoutMs: 5000,
@@ -22,10 +22,10 @@ const write = (
     .catch(() => undefined);
 
 /** Retries until the outcome is known. */
-const answered = (cluster: Cluster, at: number, id: number, text?: string): Promise<Answer> =>
+const answered = (cluster: Cluster, at: number, id: number, text?: string): Promise<HttpResponse> =>
   eventually('an answer', async () => {
-    const told = await write(cluster, at, id, text);
-    return told?.status === 200 || told?.status === 422 ? told : undefined;
+    const reported = await write(cluster, at, id, text);
+    return reported?.status === 200 || reported?.status === 422 ? reported : undefined;
   });
 
 interface Load {
@@ -46,10 +46,10 @@ const startLoad = (cluster: Cluster): Load => {
     while (running) {
       const id = next++;
       for (let attempt = 0; !answers.has(id); attempt++) {
-        const answer = await write(cluster, (id + attempt) % cluster.nodeCount, id);
-        if (answer?.status === 200) answers.set(id, answer.text);
+        const response = await write(cluster, (id + attempt) % cluster.nodeCount, id);
+        if (response?.status === 200) answers.set(id, response.text);
         else {
-          if (answer?.text.includes('"applied":"no"') !== true) unsure.add(id);
+          if (response?.text.includes('"applied":"no"') !== true) unsure.add(id);
           await new Promise((resolve) => setTimeout(resolve, 20));
         }
       }
@@ -69,8 +69,8 @@ const killLeader = async (cluster: Cluster): Promise<void> => {
   assert.notEqual(pid, 0);
   process.kill(pid, 'SIGKILL');
   await eventually(`${name} is started again and serves`, async () => {
-    const answer = await cluster.ask(leader.at, '/readyz').catch(() => undefined);
-    return answer?.status === 200;
+    const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
+    return response?.status === 200;
   });
 };
 
@@ -90,9 +90,9 @@ test('writes retried while leaders are killed are applied once and get the same 
   // If the keys were forgotten, each retry would add a row.
   const again = [...answers.keys()].slice(-100);
   for (const id of new Set([...again, ...unsure])) {
-    const answer = await answered(cluster, id % 3, id);
-    assert.equal(answer.text, answers.get(id), `write ${id}`);
-    assert.doesNotMatch(answer.text, /"error"/);
+    const response = await answered(cluster, id % 3, id);
+    assert.equal(response.text, answers.get(id), `write ${id}`);
+    assert.doesNotMatch(response.text, /"error"/);
   }
   const [[total, distinct] = []] = await cluster.query(
     0,

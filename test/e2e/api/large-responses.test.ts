@@ -9,7 +9,10 @@ test('maximum-size results, thousands of long errors and a partial character all
   const { at: leader } = await cluster.leading();
   const follower = (leader + 1) % 3;
   const send = async (at: number, path: string, statements: readonly unknown[]) =>
-    (await cluster.ask(at, `/db/${path}`, { body: JSON.stringify(statements) })).text.slice(0, 400);
+    (await cluster.request(at, `/db/${path}`, { body: JSON.stringify(statements) })).text.slice(
+      0,
+      400,
+    );
   await cluster.execute(leader, [
     'CREATE TABLE t (a); CREATE TABLE never (a)',
     `CREATE TRIGGER g BEFORE INSERT ON never BEGIN SELECT RAISE(ABORT, '${'<'.repeat(1000)}'); END`,
@@ -17,7 +20,7 @@ test('maximum-size results, thousands of long errors and a partial character all
   const half = [['INSERT INTO t VALUES (?)', '\ud83d']];
   assert.match(await send(follower, 'execute?queue&wait', half), /bad_request/);
   assert.match(await send(follower, 'execute', half), /bad_request/);
-  assert.doesNotMatch((await cluster.ask(follower, '/queries')).text, /forwarded/);
+  assert.doesNotMatch((await cluster.request(follower, '/queries')).text, /forwarded/);
   const longest = ['SELECT hex(zeroblob(8388570)) a'];
   assert.match(await send(follower, 'query', longest), /result_too_large/);
   const failing = Array.from({ length: 3000 }, () => 'INSERT INTO never VALUES (1)');

@@ -18,7 +18,7 @@ test('PROXY-01 a node serves a listed proxy with its header, and other clients w
     settings.replace(/^http:\n/m, '$&  proxyProtocolFrom: 127.0.0.8/30\n'),
   );
   cluster = await Cluster.resume(cluster.directory, cluster.portBase, 1);
-  assert.equal((await cluster.ask(0, '/whoami')).status, 200);
+  assert.equal((await cluster.request(0, '/whoami')).status, 200);
 
   const host = '127.0.0.1';
   const socket = connectTcp({

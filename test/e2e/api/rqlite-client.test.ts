@@ -80,8 +80,8 @@ const integers = async (client: DataApiClient): Promise<void> => {
     { n: most },
   ]);
   const query = { q: 'SELECT n FROM wide' };
-  const answer = await text(await client.fetch({ uri: '/db/query', query, stream: true }));
-  assert.ok(answer.includes(`"values":[[${least}],[${most}]]`), answer);
+  const response = await text(await client.fetch({ uri: '/db/query', query, stream: true }));
+  assert.ok(response.includes(`"values":[[${least}],[${most}]]`), response);
 };
 
 /** `execute` and `query` cannot ask for a redirect; `fetch`, on which they are built, can. */

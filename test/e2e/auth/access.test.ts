@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
-import type { AskOptions } from '#test/e2e/support/request.ts';
+import type { RequestOptions } from '#test/e2e/support/request.ts';
 
 const password = 'a password of the tests';
 const users = ['query', 'execute', 'status', 'ready', 'leader-ops'] as const;
@@ -22,8 +22,8 @@ before(async () => {
   for (const { pid } of cluster.file.nodes) process.kill(pid, 'SIGHUP');
   for (let at = 0; at < 3; at++) {
     await eventually('the users are known', async () => {
-      const answer = await cluster.ask(at, '/whoami', { user: { name: 'query', password } });
-      return answer.status === 200;
+      const response = await cluster.request(at, '/whoami', { user: { name: 'query', password } });
+      return response.status === 200;
     });
   }
   await cluster.execute(0, ['CREATE TABLE t (a)']);
@@ -33,7 +33,7 @@ after(() => cluster.remove());
 const json = JSON.stringify;
 const routes: readonly {
   readonly path: string;
-  readonly options: AskOptions;
+  readonly options: RequestOptions;
   readonly needs: readonly (typeof users)[number][];
 }[] = [
   { path: '/db/query?q=SELECT%201', options: {}, needs: ['query'] },
@@ -52,7 +52,7 @@ const routes: readonly {
 test('AZ-01 missing or wrong credentials are rejected on every route and node', async () => {
   for (let at = 0; at < 3; at++) {
     for (const { path, options } of routes) {
-      const none = await cluster.ask(at, path, { ...options, user: undefined });
+      const none = await cluster.request(at, path, { ...options, user: undefined });
       assert.equal(none.status, 401, path);
       assert.match(none.text, /"code":"unauthenticated"/);
       assert.equal(none.headers['x-rqlite-version'], undefined);
@@ -60,7 +60,7 @@ test('AZ-01 missing or wrong credentials are rejected on every route and node', 
   }
   for (const { path, options } of routes) {
     const user = { name: mistaken, password: 'wrong' };
-    const wrong = await cluster.ask(0, path, { ...options, user });
+    const wrong = await cluster.request(0, path, { ...options, user });
     assert.ok(wrong.status === 401 || wrong.status === 429, `${path}: ${wrong.status}`);
   }
 });
@@ -70,24 +70,24 @@ test('AZ-01 each permission allows exactly its routes, on every node', async () 
     for (const { path, options, needs } of routes) {
       for (const name of users) {
         const user = { name, password };
-        const answer = await waitForLeader(() => cluster.ask(at, path, { ...options, user }));
+        const response = await waitForLeader(() => cluster.request(at, path, { ...options, user }));
         const allowed = needs.length === 1 && needs[0] === name;
         assert.equal(
-          answer.status,
+          response.status,
           allowed ? 200 : 403,
-          `${name} ${path} on ${at}: ${answer.text}`,
+          `${name} ${path} on ${at}: ${response.text}`,
         );
-        if (!allowed) assert.match(answer.text, /"code":"permission_denied"/);
+        if (!allowed) assert.match(response.text, /"code":"permission_denied"/);
       }
     }
   }
 });
 
 test('/readyz without credentials reveals only readiness', async () => {
-  const ready = (options: AskOptions) =>
+  const ready = (options: RequestOptions) =>
     eventually('it is ready', async () => {
-      const answer = await cluster.ask(0, '/readyz', options);
-      return answer.status === 200 && answer;
+      const response = await cluster.request(0, '/readyz', options);
+      return response.status === 200 && response;
     });
   assert.equal((await ready({ user: undefined })).text, 'ready');
   const known = await ready({});
@@ -98,13 +98,13 @@ test('the exact bytes come back: 64-bit integers, blobs, nulls, Unicode, through
   await cluster.execute(1, ['CREATE TABLE v (i INTEGER, b BLOB, n, t TEXT, r REAL)']);
   const body =
     '[["INSERT INTO v VALUES (?, ?, ?, ?, ?)", 9223372036854775807, [0, 255, 16], null, "né \\u0000 🚀 \\"", 1.0]]';
-  const written = await waitForLeader(() => cluster.ask(2, '/db/execute', { body }));
+  const written = await waitForLeader(() => cluster.request(2, '/db/execute', { body }));
   assert.equal(written.text, '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
   for (let at = 0; at < 3; at++) {
     const path = '/db/query?level=strong&q=SELECT%20*%20FROM%20v';
-    const answer = await waitForLeader(() => cluster.ask(at, path));
+    const response = await waitForLeader(() => cluster.request(at, path));
     assert.equal(
-      answer.text,
+      response.text,
       '{"results":[{"columns":["i","b","n","t","r"],"types":["integer","blob","","text","real"],' +
         '"values":[[9223372036854775807,"AP8Q",null,"né \\u0000 🚀 \\"",1]]}]}',
     );
@@ -113,21 +113,24 @@ test('the exact bytes come back: 64-bit integers, blobs, nulls, Unicode, through
 
 test('a statement error is a result, a bad request a 400 with a code, and nothing crashes', async () => {
   const nowhere = { body: json(['INSERT INTO nowhere VALUES (1)']) };
-  const wrong = await waitForLeader(() => cluster.ask(0, '/db/execute', nowhere));
+  const wrong = await waitForLeader(() => cluster.request(0, '/db/execute', nowhere));
   assert.equal(wrong.text, '{"results":[{"error":"no such table: nowhere"}]}');
   for (const body of ['', '{', '[]', '[1]', '{"a":1}', '[["SELECT ?", {"a":{}}]]', '"x"']) {
-    const answer = await cluster.ask(0, '/db/execute', { body });
-    assert.equal(answer.status, 400, body);
-    assert.match(answer.text, /"code":"bad_request","requestId":"[^"]+","applied":"no"/);
+    const response = await cluster.request(0, '/db/execute', { body });
+    assert.equal(response.status, 400, body);
+    assert.match(response.text, /"code":"bad_request","requestId":"[^"]+","applied":"no"/);
   }
   const attach = { body: json(["ATTACH 'x' AS y"]) };
-  const forbidden = await waitForLeader(() => cluster.ask(1, '/db/execute', attach));
+  const forbidden = await waitForLeader(() => cluster.request(1, '/db/execute', attach));
   assert.equal(forbidden.status, 400);
   assert.match(forbidden.text, /"code":"statement_refused"/);
 });
 
 test('/status reports the engine and the sizes of the database and its log', async () => {
-  const part = (await cluster.ask(0, '/status?key=store.sqlite3')).json as Record<string, unknown>;
+  const part = (await cluster.request(0, '/status?key=store.sqlite3')).json as Record<
+    string,
+    unknown
+  >;
   const { version, size, wal_size: walSize } = part;
   assert.match(String(version), /^3\.\d+\.\d+$/);
   assert.ok(Number(size) >= 4096 && Number(walSize) >= 0, JSON.stringify(part));
@@ -135,14 +138,14 @@ test('/status reports the engine and the sizes of the database and its log', asy
 
 test('AUD-01 /status and /metrics report the state and growth of the audit log', async () => {
   const linesOf = async (): Promise<number> => {
-    const { text } = await cluster.ask(0, '/metrics');
+    const { text } = await cluster.request(0, '/metrics');
     assert.match(text, /^stockade_audit_failing 0$/m);
     return Number(/^stockade_audit_lines_total (\d+)$/m.exec(text)?.[1]);
   };
   const before = await linesOf();
-  await cluster.ask(0, '/auth/reload', { method: 'POST' });
+  await cluster.request(0, '/auth/reload', { method: 'POST' });
   await eventually('its line is counted', async () => (await linesOf()) > before);
-  const { audit } = (await cluster.ask(0, '/status')).json as {
+  const { audit } = (await cluster.request(0, '/status')).json as {
     readonly audit: Readonly<Record<string, unknown>>;
   };
   assert.deepEqual(Object.keys(audit), ['state', 'on_failure', 'lines', 'hash', 'waiting', 'lost']);
@@ -151,7 +154,7 @@ test('AUD-01 /status and /metrics report the state and growth of the audit log',
 });
 
 test('HOST-01 a node rejects requests for a host that is not its own', async () => {
-  const answer = await cluster.ask(0, '/whoami', { headers: { host: '192.0.2.1:4001' } });
-  assert.equal(answer.status, 400);
-  assert.match(answer.text, /http\.allowHosts/);
+  const response = await cluster.request(0, '/whoami', { headers: { host: '192.0.2.1:4001' } });
+  assert.equal(response.status, 400);
+  assert.match(response.text, /http\.allowHosts/);
 });

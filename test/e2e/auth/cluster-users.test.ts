@@ -21,17 +21,17 @@ let revoked = '';
 
 const authPath = (at: number): string => join(cluster.data(at), 'auth.json');
 const usersAt = (at: number) => JSON.parse(readFileSync(authPath(at), 'utf8')) as object[];
-const run = (at: number, ...words: string[]) => stockade([...words, '--data', cluster.data(at)]);
+const run = (at: number, ...args: string[]) => stockade([...args, '--data', cluster.data(at)]);
 
-const user = async (at: number, ...words: string[]) => {
-  const result = await run(at, 'user', ...words);
+const user = async (at: number, ...args: string[]) => {
+  const result = await run(at, 'user', ...args);
   assert.equal(result.code, 0, result.stderr);
   return result;
 };
 
 /** The status of a read that the node serves without the leader; 0 if it does not listen. */
 const read = (at: number, authorization: string): Promise<number> =>
-  cluster.ask(at, '/db/query?level=none&q=SELECT+1', undefined, authorization).then(
+  cluster.request(at, '/db/query?level=none&q=SELECT+1', undefined, authorization).then(
     ({ status }) => status,
     () => 0,
   );
@@ -43,7 +43,7 @@ const start = (at: number, ...flags: string[]): void => {
 
 const ready = (at: number) =>
   eventually(`node ${at} is ready`, () =>
-    cluster.ask(at, '/readyz').then(
+    cluster.request(at, '/readyz').then(
       ({ status }) => status === 200,
       () => false,
     ),
@@ -52,7 +52,7 @@ const ready = (at: number) =>
 const alarm = (at: number, name: string, isRaised: boolean) =>
   eventually(
     `${name} is ${isRaised}`,
-    async () => (await cluster.ask(at, '/status')).text.includes(name) === isRaised,
+    async () => (await cluster.request(at, '/status')).text.includes(name) === isRaised,
   );
 
 before(async () => {
@@ -120,7 +120,7 @@ test('USR-01 a revocation holds at once on running nodes, and on a returning nod
 
 test('USR-03 no backup or query reveals current or former password hashes', async () => {
   for (const query of ['', '?vacuum', '?fmt=sql']) {
-    const backup = await whenReady(() => cluster.ask(0, `/db/backup${query}`));
+    const backup = await whenReady(() => cluster.request(0, `/db/backup${query}`));
     assert.equal(backup.status, 200);
     assert.ok(!backup.text.includes(hash), query);
   }
@@ -133,26 +133,26 @@ test('USR-01 users survive a load, and reach a node through a snapshot', async (
   await nodes[2]?.stop();
   await user(0, 'remove', 'u0');
   const file = join(cluster.directory, 'backup.db');
-  for (const words of [
+  for (const args of [
     ['backup', file],
     ['restore', file, '--force'],
   ]) {
-    const result = await stockade([...words, '--server', cluster.data(0)]);
+    const result = await stockade([...args, '--server', cluster.data(0)]);
     assert.equal(result.code, 0, result.stderr);
   }
   // The leader keeps the log for a follower until it has been silent for two election timeouts.
   await eventually('n3 counts as inactive', async () => {
     const client = await openAdminClient(join(cluster.data(0), 'data'));
-    const { members } = await client.ask(adminStatus, undefined).finally(() => client.close());
+    const { members } = await client.request(adminStatus, undefined).finally(() => client.close());
     return (members[2]?.silentMs ?? 0) > 8000;
   });
   for (const at of [0, 1])
-    assert.ok((await cluster.ask(at, '/snapshot?trailing_logs=1', '')).status < 300);
+    assert.ok((await cluster.request(at, '/snapshot?trailing_logs=1', '')).status < 300);
   start(2);
   await ready(2);
   assert.equal(await read(2, basic('u0')), 401);
   assert.equal(await read(2, basic('app')), 200);
-  await nodes[2]?.says(/snapshot installed/);
+  await nodes[2]?.waitForOutput(/snapshot installed/);
 });
 
 test('USR-04 without a quorum, auth.source=file gives access, and recovery keeps the replicated users', async () => {

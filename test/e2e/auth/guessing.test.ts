@@ -25,9 +25,9 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled with
   const { ca, admin, nodes } = cluster.file;
   const leader = nodes[(await cluster.leading()).at] ?? assert.fail();
   const output = await new Promise<string>((resolve) => {
-    const words = ['--url', leader.url, '--ca', ca, '--user', admin.user];
+    const args = ['--url', leader.url, '--ca', ca, '--user', admin.user];
     const load = ['--password-file', admin.passwordFile, '--rate', '1000', '--seconds', '4'];
-    const child = spawn(process.execPath, [program, ...words, ...load], { timeout: patienceMs });
+    const child = spawn(process.execPath, [program, ...args, ...load], { timeout: patienceMs });
     let text = '';
     for (const stream of [child.stdout, child.stderr]) {
       stream.on('data', (chunk: Buffer) => {

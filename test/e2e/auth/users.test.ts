@@ -17,14 +17,14 @@ after(() => cluster.remove());
 
 /** Returns 0 if the connection was closed, as it is for a removed user. */
 const statusOf = (name: string): Promise<number> =>
-  cluster.ask(0, '/whoami', { user: { name, password } }).then(
+  cluster.request(0, '/whoami', { user: { name, password } }).then(
     ({ status }) => status,
     () => 0,
   );
 
 /** Process ids of the API servers, as /status shows them. */
 const apiServers = async (): Promise<readonly number[]> => {
-  const { json } = await cluster.ask(0, '/status');
+  const { json } = await cluster.request(0, '/status');
   return (json as { processes: { api_servers: { pids: number[] } } }).processes.api_servers.pids;
 };
 
@@ -40,7 +40,7 @@ test('a user that is added to the file can log in, one that is removed cannot', 
 test('AUTH-10 an invalid auth file is ignored, even by a restarted API server', async () => {
   const first = readFileSync(cluster.file.auth, 'utf8');
   writeFileSync(cluster.file.auth, first.slice(0, -10));
-  const reply = await cluster.ask(0, '/auth/reload', { method: 'POST' });
+  const reply = await cluster.request(0, '/auth/reload', { method: 'POST' });
   assert.equal(reply.status, 422, reply.text);
   const [apiServer = assert.fail()] = await apiServers();
   process.kill(apiServer, 'SIGKILL');
@@ -50,14 +50,14 @@ test('AUTH-10 an invalid auth file is ignored, even by a restarted API server', 
   });
   assert.notEqual(other, apiServer);
   writeFileSync(cluster.file.auth, first);
-  const good = await cluster.ask(0, '/auth/reload', { method: 'POST' });
+  const good = await cluster.request(0, '/auth/reload', { method: 'POST' });
   assert.equal(good.status, 200, good.text);
 });
 
 test('AUD-01 AUD-06 actions are recorded in the audit log, and the log verifies', async () => {
   const [node = assert.fail()] = cluster.file.nodes;
   const path = join(node.data, 'audit', 'audit.log');
-  await cluster.ask(0, '/leader', { method: 'POST' });
+  await cluster.request(0, '/leader', { method: 'POST' });
   const text = await eventually('the line is there', async () => {
     const now = readFileSync(path, 'utf8');
     return now.includes('"action":"POST /leader","status"') && now.endsWith('\n') && now;
@@ -86,12 +86,12 @@ test('BF-09 AUD-09 during a flood of invented names a user at that address logs 
     cluster.file.auth,
     JSON.stringify([...users, ...names.map((username) => ({ ...entry, username }))]),
   );
-  await cluster.ask(0, '/auth/reload', { method: 'POST' });
+  await cluster.request(0, '/auth/reload', { method: 'POST' });
   const audit = (): string => readFileSync(join(node.data, 'audit', 'audit.log'), 'utf8');
   const bytesBefore = audit().length;
   for (const name of names) {
     const flood = Array.from({ length: 50 }, (_, n) =>
-      cluster.ask(0, n % 2 === 0 ? '/status' : '/invented-path', {
+      cluster.request(0, n % 2 === 0 ? '/status' : '/invented-path', {
         user: { name: `invented-${name}-${n}${n < 25 ? '' : '\u0001'.repeat(700)}`, password },
       }),
     );

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { pageWords } from '#test/e2e/support/documented-commands.ts';
+import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 process.umask(0o077);
@@ -21,12 +21,12 @@ interface BackupStatus {
 }
 
 const statusOf = async (cluster: FormedCluster, at: number): Promise<BackupStatus> =>
-  JSON.parse((await cluster.ask(at, '/status')).text) as BackupStatus;
+  JSON.parse((await cluster.request(at, '/status')).text) as BackupStatus;
 
 /** Prepares the first node without starting it, with more settings. */
 const prepared = async (cluster: FormedCluster, settings: string): Promise<string> => {
-  const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
-  const made = await stockade(words);
+  const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
+  const made = await stockade(args);
   assert.equal(made.code, 0, made.stderr);
   const config = join(cluster.data(0), 'node.yaml');
   appendFileSync(config, settings);
@@ -35,14 +35,14 @@ const prepared = async (cluster: FormedCluster, settings: string): Promise<strin
 
 const serving = async (cluster: FormedCluster, config: string) => {
   const run = cluster.start(['run', '--config', config]);
-  await run.says(/serving/);
+  await run.waitForOutput(/serving/);
   return run;
 };
 
 /** Joins `n2` and waits until both nodes are ready. */
 const joined = async (cluster: FormedCluster): Promise<void> => {
   const { tokens } = await cluster.admit(0, ['n2']);
-  await cluster.join(1, tokens[0] ?? '').says(/member/);
+  await cluster.join(1, tokens[0] ?? '').waitForOutput(/member/);
 };
 
 const rows = (cluster: FormedCluster, at: number) =>
@@ -59,7 +59,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
   let content = '';
 
   await t.test(
-    'a cluster that has no access raises an alarm, and goes on when it has',
+    'an inaccessible store raises an alarm, and backups resume once it is accessible',
     async () => {
       server.fault = refusing;
       const auto = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1s\n    keep: 2\n`;
@@ -71,48 +71,45 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       });
       assert.match(failing.backups.last_failure?.error ?? '', /AccessDenied.*under the prefix/);
       assert.doesNotMatch(JSON.stringify(failing), /test\/secret/);
-      const metrics = (await first.ask(0, '/metrics')).text;
+      const metrics = (await first.request(0, '/metrics')).text;
       assert.match(metrics, /stockade_backup_runs_total\{result="failed"\} [1-9]/);
       await first.stopAll();
       server.fault = () => undefined;
     },
   );
 
-  await t.test(
-    'each change makes one backup more, of which two stay; none without a change',
-    async () => {
-      const run = await serving(first, join(first.data(0), 'node.yaml'));
-      const stored = (count: number) =>
-        eventually(`backup ${count}`, async () => {
-          // A stalled machine may have raised a temporary alarm.
-          const { backups, alarms } = await statusOf(first, 0);
-          return alarms.length === 0 && backups.runs.stored === count && backups.last_stored;
-        });
-      await stored(1);
-      for (const count of [2, 3]) {
-        await first.execute(0, `INSERT INTO t VALUES(${count})`);
-        await stored(count);
-      }
-      const { backups } = await statusOf(first, 0);
-      content = backups.last_stored?.content ?? '';
-      assert.deepEqual(await first.digests(1), [content], 'what the replicas hold');
-      const metrics = (await first.ask(0, '/metrics')).text;
-      assert.match(metrics, /stockade_backup_runs_total\{result="stored"\} 3\n/);
-      assert.match(metrics, /stockade_backup_newest_timestamp_seconds 1\d{9}\n/);
-      await eventually('looks that find nothing new', async () =>
-        /result="unchanged"\} [1-9]/.test((await first.ask(0, '/metrics')).text),
-      );
-      assert.equal(server.objects.size, 4, 'two backups and their descriptions');
-      await run.says(/a backup is in the store, and verified/);
-      assert.doesNotMatch(run.stderr, /test\/secret/);
-      const listed = await stockade(['backups', '--store', storeFile]);
-      assert.equal(listed.stdout.trim().split('\n').length, 3, listed.stdout + listed.stderr);
-      await first.stopAll();
-    },
-  );
+  await t.test('a backup is taken only after a change, and two are retained', async () => {
+    const run = await serving(first, join(first.data(0), 'node.yaml'));
+    const stored = (count: number) =>
+      eventually(`backup ${count}`, async () => {
+        // A stalled machine may have raised a temporary alarm.
+        const { backups, alarms } = await statusOf(first, 0);
+        return alarms.length === 0 && backups.runs.stored === count && backups.last_stored;
+      });
+    await stored(1);
+    for (const count of [2, 3]) {
+      await first.execute(0, `INSERT INTO t VALUES(${count})`);
+      await stored(count);
+    }
+    const { backups } = await statusOf(first, 0);
+    content = backups.last_stored?.content ?? '';
+    assert.deepEqual(await first.digests(1), [content], 'what the replicas hold');
+    const metrics = (await first.request(0, '/metrics')).text;
+    assert.match(metrics, /stockade_backup_runs_total\{result="stored"\} 3\n/);
+    assert.match(metrics, /stockade_backup_newest_timestamp_seconds 1\d{9}\n/);
+    await eventually('looks that find nothing new', async () =>
+      /result="unchanged"\} [1-9]/.test((await first.request(0, '/metrics')).text),
+    );
+    assert.equal(server.objects.size, 4, 'two backups and their descriptions');
+    await run.waitForOutput(/a backup is in the store, and verified/);
+    assert.doesNotMatch(run.stderr, /test\/secret/);
+    const listed = await stockade(['backups', '--store', storeFile]);
+    assert.equal(listed.stdout.trim().split('\n').length, 3, listed.stdout + listed.stderr);
+    await first.stopAll();
+  });
 
   await t.test(
-    'a new cluster begins with it, also one that was killed in between; it is never done again',
+    'a new cluster restores the backup exactly once, even if it is killed meanwhile',
     async () => {
       const from = `restore:\n  auto:\n    store: '${storeFile}'\n`;
       const config = await prepared(second, from);
@@ -123,7 +120,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       assert.equal(existsSync(join(second.data(0), 'data', 'raft')), false, 'nothing was created');
       server.fault = () => undefined;
       const killed = second.start(['run', '--config', config]);
-      await killed.says(/is downloaded and verified/);
+      await killed.waitForOutput(/is downloaded and verified/);
       await killed.stop('SIGKILL');
       const run = await serving(second, config);
       assert.match(killed.stderr + run.stderr, /the cluster begins with a backup/);
@@ -146,19 +143,16 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     },
   );
 
-  await t.test(
-    'everything is gone but the store: the page restores it into other nodes',
-    async () => {
-      const values = { STORE: storeFile, NODE: second.data(0) };
-      const listed = await stockade(pageWords('list-backups', values));
-      assert.match(listed.stdout, /stockade-\d{8}T\d{6}Z-/, listed.stderr);
-      const done = await stockade(pageWords('restore-backup', values));
-      assert.equal(done.code, 0, done.stderr);
-      assert.match(done.stderr, /is downloaded and verified[\s\S]*is loaded/);
-      await eventually('both have it', async () => /\[\[4,8\]\]/.test(await rows(second, 1)));
-      assert.deepEqual(await second.digests(2), [content, content]);
-    },
-  );
+  await t.test('the documented procedure restores from the store into new nodes', async () => {
+    const values = { STORE: storeFile, NODE: second.data(0) };
+    const listed = await stockade(documentedArgs('list-backups', values));
+    assert.match(listed.stdout, /stockade-\d{8}T\d{6}Z-/, listed.stderr);
+    const done = await stockade(documentedArgs('restore-backup', values));
+    assert.equal(done.code, 0, done.stderr);
+    assert.match(done.stderr, /is downloaded and verified[\s\S]*is loaded/);
+    await eventually('both have it', async () => /\[\[4,8\]\]/.test(await rows(second, 1)));
+    assert.deepEqual(await second.digests(2), [content, content]);
+  });
 
   await t.test(
     'a compressed file is restored as it is; a damaged one changes nothing',
@@ -166,14 +160,14 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       const [name = ''] = [...server.objects.keys()].filter((key) => key.endsWith('.gz')).sort();
       const file = join(second.directory, 'old.sqlite.gz');
       writeFileSync(file, server.objects.get(name) ?? '');
-      const words = (path: string) =>
-        pageWords('restore-file', { FILE: path, NODE: second.data(0) });
-      assert.equal((await stockade(words(file))).code, 0);
+      const args = (path: string) =>
+        documentedArgs('restore-file', { FILE: path, NODE: second.data(0) });
+      assert.equal((await stockade(args(file))).code, 0);
       assert.match(await rows(second, 0), /\[\[3,5\]\]/, 'the older of the two');
       const bytes = readFileSync(file);
       bytes.writeUInt8(bytes.readUInt8(bytes.length - 9) ^ 1, bytes.length - 9);
       writeFileSync(file, bytes);
-      assert.equal((await stockade(words(file))).code, 1);
+      assert.equal((await stockade(args(file))).code, 1);
       assert.match(await rows(second, 0), /\[\[3,5\]\]/);
       const snapshot = await stockade(['snapshot', '--server', second.data(0)]);
       assert.equal(snapshot.code, 0, snapshot.stderr);
@@ -184,7 +178,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
   );
 
   await t.test(
-    "rqlite's backup and users are taken over: a file in WAL mode, SQL, an auth file",
+    "rqlite's data and users are imported: a file in WAL mode, SQL, an auth file",
     async () => {
       const place = (name: string): string => join(second.directory, name);
       const database = new Database(place('rqlite.db'));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 
@@ -37,29 +37,33 @@ const stored = (directory: string): readonly Description[] => {
 };
 
 test('across three leaders, only the leader takes backups, and only after a change', async (t) => {
-  const nodes = await MeetingNodes.prepare(3);
+  const nodes = await BootstrapNodes.prepare(3);
   t.after(() => nodes.remove());
   const store = join(nodes.directory, '..', 'store');
   mkdirSync(store);
   const storeFile = join(nodes.directory, '..', 'store.json');
   writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }));
   const more = [
-    ...['--backup.auto.store', storeFile, '--backup.auto.interval', '1s'],
+    '--backup.auto.store',
+    storeFile,
+    '--backup.auto.interval',
+    '1s',
     // Leadership must change only on request.
-    ...['--raft.electionMs', String(steadyElectionMs)],
+    '--raft.electionMs',
+    String(steadyElectionMs),
   ];
   const start = (at: number): Running => nodes.run(at, 3, [...nodes.join(three), ...more]);
   const runs = three.map(start);
-  for (const run of runs) await run.says(/"msg":"serving"/);
+  for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
 
   const statusOf = async (at: number): Promise<Status> =>
-    JSON.parse(await nodes.ask(at, '/status')) as Status;
+    JSON.parse(await nodes.request(at, '/status')) as Status;
   const leaderAmong = (asked: readonly number[]): Promise<number> =>
     eventually('they agree on a leader among them', async () => {
-      const said = await Promise.all(asked.map(async (at) => (await statusOf(at)).store.leader));
-      const [first] = said;
+      const output = await Promise.all(asked.map(async (at) => (await statusOf(at)).store.leader));
+      const [first] = output;
       const at = Number(first?.node_id.slice(1)) - 1;
-      return asked.includes(at) && said.every((one) => one.node_id === first?.node_id)
+      return asked.includes(at) && output.every((one) => one.node_id === first?.node_id)
         ? { at }
         : undefined;
     }).then(({ at }) => at);
@@ -74,7 +78,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
   const authors: string[] = [];
   const oneMoreBy = async (at: number, sql: string): Promise<void> => {
     authors.push(`n${at + 1}`);
-    await nodes.ask(at, '/db/execute', JSON.stringify([sql]));
+    await nodes.request(at, '/db/execute', JSON.stringify([sql]));
     await eventually(`backup ${authors.length} by n${at + 1}`, () =>
       Promise.resolve(stored(store).length >= authors.length),
     );
@@ -99,11 +103,11 @@ test('across three leaders, only the leader takes backups, and only after a chan
   await oneMoreBy(second, 'INSERT INTO t VALUES(1)');
 
   runs[first] = start(first);
-  await runs[first]?.says(/"msg":"serving"/);
+  await runs[first]?.waitForOutput(/"msg":"serving"/);
   // Leadership is not transferred to a node that is still catching up.
   await eventually('the first one leads again', async () => {
     if ((await leaderAmong(three)) === first) return true;
-    await nodes.ask(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));
+    await nodes.request(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));
     return undefined;
   });
   await looksInVain(first);

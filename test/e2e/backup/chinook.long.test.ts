@@ -14,8 +14,17 @@ const script = pathOf('../../data/chinook/Chinook_Sqlite.sql');
 const loader = pathOf('../../../tools/load-sql.ts');
 
 const tables = [
-  ...['Album', 'Artist', 'Customer', 'Employee', 'Genre', 'Invoice', 'InvoiceLine'],
-  ...['MediaType', 'Playlist', 'PlaylistTrack', 'Track'],
+  'Album',
+  'Artist',
+  'Customer',
+  'Employee',
+  'Genre',
+  'Invoice',
+  'InvoiceLine',
+  'MediaType',
+  'Playlist',
+  'PlaylistTrack',
+  'Track',
 ];
 const rowsInAll = 15_607;
 
@@ -56,8 +65,8 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   // Authorizing it all in one request could exceed the reader's time limit on a busy machine.
-  const words = ['--cluster', join(cluster.directory, 'cluster.json'), '--bulk', '5'];
-  const { stdout } = await promisify(execFile)(process.execPath, [loader, script, ...words], {
+  const args = ['--cluster', join(cluster.directory, 'cluster.json'), '--bulk', '5'];
+  const { stdout } = await promisify(execFile)(process.execPath, [loader, script, ...args], {
     timeout: patienceMs,
   });
   t.diagnostic(stdout.trim().split('\n').at(-1) ?? '');
@@ -78,7 +87,7 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
     }
     for (const sql of joins) {
       const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
-      const asked = await waitForLeader(() => cluster.ask(at, path));
+      const asked = await waitForLeader(() => cluster.request(at, path));
       const { results } = asked.json as { results: { types: string[]; values: unknown[][] }[] };
       const [result] = results;
       const expected = database.prepare(sql).all().map(Object.values);

@@ -10,7 +10,7 @@ import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
-import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
+import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 const script = fileURLToPath(new URL('../../data/chinook/Chinook_Sqlite.sql', import.meta.url));
 
@@ -118,10 +118,10 @@ test('Chinook loads through a follower during writes, and all nodes then back up
   const writer = (async (): Promise<void> => {
     while (writing) {
       const body = '["INSERT INTO old VALUES (2)"]';
-      const answer = await waitForLeader(() => cluster.ask(other, '/db/execute', { body }));
-      if (answer.text.includes('no such table: old')) written.refused += 1;
-      else if (answer.status === 200 && !answer.text.includes('"error"')) written.old += 1;
-      else failures.push(answer.text);
+      const reply = await waitForLeader(() => cluster.request(other, '/db/execute', { body }));
+      if (reply.text.includes('no such table: old')) written.refused += 1;
+      else if (reply.status === 200 && !reply.text.includes('"error"')) written.old += 1;
+      else failures.push(reply.text);
     }
   })();
   await eventually('writes are done', async () => written.old > 0);
@@ -196,7 +196,7 @@ test('a load survives the death of the leader and reaches a node that was down',
     if (loading.isOver) loading = begin();
     return false;
   });
-  await endedPid(dead.pid, 'SIGKILL');
+  await killPid(dead.pid, 'SIGKILL');
   const loaded = await loading.sent;
   assert.equal(loaded.status, 200, loaded.bytes.toString());
   for (const at of [follower, other]) {
@@ -234,13 +234,15 @@ test('a dump loads with foreign keys enabled, and they are still enforced afterw
     'CREATE TABLE parent(a PRIMARY KEY); CREATE TABLE child(a REFERENCES parent)',
     'INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)',
   ]);
-  const dump = await cluster.ask(0, '/db/backup?fmt=sql');
+  const dump = await cluster.request(0, '/db/backup?fmt=sql');
   await cluster.execute(0, ['DROP TABLE child', 'DROP TABLE parent']);
   const headers = { 'content-type': 'text/plain' };
-  const loaded = await cluster.ask(1, '/db/load', { body: dump.text, headers });
+  const loaded = await cluster.request(1, '/db/load', { body: dump.text, headers });
   assert.doesNotMatch(loaded.text, /error/);
   assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
-  const orphan = await cluster.ask(0, '/db/execute', { body: '["INSERT INTO child VALUES (2)"]' });
+  const orphan = await cluster.request(0, '/db/execute', {
+    body: '["INSERT INTO child VALUES (2)"]',
+  });
   assert.match(orphan.text, /FOREIGN KEY constraint failed/);
   // A migration rebuilds a table without BEGIN. Its DROP must not cascade.
   await cluster.execute(0, [
@@ -250,7 +252,7 @@ test('a dump loads with foreign keys enabled, and they are still enforced afterw
   const body = `PRAGMA foreign_keys=OFF; CREATE TABLE p(a PRIMARY KEY, b);
     INSERT INTO p(a) SELECT a FROM parent; DROP TABLE parent; ALTER TABLE p RENAME TO parent;
     PRAGMA foreign_keys=ON; INSERT INTO child VALUES (2)`;
-  const migrated = await cluster.ask(1, '/db/load', { body, headers });
+  const migrated = await cluster.request(1, '/db/load', { body, headers });
   assert.match(migrated.text, /FOREIGN KEY constraint failed/);
   assert.deepEqual(await cluster.query(2, 'SELECT a, b FROM child JOIN parent USING (a)'), [
     [1, null],
@@ -261,7 +263,7 @@ test('a dump of very many rows loads', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const body = `BEGIN; CREATE TABLE s(a); ${'INSERT INTO s VALUES(1);'.repeat(70_000)} COMMIT`;
-  const loaded = await cluster.ask(0, '/db/load', {
+  const loaded = await cluster.request(0, '/db/load', {
     body,
     headers: { 'content-type': 'text/plain' },
   });

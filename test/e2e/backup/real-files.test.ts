@@ -39,7 +39,7 @@ const send = (body: string | Buffer, query = '') => {
   const headers = {
     'content-type': typeof body === 'string' ? 'text/plain' : 'application/octet-stream',
   };
-  return waitForLeader(() => cluster.ask(follower, `/db/load${query}`, { body, headers }));
+  return waitForLeader(() => cluster.request(follower, `/db/load${query}`, { body, headers }));
 };
 
 const load = async (body: string | Buffer, query = ''): Promise<void> => {
@@ -179,7 +179,7 @@ test('a BLOB from an expression arrives unchanged', async () => {
     "INSERT INTO picture VALUES(NULL, x'ff00fe')",
   ]);
   const sql = 'SELECT coalesce(small, large) FROM picture';
-  const { text } = await cluster.ask(follower, '/db/query?blob_array', {
+  const { text } = await cluster.request(follower, '/db/query?blob_array', {
     body: JSON.stringify([sql]),
   });
   assert.match(text, /"values":\[\[\[255,0,254\]\]\]/);
@@ -242,11 +242,11 @@ test('truncated, corrupt and failing input changes nothing', async () => {
 });
 
 test('a dump and a gzipped backup of all this restore to the same content', async () => {
-  const run = async (...words: string[]): Promise<void> => {
-    const { code, stderr } = await stockade([...words, '--server', cluster.directory]);
+  const run = async (...args: string[]): Promise<void> => {
+    const { code, stderr } = await stockade([...args, '--server', cluster.directory]);
     assert.equal(code, 0, stderr);
   };
-  const dumped = async () => (await cluster.ask(follower, '/db/backup?fmt=sql')).text;
+  const dumped = async () => (await cluster.request(follower, '/db/backup?fmt=sql')).text;
   const [hash, text] = [await commonHash(), await dumped()];
   writeFileSync(scratch('dump.sql'), text);
   await run('backup', scratch('backup.gz'), '--gzip');
@@ -264,7 +264,7 @@ test('the content is the same after a restart, and on a node that joins later', 
   cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
   const admitting = new Running(['admit', 'n4', '--data', cluster.directory]);
   t.after(() => admitting.stop());
-  const [, token = ''] = await admitting.says(/^stockade join (STK1-n4-\S+)$/m);
+  const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n4-\S+)$/m);
   const port = await freePortBase(1);
   const joining = new Running(
     [
@@ -280,6 +280,6 @@ test('the content is the same after a restart, and on a node that joins later', 
     { input: `${token}\n` },
   );
   t.after(() => joining.stop());
-  await joining.says(/^n4 is a member/m);
+  await joining.waitForOutput(/^n4 is a member/m);
   assert.equal(await commonHash(scratch('n4/data')), hash);
 });

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 
-const prepared = async (context: TestContext, count: number): Promise<MeetingNodes> => {
-  const nodes = await MeetingNodes.prepare(count);
+const prepared = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
+  const nodes = await BootstrapNodes.prepare(count);
   context.after(() => nodes.remove());
   return nodes;
 };
@@ -16,8 +16,8 @@ const prepared = async (context: TestContext, count: number): Promise<MeetingNod
 const serving = /"msg":"serving"/;
 
 /** The member names that a node knows. */
-const membersAt = async (nodes: MeetingNodes, at: number, port?: number): Promise<string> => {
-  const { store } = JSON.parse(await nodes.ask(at, '/status', undefined, port)) as {
+const membersAt = async (nodes: BootstrapNodes, at: number, port?: number): Promise<string> => {
+  const { store } = JSON.parse(await nodes.request(at, '/status', undefined, port)) as {
     store: { nodes: { id: string; suffrage: string }[] };
   };
   return store.nodes.map(({ id, suffrage }) => `${id} ${suffrage.toLowerCase()}`).join(', ');
@@ -27,7 +27,7 @@ const creators = (runs: readonly Running[]): number =>
   runs.filter(({ stderr, stdout }) => (stdout + stderr).includes('this node creates the cluster'))
     .length;
 
-const hasLog = (nodes: MeetingNodes, at: number): boolean =>
+const hasLog = (nodes: BootstrapNodes, at: number): boolean =>
   existsSync(join(nodes.data(at), 'raft'));
 
 /** Asserts that startup fails with this message. */
@@ -41,22 +41,24 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
   const all = nodes.join([0, 1, 2]);
   const third = nodes.run(2, 3, all);
   const second = nodes.run(1, 3, all);
-  await second.says(/"why":"1 of 3 nodes missing, met: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/);
+  await second.waitForOutput(
+    /"why":"1 of 3 nodes missing, met: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/,
+  );
   assert.deepEqual(
     [1, 2].map((at) => hasLog(nodes, at)),
     [false, false],
   );
   const first = nodes.run(0, 3, all);
   const runs = [first, second, third];
-  for (const run of runs) await run.says(serving);
+  for (const run of runs) await run.waitForOutput(serving);
   assert.equal(creators(runs), 1);
-  await nodes.ask(2, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
+  await nodes.request(2, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
   for (const at of [0, 1, 2]) {
     await eventually('it has the record', async () => {
       return (await membersAt(nodes, at)) === 'n1 voter, n2 voter, n3 voter';
     });
     const path = '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t';
-    assert.match(await nodes.ask(at, path), /\[\[7\]\]/);
+    assert.match(await nodes.request(at, path), /\[\[7\]\]/);
     await eventually('its promise is kept', () =>
       Promise.resolve(!existsSync(join(nodes.data(at), 'bootstrap-commitment.json'))),
     );
@@ -74,7 +76,7 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
 test('nodes that all moved to other ports find each other again, and their new addresses are recorded', async (context) => {
   const nodes = await prepared(context, 3);
   const runs = [0, 1, 2].map((at) => nodes.run(at, 3, nodes.join([0, 1, 2])));
-  for (const run of runs) await run.says(serving);
+  for (const run of runs) await run.waitForOutput(serving);
   await nodes.stop();
   const base = await freePortBase(3);
   const peers = [0, 1, 2].map((at) => `127.0.0.1:${base + 10 * at + 1}`);
@@ -87,9 +89,9 @@ test('nodes that all moved to other ports find each other again, and their new a
     ];
     return nodes.run(at, 3, [...listen, '--cluster.join', peers.join(',')]);
   });
-  for (const run of moved) await run.says(serving);
+  for (const run of moved) await run.waitForOutput(serving);
   await eventually('the record names the new addresses', async () => {
-    const text = await nodes.ask(0, '/nodes', undefined, base);
+    const text = await nodes.request(0, '/nodes', undefined, base);
     const urls = [0, 1, 2].map((at) => `https://127.0.0.1:${base + 10 * at}`);
     return [...peers, ...urls].every((address) => text.includes(address));
   });
@@ -114,7 +116,7 @@ test('five nodes started in any order form one cluster, even if one is restarted
     const victim = order[Math.floor(Math.random() * 5)] ?? 0;
     await runs.get(victim)?.stop('SIGKILL');
     runs.set(victim, nodes.run(victim, 5, all));
-    for (const run of runs.values()) await run.says(serving);
+    for (const run of runs.values()) await run.waitForOutput(serving);
     const records = new Set<string>();
     for (const at of order) {
       records.add(
@@ -125,9 +127,9 @@ test('five nodes started in any order form one cluster, even if one is restarted
       );
     }
     assert.deepEqual([...records], ['n1 voter, n2 voter, n3 voter, n4 voter, n5 voter']);
-    await nodes.ask(order[0] ?? 0, '/db/execute', '["CREATE TABLE t (a)"]');
+    await nodes.request(order[0] ?? 0, '/db/execute', '["CREATE TABLE t (a)"]');
     const read = '/db/query?level=linearizable&q=SELECT%20count(*)%20FROM%20t';
-    assert.match(await nodes.ask(victim, read), /\[\[0\]\]/);
+    assert.match(await nodes.request(victim, read), /\[\[0\]\]/);
     context.diagnostic(
       `round ${round + 1}: order ${order.map((at) => `n${at + 1}`).join(' ')}, n${victim + 1} killed`,
     );

@@ -8,21 +8,21 @@ import { type TestContext, test } from 'node:test';
 import { ConsulServer } from '#test/cluster/discovery/consul-server.ts';
 import { DnsServer } from '#test/cluster/discovery/dns-server.ts';
 import { EtcdServer, hasEtcd } from '#test/cluster/discovery/etcd-server.ts';
-import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 
 const three = [0, 1, 2] as const;
 const dnsmasq = '/usr/sbin/dnsmasq';
 const long = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
 
-const prepared = async (context: TestContext): Promise<MeetingNodes> => {
-  const nodes = await MeetingNodes.prepare(3);
+const prepared = async (context: TestContext): Promise<BootstrapNodes> => {
+  const nodes = await BootstrapNodes.prepare(3);
   context.after(() => nodes.remove());
   return nodes;
 };
 
 /** The flags for a discovery mode, with its settings in a private file. */
-const discovery = (nodes: MeetingNodes, mode: string, name: string, config: object): string[] => {
+const discovery = (nodes: BootstrapNodes, mode: string, name: string, config: object): string[] => {
   const file = join(nodes.directory, 'discovery.json');
   writeFileSync(file, JSON.stringify(config), { mode: 0o600 });
   const flags = ['--cluster.discovery.mode', mode, '--cluster.discovery.name', name];
@@ -31,19 +31,19 @@ const discovery = (nodes: MeetingNodes, mode: string, name: string, config: obje
 
 /** Starts the nodes, the bootstrapping one last, and expects one writable cluster of three. */
 const assertOneCluster = async (
-  nodes: MeetingNodes,
+  nodes: BootstrapNodes,
   flagsOf: (at: number) => readonly string[],
   hostOf: (at: number) => string = () => '127.0.0.1',
 ): Promise<void> => {
   const runs = [2, 1, 0].map((at) => nodes.run(at, 3, flagsOf(at)));
-  for (const run of runs) await run.says(/"msg":"serving"/);
-  const said = runs.map(({ stdout, stderr }) => stdout + stderr);
-  assert.equal(said.filter((text) => text.includes('this node creates the cluster')).length, 1);
-  await nodes.ask(0, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
-  const answer = await nodes.ask(2, '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t');
-  assert.match(answer, /\[\[7\]\]/);
+  for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
+  const output = runs.map(({ stdout, stderr }) => stdout + stderr);
+  assert.equal(output.filter((text) => text.includes('this node creates the cluster')).length, 1);
+  await nodes.request(0, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
+  const response = await nodes.request(2, '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t');
+  assert.match(response, /\[\[7\]\]/);
   await eventually('all are on record where they are', async () => {
-    const text = await nodes.ask(1, '/status');
+    const text = await nodes.request(1, '/status');
     return three.every((at) => text.includes(`"addr":"${hostOf(at)}:`));
   });
 };
@@ -78,9 +78,17 @@ test('three processes find each other by a name with three addresses in dnsmasq 
   const server = spawn(
     dnsmasq,
     [
-      ...['--keep-in-foreground', '--conf-file=/dev/null', '--pid-file=', '--user=root'],
-      ...['--no-resolv', '--no-hosts', `--addn-hosts=${hosts}`, '--local=/test/'],
-      ...[`--port=${dnsPort}`, '--listen-address=127.0.0.1', '--bind-interfaces'],
+      '--keep-in-foreground',
+      '--conf-file=/dev/null',
+      '--pid-file=',
+      '--user=root',
+      '--no-resolv',
+      '--no-hosts',
+      `--addn-hosts=${hosts}`,
+      '--local=/test/',
+      `--port=${dnsPort}`,
+      '--listen-address=127.0.0.1',
+      '--bind-interfaces',
     ],
     { stdio: 'ignore' },
   );

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 
@@ -12,13 +12,13 @@ const skip = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKAD
 const five = [0, 1, 2, 3, 4] as const;
 const serving = /"msg":"serving"/;
 
-const prepared = async (context: TestContext, count: number): Promise<MeetingNodes> => {
-  const nodes = await MeetingNodes.prepare(count);
+const prepared = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
+  const nodes = await BootstrapNodes.prepare(count);
   context.after(() => nodes.remove());
   return nodes;
 };
 
-const assertNoCluster = (nodes: MeetingNodes, all: readonly number[]): void => {
+const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void => {
   for (const at of all) assert.ok(!existsSync(join(nodes.data(at), 'raft')), `n${at + 1}`);
 };
 
@@ -28,13 +28,13 @@ const refusalAmong = async (context: TestContext, runs: readonly Running[]): Pro
     runs.find(({ code }) => code !== undefined),
   );
   assert.equal(ended.code, 78, ended.stderr);
-  const said = ended.stderr.slice(ended.stderr.indexOf('stockade: '));
-  context.diagnostic(said);
-  return said;
+  const output = ended.stderr.slice(ended.stderr.indexOf('stockade: '));
+  context.diagnostic(output);
+  return output;
 };
 
 const assertOneCluster = async (runs: readonly Running[]): Promise<void> => {
-  for (const run of runs) await run.says(serving);
+  for (const run of runs) await run.waitForOutput(serving);
   const creators = runs.filter(({ stdout, stderr }) =>
     (stdout + stderr).includes('this node creates the cluster'),
   );
@@ -48,7 +48,7 @@ test('four of five nodes wait without writing, and form a cluster when the fifth
   const all = nodes.join(five);
   const four = [3, 1, 4, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
-    await run.says(/"why":"1 of 5 nodes missing, met: n1, n2, n4, n5; \S+ ECONNREFUSED"/);
+    await run.waitForOutput(/"why":"1 of 5 nodes missing, met: n1, n2, n4, n5; \S+ ECONNREFUSED"/);
   }
   assertNoCluster(nodes, five);
   await assertOneCluster([...four, nodes.run(2, 5, all)]);
@@ -67,7 +67,7 @@ test('no cluster forms if one of five nodes belongs to an earlier cluster', {
 }, async (context) => {
   const nodes = await prepared(context, 5);
   const stale = nodes.run(4, 1, nodes.join([4]));
-  await stale.says(serving);
+  await stale.waitForOutput(serving);
   const runs = [0, 1, 2, 3].map((at) => nodes.run(at, 5, nodes.join(five)));
   assert.match(
     await refusalAmong(context, runs),
@@ -86,7 +86,9 @@ test('five nodes wait and report an impostor from another CA, and form a cluster
   const impostor = others.run(2, 5, listen);
   const four = [4, 3, 1, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
-    await run.says(/1 of 5 nodes missing, met: n1, n2, n4, n5; \S+: not a node of this cluster/);
+    await run.waitForOutput(
+      /1 of 5 nodes missing, met: n1, n2, n4, n5; \S+: not a node of this cluster/,
+    );
   }
   assertNoCluster(nodes, [0, 1, 3, 4]);
   await impostor.stop();

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { chmodSync, cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 
-const prepared = async (context: TestContext, count: number): Promise<MeetingNodes> => {
-  const nodes = await MeetingNodes.prepare(count);
+const prepared = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
+  const nodes = await BootstrapNodes.prepare(count);
   context.after(() => nodes.remove());
   return nodes;
 };
@@ -22,7 +22,7 @@ const refusalAmong = async (runs: readonly Running[]): Promise<string> => {
   return ended.stderr.slice(ended.stderr.indexOf('stockade: '));
 };
 
-const assertNoCluster = (nodes: MeetingNodes, all: readonly number[]): void => {
+const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void => {
   for (const at of all) assert.ok(!existsSync(join(nodes.data(at), 'raft')), `n${at + 1}`);
 };
 
@@ -52,8 +52,13 @@ test('a cloned node is detected, wherever it runs', async (context) => {
   const peers = [nodes.peer(0), nodes.peer(1), `127.0.0.1:${base + 1}`];
   const join3 = ['--cluster.join', peers.join(',')];
   const copy = nodes.runConfig(join(nodes.directory, 'copy', 'node.yaml'), [
-    ...['--cluster.bootstrapExpect', '3', ...join3],
-    ...['--http.listen', `127.0.0.1:${base}`, '--peer.listen', `127.0.0.1:${base + 1}`],
+    '--cluster.bootstrapExpect',
+    '3',
+    ...join3,
+    '--http.listen',
+    `127.0.0.1:${base}`,
+    '--peer.listen',
+    `127.0.0.1:${base + 1}`,
   ]);
   const runs = [nodes.run(0, 3, join3), nodes.run(1, 3, join3), copy];
   assert.match(
@@ -63,7 +68,7 @@ test('a cloned node is detected, wherever it runs', async (context) => {
   assertNoCluster(nodes, [0, 1]);
 });
 
-test('an impostor at a node\'s address is rejected, and the cluster forms once it is gone', async (context) => {
+test("an impostor at a node's address is rejected, and the cluster forms once it is gone", async (context) => {
   const nodes = await prepared(context, 3);
   const others = await prepared(context, 3);
   const all = nodes.join([0, 1, 2]);
@@ -71,17 +76,17 @@ test('an impostor at a node\'s address is rejected, and the cluster forms once i
     ...['--peer.listen', nodes.peer(2), ...others.join([0, 1, 2])],
   ]);
   const [first, second] = [nodes.run(0, 3, all), nodes.run(1, 3, all)];
-  await first.says(/1 of 3 nodes missing, met: n1, n2; \S+: not a node of this cluster/);
+  await first.waitForOutput(/1 of 3 nodes missing, met: n1, n2; \S+: not a node of this cluster/);
   assertNoCluster(nodes, [0, 1]);
   await impostor.stop();
   const third = nodes.run(2, 3, all);
-  for (const run of [first, second, third]) await run.says(/"msg":"serving"/);
+  for (const run of [first, second, third]) await run.waitForOutput(/"msg":"serving"/);
 });
 
 test('a node with data from an earlier cluster prevents bootstrap', async (context) => {
   const nodes = await prepared(context, 3);
   const stale = nodes.run(2, 1, nodes.join([2]));
-  await stale.says(/"msg":"serving"/);
+  await stale.waitForOutput(/"msg":"serving"/);
   const all = nodes.join([0, 1, 2]);
   const runs = [0, 1].map((at) => nodes.run(at, 3, all));
   assert.match(

@@ -24,10 +24,10 @@ const config = (): string => join(directory, 'node.yaml');
 const at = (...path: readonly string[]): string => join(directory, ...path);
 /** Runs `stockade` without inheriting the environment. */
 const stockade = async (
-  words: readonly string[],
+  args: readonly string[],
   environment: Readonly<Record<string, string>> = {},
 ): Promise<Ended> => {
-  const running = new Running(words, { environment });
+  const running = new Running(args, { environment });
   const code = await running.ended();
   return { code, stdout: running.stdout, stderr: running.stderr };
 };
@@ -44,8 +44,8 @@ before(async () => {
   directory = join(root, 'n1');
   port = await freePortBase(1);
   const ports = ['--http-port', String(port), '--peer-port', String(port + 1)];
-  const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...ports, '--data', directory];
-  const made = await stockade(words);
+  const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...ports, '--data', directory];
+  const made = await stockade(args);
   assert.equal(made.code, 0, made.stderr);
 });
 after(() => rmSync(root, { recursive: true, force: true }));
@@ -135,28 +135,35 @@ test('a port in use and a loosened setting are reported together', async () => {
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const taken = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { code, stdout } = await check(
-    ...['--http.listen', taken, '--compat.statusCodes', 'true'],
-    ...['--http.allowOrigins', 'https://a.example', '--json'],
+    '--http.listen',
+    taken,
+    '--compat.statusCodes',
+    'true',
+    '--http.allowOrigins',
+    'https://a.example',
+    '--json',
   );
   server.close();
   assert.equal(code, 78);
-  const told = JSON.parse(stdout) as {
+  const reported = JSON.parse(stdout) as {
     ok: boolean;
     checks: { what: string; state: string; detail: string }[];
     posture: { what: string; state: string }[];
   };
-  assert.equal(told.ok, false);
+  assert.equal(reported.ok, false);
   assert.deepEqual(
-    told.checks.filter(({ state }) => state === 'wrong').map(({ what, detail }) => [what, detail]),
+    reported.checks
+      .filter(({ state }) => state === 'wrong')
+      .map(({ what, detail }) => [what, detail]),
     [['http.listen', `${taken}: another program listens there`]],
   );
   assert.deepEqual(
-    told.posture.filter(({ state }) => state === 'loosened').map(({ what }) => what),
+    reported.posture.filter(({ state }) => state === 'loosened').map(({ what }) => what),
     ['pages of other sites', 'compat.statusCodes'],
   );
 });
 
-test('CFG-02 an unknown setting and another node\'s certificate are detected', async () => {
+test("CFG-02 an unknown setting and another node's certificate are detected", async () => {
   const text = readFileSync(config(), 'utf8');
   writeFileSync(config(), text.replace('listen:', 'lisen:'));
   const unknown = await check();

@@ -47,7 +47,7 @@ test('the npm package runs a cluster from node_modules, with its own command', a
   assert.match(certs.stdout, new RegExp(manifest.version.replaceAll('.', String.raw`\.`)));
 
   const portBase = await freePortBase(1);
-  const words = [
+  const args = [
     'up',
     '--nodes',
     '1',
@@ -56,18 +56,18 @@ test('the npm package runs a cluster from node_modules, with its own command', a
     '--port-base',
     `${portBase}`,
   ];
-  const up = spawn(process.execPath, [command('stockade'), ...words], { cwd: directory });
+  const up = spawn(process.execPath, [command('stockade'), ...args], { cwd: directory });
   const ended = new Promise<number | null>((resolve) => up.once('exit', resolve));
   t.after(() => up.kill('SIGKILL'));
-  let said = '';
+  let output = '';
   for (const stream of [up.stdout, up.stderr]) {
     stream.on('data', (chunk: Buffer) => {
-      said += chunk.toString();
+      output += chunk.toString();
     });
   }
-  await eventually(`the cluster serves: ${said}`, () => {
-    assert.equal(up.exitCode, null, said);
-    return Promise.resolve(said.includes('Ctrl-C stops everything'));
+  await eventually(`the cluster serves: ${output}`, () => {
+    assert.equal(up.exitCode, null, output);
+    return Promise.resolve(output.includes('Ctrl-C stops everything'));
   });
   const statements = [
     'CREATE TABLE t(a);',

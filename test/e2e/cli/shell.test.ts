@@ -26,14 +26,14 @@ after(async () => {
   rmSync(directory, { recursive: true });
 });
 
-const shell = (words: readonly string[], input: string | Buffer = '') =>
+const shell = (args: readonly string[], input: string | Buffer = '') =>
   new Promise<{ code: number | null; stdout: string; stderr: string }>((resolve) => {
     const child = spawn(process.execPath, [
       stockadeProgram,
       'shell',
       '--server',
       cluster.directory,
-      ...words,
+      ...args,
     ]);
     let stdout = '';
     let stderr = '';
@@ -121,24 +121,24 @@ test('queries lists a running read without its values, and kill cancels it', asy
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
   // The read may reach its deadline before the commands have started.
   const read = eventually('the read is killed', async () => {
-    const answer = await cluster.ask(0, '/db/query', { body: JSON.stringify([endless]) });
-    return answer.status === 409 && answer;
+    const response = await cluster.request(0, '/db/query', { body: JSON.stringify([endless]) });
+    return response.status === 409 && response;
   });
-  const words = ['--server', cluster.directory];
+  const args = ['--server', cluster.directory];
   let [line, id] = ['', ''];
   await eventually('it is found and killed', async () => {
-    const { stdout } = await stockade(['queries', ...words]);
+    const { stdout } = await stockade(['queries', ...args]);
     line = stdout.split('\n').find((one) => / reading /.test(one)) ?? '';
     id = line.split(' ')[0] ?? '';
-    return id !== '' && (await stockade(['kill', id, ...words])).code === 0;
+    return id !== '' && (await stockade(['kill', id, ...args])).code === 0;
   });
   assert.match(line, /WITH RECURSIVE c\(x\) AS \(VALUES\(\?\) UNION ALL SELECT x \+ \? FROM c\)/);
-  const answer = await read;
-  assert.match(answer.text, new RegExp(`"code":"killed","requestId":"${id}"`));
-  const again = await stockade(['kill', id, ...words]);
+  const response = await read;
+  assert.match(response.text, new RegExp(`"code":"killed","requestId":"${id}"`));
+  const again = await stockade(['kill', id, ...args]);
   assert.equal(again.code, 1);
   assert.match(again.stderr, /No request with this id is running/);
-  const none = await stockade(['queries', '--json', ...words]);
+  const none = await stockade(['queries', '--json', ...args]);
   assert.deepEqual(JSON.parse(none.stdout), { queries: [] });
 });
 
@@ -181,7 +181,7 @@ test('read-only and write-only users can use the shell', async () => {
     const added = await stockade(['user', 'add', name, '--perms', permission, ...to]);
     assert.equal(added.code, 0, added.stderr);
     // Logging in before the user is loaded would fail and trigger throttling.
-    const reloaded = await cluster.ask(0, '/auth/reload', { method: 'POST' });
+    const reloaded = await cluster.request(0, '/auth/reload', { method: 'POST' });
     assert.equal(reloaded.status, 200, reloaded.text);
     return shell(['--user', name, '--password-file', passwordFile, statement]);
   };
@@ -193,7 +193,7 @@ test('read-only and write-only users can use the shell', async () => {
   assert.match(neither.stderr, /lacks the permission query and execute/);
 });
 
-test('commands of rqlite\'s shell work or suggest an alternative', async () => {
+test("commands of rqlite's shell work or suggest an alternative", async () => {
   const done = await shell([], '.snapshot 10\n.reap\n');
   assert.equal(done.code, 0, done.stderr);
   assert.match(done.stderr, /^(?:applied entries are durable|nothing was applied since)/);
@@ -257,7 +257,7 @@ test('a backup is a valid, private file that appears only when complete', async 
   assert.equal(statSync(file).mode & 0o777, 0o600);
   const hash = /verified: \d+ rows, content hash ([0-9a-f]{64})\n/.exec(saved.stderr);
   const digest = await eventually('the node tells what it holds', async () => {
-    const { json } = await cluster.ask(0, '/consistency', { body: '' });
+    const { json } = await cluster.request(0, '/consistency', { body: '' });
     const { content } = json as {
       readonly content?: { readonly nodes: readonly { readonly digest: string }[] } | null;
     };
@@ -349,23 +349,23 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   const env = { ...process.env, HOME: directory, TERM: 'xterm' };
   const terminal = spawn(scriptProgram, ['-qfec', command, '/dev/null'], { env });
   t.after(() => terminal.kill('SIGKILL'));
-  let said = '';
+  let output = '';
   terminal.stdout.on('data', (chunk: Buffer) => {
-    said += chunk.toString();
+    output += chunk.toString();
   });
   const says = (pattern: RegExp): Promise<boolean> =>
-    eventually(`the shell says ${pattern} in ${JSON.stringify(said)}`, () =>
-      Promise.resolve(pattern.test(said)),
+    eventually(`the shell says ${pattern} in ${JSON.stringify(output)}`, () =>
+      Promise.resolve(pattern.test(output)),
     );
   await says(/stockade> /);
   terminal.stdin.write('SELECT count(*) FROM gree\t');
   await says(/FROM greeting/);
   terminal.stdin.write('\n');
   await says(/ {5}\.\.\.> /);
-  said = '';
+  output = '';
   terminal.stdin.write('\x03');
   await says(/stockade> /);
-  said = '';
+  output = '';
   terminal.stdin.write("SELECT 'two ' ||\n");
   await says(/\.\.\.> /);
   terminal.stdin.write("'lines' AS v;\n");
@@ -373,11 +373,11 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
   terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
   await says(/nothing more is run[\s\S]*stockade> /);
-  said = '';
+  output = '';
   const ended = new Promise<number | null>((resolve) => terminal.once('close', resolve));
   terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
   assert.equal(await ended, 0);
-  assert.match(said, /1 row changed/);
+  assert.match(output, /1 row changed/);
   const history = join(directory, '.stockade_history');
   assert.equal(statSync(history).mode & 0o777, 0o600);
   assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
@@ -391,7 +391,7 @@ test('a dump with a very long row replaces the database atomically, and only thr
   const [cut, whole] = [join(directory, 'cut.sql'), join(directory, 'large.sql.gz')];
   writeFileSync(cut, start);
   writeFileSync(whole, gzipSync(`${start}COMMIT;\n`));
-  const asText = await cluster.ask(0, '/db/load', { body: `${start}COMMIT;` });
+  const asText = await cluster.request(0, '/db/load', { body: `${start}COMMIT;` });
   assert.equal(asText.status, 400);
   assert.match(asText.text, /stockade restore FILE --force/);
   const to = ['--force', '--server', cluster.directory];

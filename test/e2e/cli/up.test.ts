@@ -47,9 +47,9 @@ test('three nodes come up, the printed commands work as pasted, a second run has
   const commands = pastedCommands(cluster.stdout);
   assert.equal(commands.length, 3, cluster.stdout);
   if (hasCurl) {
-    const answers: string[] = [];
-    for (const command of commands) answers.push(await pasted(command));
-    assert.deepEqual(answers, [
+    const responses: string[] = [];
+    for (const command of commands) responses.push(await pasted(command));
+    assert.deepEqual(responses, [
       '{"results":[{}]}',
       '{"results":[{"last_insert_id":1,"rows_affected":1}]}',
       '{"results":[{"columns":["id","text"],"types":["integer","text"],"values":[[1,"hello"]]}]}',
@@ -77,22 +77,22 @@ test('`npm start` runs a cluster from the sources and stops on a signal', async 
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
     readonly scripts: { readonly start: string };
   };
-  const [program = '', ...words] = scripts.start.split(' ');
-  const started = spawn(program, [...words, ...options], { cwd: root });
+  const [program = '', ...args] = scripts.start.split(' ');
+  const started = spawn(program, [...args, ...options], { cwd: root });
   t.after(() => started.kill('SIGKILL'));
   const ended = once(started, 'exit');
-  let said = '';
+  let output = '';
   for (const stream of [started.stdout, started.stderr]) {
     stream.on('data', (chunk: Buffer) => {
-      said += chunk.toString();
+      output += chunk.toString();
     });
   }
   await eventually('it serves', () => {
-    assert.equal(started.exitCode, null, said);
-    return Promise.resolve(said.includes('Ctrl-C stops everything'));
+    assert.equal(started.exitCode, null, output);
+    return Promise.resolve(output.includes('Ctrl-C stops everything'));
   });
   started.kill('SIGTERM');
-  assert.deepEqual(await ended, [0, null], said);
+  assert.deepEqual(await ended, [0, null], output);
 });
 
 test('one node works alone, secrets are for the owner only', async (t) => {
@@ -117,21 +117,33 @@ test('a further node is admitted to a cluster of `stockade up` by the same comma
   t.after(() => cluster.remove());
   const admitting = new Running(['admit', 'n2', '--data', cluster.directory]);
   t.after(() => admitting.stop());
-  const [, token = ''] = await admitting.says(/^stockade join (STK1-n2-\S+)$/m);
+  const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n2-\S+)$/m);
   const port = await freePortBase(1);
   const joining = new Running(
     [
-      ...['join', '-', '--data', join(cluster.directory, '..', 'further')],
-      ...['--http-port', String(port), '--peer-port', String(port + 1)],
+      'join',
+      '-',
+      '--data',
+      join(cluster.directory, '..', 'further'),
+      '--http-port',
+      String(port),
+      '--peer-port',
+      String(port + 1),
     ],
     { input: `${token}\n` },
   );
   t.after(() => joining.stop());
-  await joining.says(/^n2 is a member: n1 \(voter\), n2/m);
+  await joining.waitForOutput(/^n2 is a member: n1 \(voter\), n2/m);
   assert.equal(await admitting.ended(), 0);
   const { authority } = cluster.file;
   const status = await promisify(execFile)(process.execPath, [
-    ...[certsProgram, 'rotate', '--kind', 'peer', '--status', '--authority', authority],
+    certsProgram,
+    'rotate',
+    '--kind',
+    'peer',
+    '--status',
+    '--authority',
+    authority,
   ]);
   assert.match(status.stdout, /node:n1 +g1\n +node:n2 +g1/, 'it knows whom it has certified');
 });
@@ -159,8 +171,8 @@ test('a port in use is reported before anything is created', async (t) => {
     rmSync(parent, { recursive: true });
   });
   const data = join(parent, 'cluster');
-  const words = ['up', '--data', data, '--nodes', '2', '--port-base', String(base)];
-  const ended = await stockade(words);
+  const args = ['up', '--data', data, '--nodes', '2', '--port-base', String(base)];
+  const ended = await stockade(args);
   assert.equal(ended.code, 78);
   assert.match(ended.stderr, new RegExp(`port ${base + 11} \\(node n2\\) is in use`));
   assert.match(ended.stderr, /--port-base/);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { familyOf, titleIs } from '#test/e2e/support/process-tree.ts';
+import { processTreeOf, titleIs } from '#test/e2e/support/process-tree.ts';
 
 test('a forwarded write reports either a lost result or that it was not applied', async (t) => {
   const cluster = await Cluster.startSteady();
@@ -11,16 +11,16 @@ test('a forwarded write reports either a lost result or that it was not applied'
   const follower = (at + 1) % 3;
   await cluster.execute(follower, ['CREATE TABLE t (a)']);
   const insert = () =>
-    cluster.ask(follower, '/db/execute?timeout=150s', { body: '["INSERT INTO t VALUES (1)"]' });
-  const family = familyOf(cluster.file.nodes[at]?.pid ?? -1);
+    cluster.request(follower, '/db/execute?timeout=150s', { body: '["INSERT INTO t VALUES (1)"]' });
+  const family = processTreeOf(cluster.file.nodes[at]?.pid ?? -1);
   const apiServers = family.filter((pid) => titleIs(pid, 'stockade-api-server'));
   for (const pid of apiServers) process.kill(pid, 'SIGSTOP');
   const caught = insert();
   await eventually('it is forwarded', async () =>
-    (await cluster.ask(follower, '/queries')).text.includes('forwarded'),
+    (await cluster.request(follower, '/queries')).text.includes('forwarded'),
   );
   // Calls are ordered, so this response proves that the leader has dispatched the write.
-  await cluster.ask(follower, '/nodes?timeout=60s');
+  await cluster.request(follower, '/nodes?timeout=60s');
   for (const pid of apiServers) process.kill(pid, 'SIGKILL');
   assert.match((await caught).text, /reply was lost.*"applied":"unknown"/);
   await eventually('a new API server takes a write', async () => {

@@ -26,14 +26,16 @@ const startLoad = (cluster: Cluster): Load => {
       const id = `w${next++}`;
       const body = JSON.stringify([['INSERT INTO writes (id) VALUES (?)', id]]);
       const node = (at + next) % cluster.nodeCount;
-      const answer = await cluster.ask(node, '/db/execute', { body }).catch((error: unknown) => {
-        // The connection was refused, so nothing was sent.
-        const code = error instanceof Error && 'code' in error ? error.code : undefined;
-        return code === 'ECONNREFUSED' ? notSent : undefined;
-      });
-      if (answer?.status === 200 && !answer.text.includes('"error"')) acknowledged.add(id);
-      else if (!answer?.text.includes('"applied":"no"')) unknown.add(id);
-      if (answer?.status !== 200) await new Promise((resolve) => setTimeout(resolve, 20));
+      const response = await cluster
+        .request(node, '/db/execute', { body })
+        .catch((error: unknown) => {
+          // The connection was refused, so nothing was sent.
+          const code = error instanceof Error && 'code' in error ? error.code : undefined;
+          return code === 'ECONNREFUSED' ? notSent : undefined;
+        });
+      if (response?.status === 200 && !response.text.includes('"error"')) acknowledged.add(id);
+      else if (!response?.text.includes('"applied":"no"')) unknown.add(id);
+      if (response?.status !== 200) await new Promise((resolve) => setTimeout(resolve, 20));
     }
   };
   const writers = Array.from({ length: writersCount }, (_, at) => writer(at));
@@ -68,8 +70,8 @@ test('no acknowledged row is lost or duplicated when ten leaders are killed unde
     await cluster.leading(other, leader.term);
     gaps.push(performance.now() - killed);
     await eventually(`${name} is started again and serves`, async () => {
-      const answer = await cluster.ask(leader.at, '/readyz').catch(() => undefined);
-      return answer?.status === 200;
+      const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
+      return response?.status === 200;
     });
   }
   await load.stop();

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { eventually, unanswered } from '#test/e2e/support/cluster.ts';
-import { canTellDiallers } from '#test/e2e/support/peer-proxy.ts';
+import { canIdentifyPeers } from '#test/e2e/support/peer-proxy.ts';
 import { type ProxiedCluster, startProxiedCluster } from '#test/e2e/support/proxied-cluster.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 
@@ -78,7 +78,7 @@ class Troubled {
         }
         await this.leader(other, leader);
         await this.#write(other, 'after');
-        const read = cluster.ask(leader, `/db/query?level=linearizable&q=${lastSeen}`);
+        const read = cluster.request(leader, `/db/query?level=linearizable&q=${lastSeen}`);
         process.kill(pid, 'SIGCONT');
         await eventually('it leads no more', async () => {
           const seen = await cluster.leader(leader);
@@ -103,8 +103,8 @@ class Troubled {
         'CREATE TABLE IF NOT EXISTS seen (word)',
         ['INSERT INTO seen VALUES (?)', word],
       ]);
-      const answer = await cluster.ask(at, '/db/execute?transaction', { body });
-      return answer.status === 200 && !answer.text.includes('"error"');
+      const response = await cluster.request(at, '/db/execute?transaction', { body });
+      return response.status === 200 && !response.text.includes('"error"');
     });
   }
 
@@ -158,11 +158,11 @@ class Troubled {
   async end(): Promise<void> {
     const { cluster, proxy } = this.#running;
     await this.#load.goesOn('the network is whole', more);
-    await this.#load.judge();
+    await this.#load.verify();
     const chains = await eventually('all nodes stand at one index', async () => {
       const found = await Promise.all(
         this.#nodes.map(async (at) => {
-          const { json } = await cluster.ask(at, '/status');
+          const { json } = await cluster.request(at, '/status');
           return (json as { readonly store: { readonly outcome_chain: unknown } }).store
             .outcome_chain;
         }),
@@ -197,7 +197,7 @@ const trouble = async (t: TestContext, count: number): Promise<Troubled> => {
   return new Troubled(t, running, load);
 };
 
-const skip = canTellDiallers ? false : 'the proxy asks /proc who dials';
+const skip = canIdentifyPeers ? false : 'the proxy asks /proc who dials';
 
 test('three nodes, partitions and storms under load: the history is linearizable', {
   skip,

@@ -18,10 +18,13 @@ test('a paused leader wakes up deposed: no stale read, no false acknowledgement,
     process.kill(pid, 'SIGSTOP');
     try {
       // Its API server still accepts requests, which reach the node when it resumes.
-      const read = cluster.ask(at, '/db/query?level=linearizable&q=SELECT%20max(id)%20FROM%20log');
+      const read = cluster.request(
+        at,
+        '/db/query?level=linearizable&q=SELECT%20max(id)%20FROM%20log',
+      );
       const body = JSON.stringify([['INSERT INTO log VALUES (?)', `to-the-old-leader-${round}`]]);
-      const write = cluster.ask(at, '/db/execute', { body });
-      const queued = await cluster.ask(other, '/db/execute?queue&noleader', {
+      const write = cluster.request(at, '/db/execute', { body });
+      const queued = await cluster.request(other, '/db/execute?queue&noleader', {
         body: JSON.stringify([['INSERT INTO log VALUES (?)', `queued-${round}`]]),
       });
       assert.equal(queued.status, 200, queued.text);
@@ -31,11 +34,11 @@ test('a paused leader wakes up deposed: no stale read, no false acknowledgement,
       });
       await eventually('the new leader takes writes', async () => {
         const insert = JSON.stringify([['INSERT INTO log VALUES (?)', `z${round}`]]);
-        const answer = await cluster.ask(other, '/db/execute', { body: insert });
-        return answer.status === 200 && !answer.text.includes('"error"');
+        const response = await cluster.request(other, '/db/execute', { body: insert });
+        return response.status === 200 && !response.text.includes('"error"');
       });
-      const weak = cluster.ask(at, '/db/query?q=SELECT%20max(id)%20FROM%20log');
-      const fresh = await cluster.ask(at, '/db/query?level=none&freshness=100ms&q=SELECT%201');
+      const weak = cluster.request(at, '/db/query?q=SELECT%20max(id)%20FROM%20log');
+      const fresh = await cluster.request(at, '/db/query?level=none&freshness=100ms&q=SELECT%201');
       assert.match(fresh.text, /stale read|not_ready/);
       process.kill(pid, 'SIGCONT');
 
@@ -45,27 +48,30 @@ test('a paused leader wakes up deposed: no stale read, no false acknowledgement,
         const newest = new RegExp(`"values":\\[\\["z${round}"\\]\\]`);
         assert.match(text, text.includes('"values"') ? newest : unanswered);
       }
-      const flushed = await cluster.ask(other, '/db/execute?queue&wait&noleader', { body: '[]' });
+      const flushed = await cluster.request(other, '/db/execute?queue&wait&noleader', {
+        body: '[]',
+      });
       assert.equal(flushed.status, 200, flushed.text);
       const count = `SELECT count(*) FROM log WHERE id = 'queued-${round}'`;
       assert.deepEqual(await cluster.query(other, count, 'linearizable'), [[1]]);
 
-      const told = await write;
+      const reported = await write;
       const rows = await cluster.query(
         other,
         `SELECT count(*) FROM log WHERE id = 'to-the-old-leader-${round}'`,
         'linearizable',
       );
-      const acknowledged = told.status === 200 && !told.text.includes('"error"');
-      if (acknowledged) assert.deepEqual(rows, [[1]], told.text);
-      else if (told.text.includes('"applied":"no"')) assert.deepEqual(rows, [[0]], told.text);
-      t.diagnostic(`round ${round}: read ${seen.status}, write ${told.status}`);
+      const acknowledged = reported.status === 200 && !reported.text.includes('"error"');
+      if (acknowledged) assert.deepEqual(rows, [[1]], reported.text);
+      else if (reported.text.includes('"applied":"no"'))
+        assert.deepEqual(rows, [[0]], reported.text);
+      t.diagnostic(`round ${round}: read ${seen.status}, write ${reported.status}`);
     } finally {
       process.kill(pid, 'SIGCONT');
     }
     await eventually('the old leader follows', async () => {
-      const answer = await cluster.ask(at, '/readyz').catch(() => undefined);
-      return answer?.status === 200;
+      const response = await cluster.request(at, '/readyz').catch(() => undefined);
+      return response?.status === 200;
     });
   }
 });

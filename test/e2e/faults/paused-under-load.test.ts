@@ -47,6 +47,6 @@ test('the history stays linearizable when the leader pauses for five seconds und
     await cluster.leading(at, term);
   }
   await load.goesOn('all nodes run', 20);
-  await load.judge();
+  await load.verify();
   t.diagnostic(JSON.stringify(load.counts));
 });

@@ -22,7 +22,7 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
   const highest = database.prepare('SELECT coalesce(max(n), 0) FROM counted').pluck();
   const times = database.prepare('SELECT count(*) FROM counted WHERE n = ?').pluck();
 
-  const answers = { yes: 0, no: 0, unknown: 0, done: 0 };
+  const responses = { yes: 0, no: 0, unknown: 0, done: 0 };
   let [next, behindCommit] = [1, 0];
   const patientUntil = performance.now() + patienceMs;
   const isMissed = (): boolean => behindCommit === 0 && performance.now() < patientUntil;
@@ -35,7 +35,7 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
     let answered = 0;
     const asked = numbers.map(async (n) => {
       const body = JSON.stringify([`INSERT INTO counted VALUES (${n})`]);
-      const { status, text } = await cluster.ask(0, '/db/execute', { body });
+      const { status, text } = await cluster.request(0, '/db/execute', { body });
       answered += 1;
       return { n, status, text };
     });
@@ -46,18 +46,18 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
     if (answered === 0 && Number(highest.get()) > before) behindCommit += 1;
     process.kill(writer, 'SIGKILL');
     for (const { n, status, text } of await Promise.all(asked)) {
-      const said = /"applied":"(\w+)"/.exec(text)?.[1];
-      if (status === 200) answers[text.includes('"error"') ? 'yes' : 'done'] += 1;
+      const output = /"applied":"(\w+)"/.exec(text)?.[1];
+      if (status === 200) responses[text.includes('"error"') ? 'yes' : 'done'] += 1;
       else {
-        assert.ok(said === 'yes' || said === 'no' || said === 'unknown', text);
-        answers[said] += 1;
+        assert.ok(output === 'yes' || output === 'no' || output === 'unknown', text);
+        responses[output] += 1;
       }
       // The next writer applies the log before it serves requests.
-      const stands = status === 200 || said === 'yes';
+      const stands = status === 200 || output === 'yes';
       await cluster.query(0, 'SELECT 1', 'strong');
       const found = Number(times.get(n));
       if (stands) assert.equal(found, 1, `${n}: ${status} ${text}`);
-      else if (said === 'no') assert.equal(found, 0, `${n}: ${status} ${text}`);
+      else if (output === 'no') assert.equal(found, 0, `${n}: ${status} ${text}`);
       else assert.ok(found <= 1, `${n}: ${status} ${text}`);
     }
   }
@@ -70,6 +70,6 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
   );
   assert.ok(behindCommit > 0, 'no kill came between a COMMIT and its answer');
   t.diagnostic(
-    `${kills} kills, ${behindCommit} behind a COMMIT with no answer yet; answers: ${JSON.stringify(answers)}`,
+    `${kills} kills, ${behindCommit} behind a COMMIT with no answer yet; answers: ${JSON.stringify(responses)}`,
   );
 });

@@ -51,7 +51,7 @@ test('an API port in use is reported like a peer port in use', async (t) => {
     t.after(() => running.kill('SIGKILL'));
     const code = await Promise.race([
       running.ended(),
-      running.says(/serving/).then(
+      running.waitForOutput(/serving/).then(
         () => 'it serves',
         () => running.ended(),
       ),

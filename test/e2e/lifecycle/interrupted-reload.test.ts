@@ -13,18 +13,18 @@ test('a node survives an API server crash during a reload, and a reload during s
   await cluster.stop();
   const running = new Running(['run', '--config', node.config]);
   t.after(() => running.kill('SIGKILL'));
-  await running.says(/serving/);
+  await running.waitForOutput(/serving/);
   const apiServer = childOf(running.pid, 'stockade-api-server');
   assert.ok(apiServer !== undefined);
   process.kill(apiServer, 'SIGSTOP');
   running.kill('SIGHUP');
   // The node is now waiting for its API server's response.
-  await running.says(/peer certificate/);
+  await running.waitForOutput(/peer certificate/);
   process.kill(apiServer, 'SIGKILL');
-  await running.says(/this API server has ended/);
+  await running.waitForOutput(/this API server has ended/);
   await eventually('another API server answers', async () => {
-    const answer = await cluster.ask(0, '/readyz').catch(() => undefined);
-    return answer?.status === 200;
+    const response = await cluster.request(0, '/readyz').catch(() => undefined);
+    return response?.status === 200;
   });
   running.kill('SIGTERM');
   running.kill('SIGHUP');
@@ -33,8 +33,8 @@ test('a node survives an API server crash during a reload, and a reload during s
   // The node becomes leader before it listens for clients; the reload is deferred until then.
   const starting = new Running(['run', '--config', node.config]);
   t.after(() => starting.kill('SIGKILL'));
-  await starting.says(/"role":"leader"/);
+  await starting.waitForOutput(/"role":"leader"/);
   starting.kill('SIGHUP');
-  await starting.says(/"why":"SIGHUP"/);
+  await starting.waitForOutput(/"why":"SIGHUP"/);
   assert.equal(await starting.stop(), 0, starting.stdout);
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { familyOf, titleIs } from '#test/e2e/support/process-tree.ts';
+import { processTreeOf, titleIs } from '#test/e2e/support/process-tree.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
@@ -25,15 +25,15 @@ for (const killed of ['node', 'api']) {
     t.after(() => cluster.remove());
     const node = cluster.file.nodes[0]?.pid ?? 0;
     const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
-    const read = cluster.ask(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
+    const read = cluster.request(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
     await eventually('the read is under way', async () =>
-      /"state":"reading"/.test((await cluster.ask(0, '/queries')).text),
+      /"state":"reading"/.test((await cluster.request(0, '/queries')).text),
     );
     const victims =
       killed === 'node'
         ? [node]
-        : familyOf(node).filter((pid) => titleIs(pid, 'stockade-api-server'));
-    const family = victims.flatMap(familyOf);
+        : processTreeOf(node).filter((pid) => titleIs(pid, 'stockade-api-server'));
+    const family = victims.flatMap(processTreeOf);
     assert.ok(family.some((pid) => titleIs(pid, 'stockade-reader')));
     for (const pid of victims) process.kill(pid, 'SIGKILL');
     await read;

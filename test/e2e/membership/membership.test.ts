@@ -22,7 +22,7 @@ interface Status {
 }
 
 const storeOf = async (at: number): Promise<Status['store']> =>
-  ((await cluster.ask(at, '/status')).json as Status).store;
+  ((await cluster.request(at, '/status')).json as Status).store;
 
 const remove = (from: number, name: string) =>
   stockade(['remove', name, '--data', dirname(cluster.file.nodes[from]?.data ?? '')]);
@@ -39,7 +39,7 @@ test('a member that does not exist, or the node itself, is not removed', async (
 test('a removal that would leave voters without a quorum is refused and changes nothing', async () => {
   process.kill(cluster.file.nodes[2]?.pid ?? 0, 'SIGKILL');
   await eventually('n2 notices that n3 is dead', async () =>
-    /"id":"n3"[^}]*"reachable":false/.test((await cluster.ask(1, '/nodes')).text),
+    /"id":"n3"[^}]*"reachable":false/.test((await cluster.request(1, '/nodes')).text),
   );
   const refused = await remove(1, 'n1');
   assert.equal(refused.code, 4);
@@ -64,8 +64,10 @@ test('ID-06 a removed node returns with its valid certificate and is refused, le
     ['n1', 'n2'],
   );
   const third = new Running(['run', '--config', cluster.file.nodes[2]?.config ?? '']);
-  await third.says(/removed_from_cluster: n3 was removed from this cluster/);
-  await third.says(/the other members removed this node from the cluster, according to n1, n2/);
+  await third.waitForOutput(/removed_from_cluster: n3 was removed from this cluster/);
+  await third.waitForOutput(
+    /the other members removed this node from the cluster, according to n1, n2/,
+  );
   const afterwards = await storeOf(1);
   await third.stop();
   assert.equal(afterwards.raft.term, before.raft.term);
@@ -77,7 +79,10 @@ test('ID-06 a removed node returns with its valid certificate and is refused, le
 test('a running member that is removed becomes unready and reports why', async () => {
   const removed = await remove(1, 'n1');
   assert.equal(removed.code, 0, removed.stderr);
-  await eventually('n1 is not ready', async () => (await cluster.ask(0, '/readyz')).status === 503);
+  await eventually(
+    'n1 is not ready',
+    async () => (await cluster.request(0, '/readyz')).status === 503,
+  );
   const data = dirname(cluster.file.nodes[0]?.data ?? '');
   const { stdout } = await stockade(['status', '--data', data]);
   assert.match(stdout, /^ALARM +removed: the other members removed this node/m);

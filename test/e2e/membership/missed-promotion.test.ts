@@ -10,28 +10,28 @@ test('PEER-03 a promoted replica is followed once a voter confirms it, or once n
   t.after(() => cluster.remove());
   const run = (at: number) =>
     cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
-  const command = (at: number, expected: RegExp, ...words: string[]) =>
-    eventually(words.join(' '), async () => {
-      const { stdout, stderr } = await stockade([...words, '--data', cluster.data(at)]);
+  const command = (at: number, expected: RegExp, ...args: string[]) =>
+    eventually(args.join(' '), async () => {
+      const { stdout, stderr } = await stockade([...args, '--data', cluster.data(at)]);
       return expected.test(stdout + stderr);
     });
   await stockade(['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)]);
   const first = run(0);
-  await first.says(/"msg":"serving"/);
+  await first.waitForOutput(/"msg":"serving"/);
   const { tokens } = await cluster.admit(0, ['r1', 'r2', 'r3'], ['--read-replica']);
   for (const [at, token] of tokens.entries()) {
     const replica = cluster.join(at + 1, token);
-    await replica.says(/^r\d is a member/m);
+    await replica.waitForOutput(/^r\d is a member/m);
     if (at > 0) await replica.stop();
   }
   await command(0, /r1 votes/, 'promote', 'r1');
   await command(1, /r1 leads/, 'transfer', 'r1');
-  await run(2).says(/"msg":"serving"/);
+  await run(2).waitForOutput(/"msg":"serving"/);
 
   await command(1, /n1 is removed|no member n1/, 'remove', 'n1');
   await first.stop();
   const last = run(3);
-  await last.says(/no known voter is reachable/);
-  await last.says(/"msg":"serving"/);
+  await last.waitForOutput(/no known voter is reachable/);
+  await last.waitForOutput(/"msg":"serving"/);
   assert.equal((await cluster.status(3)).store.leader.node_id, 'r1');
 });

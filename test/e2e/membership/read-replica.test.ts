@@ -15,17 +15,17 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   const [token = ''] = await cluster.init(['n2']);
   second = cluster.join(1, token);
-  await second.says(/^n2 is a member/m);
+  await second.waitForOutput(/^n2 is a member/m);
   const { run, tokens } = await cluster.admit(0, ['r1'], ['--read-replica']);
   replica = cluster.join(2, tokens[0] ?? '');
-  await replica.says(/^r1 is a member: .*r1 \(read-replica\)/m);
+  await replica.waitForOutput(/^r1 is a member: .*r1 \(read-replica\)/m);
   assert.equal(await run.ended(), 0);
   await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
 });
 after(() => cluster.remove());
 
-const asked = (at: number, words: readonly string[]) =>
-  stockade([...words, '--data', cluster.data(at)]);
+const asked = (at: number, args: readonly string[]) =>
+  stockade([...args, '--data', cluster.data(at)]);
 
 /** The members as one node reports them in JSON. */
 const nodesAt = async (at: number) => {
@@ -53,26 +53,26 @@ test('a read replica forwards writes and serves reads locally', async () => {
     /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'auto')),
   );
   const [weak, none] = await Promise.all([
-    cluster.ask(2, '/nodes'),
-    cluster.ask(2, '/nodes?nonvoters'),
+    cluster.request(2, '/nodes'),
+    cluster.request(2, '/nodes?nonvoters'),
   ]);
   assert.doesNotMatch(weak.text, /"r1"/);
   assert.match(none.text, /"r1":\{[^}]*"voter":false/);
-  assert.match((await cluster.ask(0, '/status')).text, /"id":"r1",[^}]*"suffrage":"nonvoter"/i);
+  assert.match((await cluster.request(0, '/status')).text, /"id":"r1",[^}]*"suffrage":"nonvoter"/i);
 });
 
 test('without voters a read replica serves `auto` reads, but none that need freshness or a leader', async () => {
   await second.stop('SIGTERM');
   await eventually('nobody leads', async () =>
-    /error/.test((await cluster.ask(2, '/db/query?level=weak&q=SELECT%201')).text),
+    /error/.test((await cluster.request(2, '/db/query?level=weak&q=SELECT%201')).text),
   );
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t', 'auto'), /\[\[2\]\]/);
   const fresh = '/db/query?level=none&freshness=1ms&q=SELECT%201';
   await eventually('the data is older than a millisecond', async () =>
-    (await cluster.ask(2, fresh)).text.includes('stale read'),
+    (await cluster.request(2, fresh)).text.includes('stale read'),
   );
   second = cluster.start(['run', '--config', join(cluster.data(1), 'node.yaml')]);
-  await second.says(/"msg":"serving"/);
+  await second.waitForOutput(/"msg":"serving"/);
   await eventually('somebody leads again', async () =>
     /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'weak')),
   );
@@ -80,8 +80,8 @@ test('without voters a read replica serves `auto` reads, but none that need fres
 
 test('status and nodes print tables, and ready sets the exit code', async () => {
   const status = await eventually('the node is ready', async () => {
-    const told = await asked(0, ['status']);
-    return /^node {5}n1: (leader|follower), votes, ready$/m.test(told.stdout) && told;
+    const reported = await asked(0, ['status']);
+    return /^node {5}n1: (leader|follower), votes, ready$/m.test(reported.stdout) && reported;
   });
   assert.match(status.stdout, /^r1 {4}read-replica {2}up +\d+|-/m);
   const nodes = await asked(2, ['nodes']);
@@ -96,14 +96,14 @@ test('status and nodes print tables, and ready sets the exit code', async () => 
 
 test('status --watch refreshes until Ctrl-C and exits with 0', async () => {
   const watching = cluster.start(['status', '--watch', '--data', cluster.data(0)]);
-  await watching.says(/node {5}n1[\s\S]*node {5}n1/);
+  await watching.waitForOutput(/node {5}n1[\s\S]*node {5}n1/);
   assert.equal(await watching.stop('SIGINT'), 0);
 });
 
 /** Retries the transfer, because the target may be stalled. */
-const transfer = (from: number, to: string, ...words: readonly string[]): Promise<unknown> =>
+const transfer = (from: number, to: string, ...args: readonly string[]): Promise<unknown> =>
   eventually(`${to} leads`, async () => {
-    const { code, stdout } = await asked(from, ['transfer', ...words]);
+    const { code, stdout } = await asked(from, ['transfer', ...args]);
     return code === 0 && stdout === `${to} leads\n`;
   });
 
@@ -140,13 +140,13 @@ test('a node configured to leave on shutdown is removed, even if it was the lead
   const config = join(cluster.data(2), 'node.yaml');
   await replica.stop();
   const leaving = cluster.start(['run', '--config', config, '--cluster.leaveOnStop', 'true']);
-  await leaving.says(/"msg":"serving"/);
+  await leaving.waitForOutput(/"msg":"serving"/);
   await transfer(2, 'r1', 'r1');
   assert.equal(await leaving.stop(), 0);
   assert.match(leaving.stdout + leaving.stderr, /this node left the cluster for good/);
   await hasRoles(0, { n1: 'voter', n2: 'voter' });
   const back = cluster.start(['run', '--config', config]);
-  await back.says(/removed_from_cluster: r1 was removed/);
+  await back.waitForOutput(/removed_from_cluster: r1 was removed/);
   await back.stop();
 });
 
@@ -155,7 +155,7 @@ test('of two voters one may leave; the last one stays a member', async () => {
   const config = (at: number): string => join(cluster.data(at), 'node.yaml');
   const leaves = ['--cluster.leaveOnStop', 'true'];
   const leaving = cluster.start(['run', '--config', config(1), ...leaves]);
-  await leaving.says(/"msg":"serving"/);
+  await leaving.waitForOutput(/"msg":"serving"/);
   assert.equal(await leaving.stop(), 0);
   await hasRoles(0, { n1: 'voter' });
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);

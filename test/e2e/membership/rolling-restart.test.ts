@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 
 const clientsCount = 4;
@@ -32,7 +32,7 @@ class Standstill {
 
 /** A client that writes numbered rows until it is told to stop. */
 class Writer {
-  readonly #nodes: MeetingNodes;
+  readonly #nodes: BootstrapNodes;
   readonly #agent: Agent;
   readonly #auth: string;
   readonly #client: number;
@@ -45,7 +45,7 @@ class Writer {
   /** Failures per write. Failures during a machine stall cannot be attributed to the restart. */
   readonly failuresOfEach: number[] = [];
 
-  constructor(nodes: MeetingNodes, client: number, standstill: Standstill) {
+  constructor(nodes: BootstrapNodes, client: number, standstill: Standstill) {
     this.#nodes = nodes;
     this.#standstill = standstill;
     this.#client = client;
@@ -115,13 +115,13 @@ class Writer {
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 test('during a rolling restart no write needs more than one retry, and none is lost or duplicated', async (context) => {
-  const nodes = await MeetingNodes.prepare(3);
+  const nodes = await BootstrapNodes.prepare(3);
   context.after(() => nodes.remove());
   // Prevent spurious elections on a busy machine.
   const all = [...nodes.join([0, 1, 2]), '--raft.electionMs', String(steadyElectionMs)];
   const runs = [0, 1, 2].map((at) => nodes.run(at, 3, all));
-  for (const run of runs) await run.says(/"msg":"serving"/);
-  await nodes.ask(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');
+  for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
+  await nodes.request(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');
   const standstill = new Standstill();
   context.after(() => standstill.stop());
   const writers = Array.from(
@@ -133,7 +133,7 @@ test('during a rolling restart no write needs more than one retry, and none is l
   for (const [at, run] of runs.entries()) {
     assert.equal(await run.stop(), 0);
     const again = nodes.run(at, 3, all);
-    await again.says(/"msg":"serving"/);
+    await again.waitForOutput(/"msg":"serving"/);
     await pause(pauseMs);
   }
   for (const writer of writers) writer.stop();
@@ -155,8 +155,11 @@ test('during a rolling restart no write needs more than one retry, and none is l
   assert.ok(ofEach.filter((count) => count > 0).length <= 3 * clientsCount, failures.join('\n'));
   for (const node of [0, 1, 2]) {
     await eventually(`n${node + 1} has every acknowledged row`, async () => {
-      const answer = await nodes.ask(node, '/db/query?level=none&q=SELECT%20count(*)%20FROM%20t');
-      return answer.includes(`[[${latencies.length}]]`);
+      const reply = await nodes.request(
+        node,
+        '/db/query?level=none&q=SELECT%20count(*)%20FROM%20t',
+      );
+      return reply.includes(`[[${latencies.length}]]`);
     });
   }
 });

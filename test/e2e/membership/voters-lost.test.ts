@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { pageWords } from '#test/e2e/support/documented-commands.ts';
+import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 test('two voters are lost one after the other, a read replica is promoted in between, and no write is lost', async (context) => {
@@ -13,16 +13,16 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   const tokens = await cluster.init(['n2', 'n3']);
   const [second, third] = [1, 2].map((at) => cluster.join(at, tokens[at - 1] ?? ''));
   assert.ok(second !== undefined && third !== undefined);
-  await second.says(/^n2 is a member/m);
-  await third.says(/^n3 is a member/m);
+  await second.waitForOutput(/^n2 is a member/m);
+  await third.waitForOutput(/^n3 is a member/m);
   const { run, tokens: lines } = await cluster.admit(0, ['r1'], ['--read-replica']);
-  await cluster.join(3, lines[0] ?? '').says(/^r1 is a member/m);
+  await cluster.join(3, lines[0] ?? '').waitForOutput(/^r1 is a member/m);
   assert.equal(await run.ended(), 0);
   await cluster.execute(0, 'CREATE TABLE t (a)', "INSERT INTO t VALUES ('before')");
   /** Runs a command on n1 and adds it to the transcript. */
-  const typed = async (...words: readonly string[]): Promise<string> => {
-    const { stdout, stderr } = await stockade([...words, '--data', cluster.data(0)]);
-    context.diagnostic(`n1$ stockade ${words.join(' ')}\n${stdout}${stderr}`);
+  const typed = async (...args: readonly string[]): Promise<string> => {
+    const { stdout, stderr } = await stockade([...args, '--data', cluster.data(0)]);
+    context.diagnostic(`n1$ stockade ${args.join(' ')}\n${stdout}${stderr}`);
     return stdout + stderr;
   };
   const looksLike = (what: string, pattern: RegExp): Promise<unknown> =>
@@ -41,24 +41,28 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   await second.stop('SIGTERM');
   await looksLike('n2 is down', /^n2 .*down/m);
   assert.match(await typed('nodes'), /^n2 .*down/m);
-  const [remove = '', name = ''] = pageWords('remove-name', { NAME: 'n2' });
+  const [remove = '', name = ''] = documentedArgs('remove-name', { NAME: 'n2' });
   assert.match(await typed(remove, name), /n2 is removed/);
   assert.match(await typed('nodes'), /^r1 {4}voter +up/m);
   await cluster.execute(3, "INSERT INTO t VALUES ('after')");
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
   // n2 comes back on an empty disk, under its old name and address.
   rmSync(cluster.data(1), { recursive: true });
-  const comes = cluster.start(pageWords('admit-again', { NAME: 'n2', NODE: cluster.data(0) }));
-  const [, TOKEN = ''] = await comes.says(/^stockade join (STK1-\S+)/m);
-  const joining = pageWords('join-again', { TOKEN, DIRECTORY: cluster.data(1), HOST: '127.0.0.1' });
+  const comes = cluster.start(documentedArgs('admit-again', { NAME: 'n2', NODE: cluster.data(0) }));
+  const [, TOKEN = ''] = await comes.waitForOutput(/^stockade join (STK1-\S+)/m);
+  const joining = documentedArgs('join-again', {
+    TOKEN,
+    DIRECTORY: cluster.data(1),
+    HOST: '127.0.0.1',
+  });
   const joined = cluster.start([...joining, ...cluster.options(1).slice(2)]);
-  await joined.says(/^n2 is a member/m);
+  await joined.waitForOutput(/^n2 is a member/m);
   assert.equal(await comes.ended(), 0);
-  for (const [words, { stdout }] of [
+  for (const [args, { stdout }] of [
     ['n1$ stockade admit n2', comes],
     ['n2$ stockade join STK1-...', joined],
   ] as const) {
-    context.diagnostic(`${words}\n${stdout.replaceAll(/STK1-\S+/g, 'STK1-...')}`);
+    context.diagnostic(`${args}\n${stdout.replaceAll(/STK1-\S+/g, 'STK1-...')}`);
   }
   await looksLike('n2 votes', /^n2 {4}voter +up/m);
   assert.match(await typed('nodes'), /^n2 {4}voter +up/m);
@@ -71,15 +75,15 @@ test('a silent read replica is removed after the configured time, and a node wit
   context.after(() => cluster.remove());
   const [token = ''] = await cluster.init(['n2']);
   const second = cluster.join(1, token);
-  await second.says(/^n2 is a member/m);
+  await second.waitForOutput(/^n2 is a member/m);
   const { run, tokens } = await cluster.admit(0, ['r1'], ['--read-replica']);
   const replica = cluster.join(2, tokens[0] ?? '');
-  await replica.says(/^r1 is a member/m);
+  await replica.waitForOutput(/^r1 is a member/m);
   await run.ended();
   await second.stop();
   const reaping = ['--cluster.reap.readReplica', '5s', '--cluster.reap.voter', '5s'];
   const again = cluster.start(['run', '--config', join(cluster.data(1), 'node.yaml'), ...reaping]);
-  await again.says(/"msg":"serving"/);
+  await again.waitForOutput(/"msg":"serving"/);
   const led = await eventually('n2 leads', async () => {
     const { stdout } = await stockade(['transfer', 'n2', '--data', cluster.data(1)]);
     return stdout === 'n2 leads\n';

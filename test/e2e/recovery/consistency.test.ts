@@ -16,8 +16,8 @@ interface Outcomes {
 }
 
 const outcomesOf = async (cluster: Cluster, at: number): Promise<Outcomes> => {
-  const answer = await cluster.ask(at, '/status');
-  const status = answer.json as { readonly store: { readonly outcome_chain: Outcomes } };
+  const response = await cluster.request(at, '/status');
+  const status = response.json as { readonly store: { readonly outcome_chain: Outcomes } };
   return status.store.outcome_chain;
 };
 
@@ -49,7 +49,7 @@ test('three nodes report equal hashes, and a differently configured node does no
   assert.deepEqual(outcomes[1], outcomes[0]);
   assert.deepEqual(outcomes[2], outcomes[0]);
   for (const at of [0, 1, 2]) {
-    const { store } = (await cluster.ask(at, '/status')).json as {
+    const { store } = (await cluster.request(at, '/status')).json as {
       readonly store: { readonly engine: string; readonly other_engines: object };
     };
     assert.match(store.engine, /^sqlite=.* arch=.* floats=/);
@@ -69,8 +69,8 @@ test('three nodes report equal hashes, and a differently configured node does no
   const config = nodes[1]?.config ?? '';
   await cluster.stop();
   // A bare environment: a node refuses one with variables that could weaken it.
-  const words = [stockadeProgram, 'run', '--config', config, '--db.foreignKeys', 'true'];
-  const ended = spawnSync(process.execPath, words, {
+  const args = [stockadeProgram, 'run', '--config', config, '--db.foreignKeys', 'true'];
+  const ended = spawnSync(process.execPath, args, {
     env: {},
     encoding: 'utf8',
     timeout: patienceMs,

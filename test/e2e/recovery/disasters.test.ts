@@ -6,7 +6,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { pageCommands, pageWords } from '#test/e2e/support/documented-commands.ts';
+import { documentedArgs, documentedCommands } from '#test/e2e/support/documented-commands.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
 
 process.umask(0o077);
@@ -15,16 +15,28 @@ const epochTerms = 2 ** 32;
 
 test('DISASTERS: recovery from a lost quorum, with recover and with peers.json', async (t) => {
   const runs = [
-    ...['remove-name', 'admit-again', 'join-again', 'look', 'epoch', 'look-at-entry', 'neutralize'],
-    ...['list-backups', 'restore-backup', 'restore-file'],
+    'remove-name',
+    'admit-again',
+    'join-again',
+    'look',
+    'epoch',
+    'look-at-entry',
+    'neutralize',
+    'list-backups',
+    'restore-backup',
+    'restore-file',
   ];
-  assert.deepEqual([...pageCommands.keys()], runs, 'every command of the page is run by a test');
+  assert.deepEqual(
+    [...documentedCommands.keys()],
+    runs,
+    'every command of the page is run by a test',
+  );
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', "INSERT INTO t VALUES ('before')"]);
   // Any two nodes can commit the write, but the survivor must have it.
   await eventually('the survivor has it', async () => {
-    const { text } = await cluster.ask(0, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
+    const { text } = await cluster.request(0, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
     return text.includes('before');
   });
   const { nodes } = cluster.file;
@@ -33,10 +45,10 @@ test('DISASTERS: recovery from a lost quorum, with recover and with peers.json',
   await cluster.stop();
   let survivor: ChildProcess | undefined;
   const isReady = async (): Promise<boolean> =>
-    (await cluster.ask(0, '/readyz').catch(() => undefined))?.status === 200;
+    (await cluster.request(0, '/readyz').catch(() => undefined))?.status === 200;
   const storeOf = async (at: number) => {
-    const answer = await cluster.ask(at, '/status').catch(() => undefined);
-    return (answer?.json as { readonly store: unknown } | undefined)?.store as
+    const response = await cluster.request(at, '/status').catch(() => undefined);
+    return (response?.json as { readonly store: unknown } | undefined)?.store as
       | {
           readonly leader: { readonly node_id: string };
           readonly nodes: readonly { readonly id: string }[];
@@ -47,20 +59,20 @@ test('DISASTERS: recovery from a lost quorum, with recover and with peers.json',
   const rows = () => cluster.query(0, 'SELECT a FROM t', 'linearizable');
 
   await t.test('a dry run describes each directory and changes nothing', async () => {
-    const looked = await stockade(pageWords('look', { SURVIVOR: n1.data }));
+    const looked = await stockade(documentedArgs('look', { SURVIVOR: n1.data }));
     assert.equal(looked.code, 0, looked.stderr);
     assert.match(looked.stdout, /^node +epoch +last entry .*\nn1 +0 +\d+ .* n1,n2,n3\n$/);
-    const [recover, directory, voters, name] = pageWords('epoch', { SURVIVOR: n1.data });
+    const [recover, directory, voters, name] = documentedArgs('epoch', { SURVIVOR: n1.data });
     const dry = await stockade([recover ?? '', directory ?? '', voters ?? '', name ?? '']);
     assert.equal(dry.code, 0, dry.stderr);
     assert.match(dry.stdout, /permanently excluded: n2, n3[\s\S]*add --apply/);
-    const stranger = await stockade(['recover', n1.data, '--voters', 'n1,n9', '--apply']);
-    assert.equal(stranger.code, 5, stranger.stdout);
+    const outsider = await stockade(['recover', n1.data, '--voters', 'n1,n9', '--apply']);
+    assert.equal(outsider.code, 5, outsider.stdout);
   });
 
   await t.test('one survivor of three writes again, in a new epoch', async (s) => {
     const since = performance.now();
-    const done = await stockade(pageWords('epoch', { SURVIVOR: n1.data }));
+    const done = await stockade(documentedArgs('epoch', { SURVIVOR: n1.data }));
     assert.equal(done.code, 0, done.stderr);
     assert.match(done.stdout, /is in epoch 1/);
     survivor = startNode(t, n1.config);
@@ -77,7 +89,7 @@ test('DISASTERS: recovery from a lost quorum, with recover and with peers.json',
   });
 
   await t.test(
-    'the two that were lost come back first and lead; they are told, and are no cluster any more',
+    'the two lost nodes return and elect a leader, but stop on learning of the new epoch',
     async () => {
       if (survivor !== undefined) await ended(survivor, 'SIGTERM');
       const others = nodes.slice(1).map(({ config }) => {
@@ -100,8 +112,8 @@ test('DISASTERS: recovery from a lost quorum, with recover and with peers.json',
       for (const at of [1, 2]) {
         const body = JSON.stringify(["INSERT INTO t VALUES ('split')"]);
         const path = '/db/execute?timeout=1s';
-        const answer = await cluster.ask(at, path, { body }).catch(() => undefined);
-        assert.notEqual(answer?.status, 200, answer?.text);
+        const response = await cluster.request(at, path, { body }).catch(() => undefined);
+        assert.notEqual(response?.status, 200, response?.text);
       }
       await eventually('whoever led them gave up', async () => {
         const stores = await Promise.all([storeOf(1), storeOf(2)]);

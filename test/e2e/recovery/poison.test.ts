@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { test } from 'node:test';
 import { Cluster, eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
-import { pageWords } from '#test/e2e/support/documented-commands.ts';
+import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
 import { endless, poisonLogs } from '#test/e2e/support/poison-log.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
 
@@ -40,7 +40,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
     if (child !== undefined) await ended(child, signal);
   };
   const status = async (at: number): Promise<Status | undefined> =>
-    (await cluster.ask(at, '/status', { timeoutMs: 5000 }).catch(() => undefined))?.json as
+    (await cluster.request(at, '/status', { timeoutMs: 5000 }).catch(() => undefined))?.json as
       | Status
       | undefined;
   const ledBy = (at: number, notBy: number) =>
@@ -66,21 +66,21 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       const since = performance.now();
       await alarmAt(at);
       const tookMs = performance.now() - since;
-      assert.equal((await cluster.ask(at, '/readyz')).status, 503);
+      assert.equal((await cluster.request(at, '/readyz')).status, 503);
       return tookMs.toFixed(0);
     };
     const times = await Promise.all([0, 1, 2].map(alarmMs));
     t.diagnostic(`from the commit to the alarm: ${times.join(', ')} ms`);
-    const metrics = await cluster.ask(0, '/metrics');
+    const metrics = await cluster.request(0, '/metrics');
     assert.match(metrics.text, /stockade_alarm\{alarm="apply_stalled"\} 1/);
   });
 
   await t.test('it takes no writes, and elects a new leader when the old one dies', async () => {
     const { leader } = await ledBy(0, -1);
     const body = JSON.stringify(["INSERT INTO t VALUES ('while')"]);
-    const answer = await waitForLeader(() => cluster.ask(leader, '/db/execute', { body }));
-    assert.equal(answer.status, 503, answer.text);
-    assert.match(answer.text, /"code":"not_ready".*"applied":"no"/);
+    const response = await waitForLeader(() => cluster.request(leader, '/db/execute', { body }));
+    assert.equal(response.status, 503, response.text);
+    assert.match(response.text, /"code":"not_ready".*"applied":"no"/);
     const other = (leader + 1) % 3;
     const before = (await status(other))?.store.raft;
     await stop(leader, 'SIGKILL');
@@ -122,7 +122,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
     const [, line = ''] = /stockade (recover DIR .*)/.exec(one.stdout) ?? [];
     printed = line.split(' ').with(1, first ?? '');
     const dry = await stockade(
-      pageWords('look-at-entry', {
+      documentedArgs('look-at-entry', {
         FIRST: first ?? '',
         SECOND: second ?? '',
         INDEX: String(index),
@@ -135,44 +135,49 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
     assert.match(lie.stderr, /has another hash/);
   });
 
-  await t.test('after neutralizing on a majority all nodes recover, the third from a snapshot', async () => {
-    // Repair one as if on a separate machine, and the other with all directories available.
-    const alone = await stockade(printed);
-    assert.equal(alone.code, 0, alone.stderr + alone.stdout);
-    assert.match(alone.stdout, /is neutral in/);
-    const words = pageWords('neutralize', {
-      FIRST: first ?? '',
-      SECOND: second ?? '',
-      INDEX: String(index),
-    });
-    const done = await stockade(words);
-    assert.equal(done.code, 0, done.stderr + done.stdout);
-    assert.match(done.stdout, /is neutral in/);
-    const twice = await stockade(words);
-    assert.match(twice.stdout, /is neutral already/, twice.stderr);
-    for (const at of [0, 1, 2]) start(at);
-    for (const at of [0, 1, 2]) {
-      await eventually(`node ${at} is ready`, async () => {
-        const answer = await cluster.ask(at, '/readyz').catch(() => undefined);
-        return answer?.status === 200;
+  await t.test(
+    'after neutralizing on a majority all nodes recover, the third from a snapshot',
+    async () => {
+      // Repair one as if on a separate machine, and the other with all directories available.
+      const alone = await stockade(printed);
+      assert.equal(alone.code, 0, alone.stderr + alone.stdout);
+      assert.match(alone.stdout, /is neutral in/);
+      const args = documentedArgs('neutralize', {
+        FIRST: first ?? '',
+        SECOND: second ?? '',
+        INDEX: String(index),
       });
-    }
-    await cluster.execute(2, ["INSERT INTO t VALUES ('after')"]);
-    const rows = await cluster.query(0, 'SELECT a FROM t', 'linearizable');
-    assert.deepEqual(rows, [['before'], ['after']]);
-    const kept = "SELECT name FROM sqlite_schema WHERE name = 'kept'";
-    assert.deepEqual(await cluster.query(2, kept, 'linearizable'), []);
-    const { leader } = await ledBy(0, -1);
-    const report = await eventually('all agree', async () => {
-      const answer = await cluster.ask(leader, '/consistency?timeout=10s', { method: 'POST' });
-      const { content } = answer.json as {
-        readonly content: null | {
-          readonly result: string;
-          readonly nodes: readonly { readonly agrees: boolean | null }[];
+      const done = await stockade(args);
+      assert.equal(done.code, 0, done.stderr + done.stdout);
+      assert.match(done.stdout, /is neutral in/);
+      const twice = await stockade(args);
+      assert.match(twice.stdout, /is neutral already/, twice.stderr);
+      for (const at of [0, 1, 2]) start(at);
+      for (const at of [0, 1, 2]) {
+        await eventually(`node ${at} is ready`, async () => {
+          const response = await cluster.request(at, '/readyz').catch(() => undefined);
+          return response?.status === 200;
+        });
+      }
+      await cluster.execute(2, ["INSERT INTO t VALUES ('after')"]);
+      const rows = await cluster.query(0, 'SELECT a FROM t', 'linearizable');
+      assert.deepEqual(rows, [['before'], ['after']]);
+      const kept = "SELECT name FROM sqlite_schema WHERE name = 'kept'";
+      assert.deepEqual(await cluster.query(2, kept, 'linearizable'), []);
+      const { leader } = await ledBy(0, -1);
+      const report = await eventually('all agree', async () => {
+        const response = await cluster.request(leader, '/consistency?timeout=10s', {
+          method: 'POST',
+        });
+        const { content } = response.json as {
+          readonly content: null | {
+            readonly result: string;
+            readonly nodes: readonly { readonly agrees: boolean | null }[];
+          };
         };
-      };
-      return content?.nodes.every(({ agrees }) => agrees === true) ? content : undefined;
-    });
-    assert.equal(report.result, 'agree');
-  });
+        return content?.nodes.every(({ agrees }) => agrees === true) ? content : undefined;
+      });
+      assert.equal(report.result, 'agree');
+    },
+  );
 });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { ended, endedPid, startNode } from '#test/e2e/support/run-node.ts';
+import { ended, killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 interface Report {
   readonly leader: string;
@@ -55,9 +55,9 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   let running: ChildProcess | undefined;
 
   const report = async (at: number, method: 'GET' | 'POST'): Promise<Report> => {
-    const answer = await cluster.ask(at, '/consistency?timeout=25s', { method });
-    assert.equal(answer.status, 200, answer.text);
-    return answer.json as Report;
+    const response = await cluster.request(at, '/consistency?timeout=25s', { method });
+    assert.equal(response.status, 200, response.text);
+    return response.json as Report;
   };
   /** Repeats the content check until every node has reported. */
   const checked = (at: number): Promise<NonNullable<Report['content']>> =>
@@ -65,18 +65,18 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
       const { content } = await report(at, 'POST');
       return content?.nodes.every(({ agrees }) => agrees !== null) === true && content;
     });
-  const read = () => cluster.ask(wrong, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
+  const read = () => cluster.request(wrong, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
   const isReady = async (): Promise<boolean> =>
-    (await cluster.ask(wrong, '/readyz').catch(() => undefined))?.status === 200;
+    (await cluster.request(wrong, '/readyz').catch(() => undefined))?.status === 200;
   const ready = () => eventually('it is ready', isReady);
   const alarms = async (): Promise<readonly string[]> => {
-    const status = (await cluster.ask(wrong, '/status')).json as {
+    const status = (await cluster.request(wrong, '/status')).json as {
       readonly alarms: readonly { readonly name: string }[];
     };
     return status.alarms.map((alarm) => alarm.name);
   };
   const restart = async (sql: string): Promise<void> => {
-    if (running === undefined) await endedPid(pid, 'SIGTERM');
+    if (running === undefined) await killPid(pid, 'SIGTERM');
     else await ended(running, 'SIGTERM');
     if (sql !== '') edit(data, sql);
     running = startNode(t, config);
@@ -97,7 +97,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   });
 
   await t.test(
-    'other data: a content check names node and table, a snapshot repairs it',
+    'diverged data: a content check names the node and table, and a snapshot repairs it',
     async () => {
       await restart("UPDATE t SET a = 'edited' WHERE id = 2");
       await ready();
@@ -120,7 +120,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   );
 
   await t.test(
-    'another history: heartbeats find it; a second snapshot waits for its hour',
+    'diverged history: heartbeats detect it, and a second snapshot waits for an hour',
     async () => {
       await restart('UPDATE _stockade_meta SET chain = zeroblob(32)');
       await eventually('it is quarantined', async () =>

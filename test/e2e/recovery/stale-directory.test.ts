@@ -14,14 +14,14 @@ test('a node with a rolled-back directory is not ready, and both it and the lead
   t.after(() => cluster.remove());
   const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
   const joining = [cluster.join(1, second), cluster.join(2, third)] as const;
-  for (const run of joining) await run.says(/^n\d is a member/m);
+  for (const run of joining) await run.waitForOutput(/^n\d is a member/m);
   const directory = cluster.data(2);
   const config = join(directory, 'node.yaml');
   await joining[1].stop();
   execFileSync('cp', ['-a', directory, `${directory}.copy`]);
 
   const run = cluster.start(['run', '--config', config]);
-  await run.says(/"msg":"serving"/);
+  await run.waitForOutput(/"msg":"serving"/);
   await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[1\]\]/);
   const before = (await cluster.status(0)).store;
@@ -30,18 +30,18 @@ test('a node with a rolled-back directory is not ready, and both it and the lead
   execFileSync('cp', ['-a', `${directory}.copy`, directory]);
   cluster.start(['run', '--config', config]);
 
-  const said = await eventually('the node says what it lost', async () => {
+  const output = await eventually('the node says what it lost', async () => {
     const { stdout } = await stockade(['status', '--data', directory]);
     return stdout.includes('ALARM') && stdout;
   });
-  assert.match(said, /^node +n3: follower, votes, not ready$/m);
-  assert.match(said, /^ALARM +history_lost: this node acknowledged entries up to \d+ and has/m);
+  assert.match(output, /^node +n3: follower, votes, not ready$/m);
+  assert.match(output, /^ALARM +history_lost: this node acknowledged entries up to \d+ and has/m);
   const ready = await stockade(['ready', '--data', directory]);
   assert.equal(ready.code, 4);
   assert.match(ready.stderr, /history_lost: .*docs\/DISASTERS\.md$/m);
   const leader = Number(before.leader.node_id.slice(1)) - 1;
-  const told = await stockade(['status', '--data', cluster.data(leader)]);
-  assert.match(told.stdout, /^ALARM +history_lost: n3 acknowledged/m);
+  const reported = await stockade(['status', '--data', cluster.data(leader)]);
+  assert.match(reported.stdout, /^ALARM +history_lost: n3 acknowledged/m);
   assert.doesNotMatch(await cluster.execute(0, 'INSERT INTO t VALUES (2)'), /error/);
 });
 
@@ -50,12 +50,12 @@ test('the only node with entries that the others lost is not overwritten by thei
   t.after(() => cluster.remove());
   const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
   const joining = [cluster.join(1, second), cluster.join(2, third)];
-  for (const run of joining) await run.says(/^n\d is a member/m);
+  for (const run of joining) await run.waitForOutput(/^n\d is a member/m);
   await cluster.execute(0, 'CREATE TABLE t (a)');
   const start = (at: number) =>
     cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
   const serving = (...all: readonly number[]) =>
-    Promise.all(all.map((at) => start(at).says(/"msg":"serving"/)));
+    Promise.all(all.map((at) => start(at).waitForOutput(/"msg":"serving"/)));
   const holds = (at: number, what: string) =>
     eventually(`n${at + 1} holds ${what}`, async () =>
       (await cluster.query(at, 'SELECT count(*), max(a) FROM t', 'none')).includes(what),
@@ -89,11 +89,11 @@ test('the only node with entries that the others lost is not overwritten by thei
   await eventually('the leader has found that it differs', async () =>
     (await Promise.all([1, 2].map(alarmsAt))).join().includes('outcomes_differ'),
   );
-  const said = await alarmsAt(0);
-  assert.match(said, /^ALARM +history_lost: entry \d+ is committed here/m);
-  assert.doesNotMatch(said, /quarantined/);
+  const output = await alarmsAt(0);
+  assert.match(output, /^ALARM +history_lost: entry \d+ is committed here/m);
+  assert.doesNotMatch(output, /quarantined/);
   await eventually('its history is not read as that of the cluster', async () => {
-    const { text } = await cluster.ask(0, '/db/query?level=none&q=SELECT+a+FROM+t');
+    const { text } = await cluster.request(0, '/db/query?level=none&q=SELECT+a+FROM+t');
     return text.includes('replica_differs');
   });
 });

@@ -8,7 +8,7 @@ import { after, before, test } from 'node:test';
 import { tokenFrom, tokenText } from '#cluster/join/token.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { contentOf, FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { familyOf } from '#test/e2e/support/process-tree.ts';
+import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 
 const row = 'canary-row-4f1d9c27aa5e';
@@ -83,7 +83,7 @@ before(async () => {
   [token = ''] = await cluster.init(['n2']);
   const { proxy, address } = await proxyTo(cluster.portBase + 2);
   const through = tokenText({ ...tokenFrom(token), addresses: [address] });
-  await cluster.join(1, through).says(/n2 is a member/);
+  await cluster.join(1, through).waitForOutput(/n2 is a member/);
   assert.ok(proxy.bytes.length > 1000, 'the join passed through the proxy');
   await cluster.stopAll();
   const starting: Running[] = [];
@@ -94,7 +94,7 @@ before(async () => {
     starting.push(cluster.start(['run', '--config', config, ...advertise]));
   }
   nodes = starting;
-  for (const node of nodes) await node.says(/serving/);
+  for (const node of nodes) await node.waitForOutput(/serving/);
 });
 after(async () => {
   process.umask(maskBefore);
@@ -136,7 +136,7 @@ test('LEAK-06 logs, /status and the data hold no secret, and logs no row', async
   ];
   for (const log of logs) assertNone('a log', log, [...secrets(), ...formsOf(row)]);
   for (const at of [0, 1]) {
-    const { status, text } = await cluster.ask(at, '/status');
+    const { status, text } = await cluster.request(at, '/status');
     assert.equal(status, 200);
     assertNone('/status', text, [...secrets(), row]);
   }
@@ -154,16 +154,16 @@ test('LEAK-06 a backup holds rows and no secret', async () => {
   // Searching blocks this process and its proxies, which may have caused an election.
   await eventually('who leads gives a backup', async () => {
     const leader = (await cluster.status(0)).store.leader.node_id;
-    const answer = await cluster.ask(leader === 'n1' ? 0 : 1, '/db/backup?fmt=sql');
-    text = answer.text;
-    return answer.status === 200;
+    const response = await cluster.request(leader === 'n1' ? 0 : 1, '/db/backup?fmt=sql');
+    text = response.text;
+    return response.status === 200;
   });
   assert.ok(text.includes(row));
   assertNone('the backup', text, secrets());
 });
 
 /** Reads a /proc file. Empty if the process has exited, as short-lived jobs do. */
-const saidOf = (pid: number, name: string): string => {
+const outputOf = (pid: number, name: string): string => {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'latin1');
   } catch {
@@ -176,14 +176,14 @@ test('LEAK-06 no process shows a secret or a row in its arguments or environment
     t.skip('needs /proc');
     return;
   }
-  const status = JSON.parse((await cluster.ask(0, '/status')).text) as {
+  const status = JSON.parse((await cluster.request(0, '/status')).text) as {
     processes: { node: number };
   };
-  const family = familyOf(status.processes.node);
+  const family = processTreeOf(status.processes.node);
   assert.ok(family.length >= 3, `node, writer and API server at least: ${family.length}`);
   for (const pid of family) {
     for (const name of ['cmdline', 'environ']) {
-      const content = saidOf(pid, name);
+      const content = outputOf(pid, name);
       assertNone(`/proc/${pid}/${name}`, content, [...secrets(), row]);
     }
   }
@@ -194,15 +194,15 @@ test('LEAK-06 PERM-07 every process of a node has core dumps disabled and a priv
     t.skip('needs /proc and prlimit');
     return;
   }
-  const { processes } = JSON.parse((await cluster.ask(0, '/status')).text) as {
+  const { processes } = JSON.parse((await cluster.request(0, '/status')).text) as {
     processes: { node: number };
   };
-  const family = familyOf(processes.node);
+  const family = processTreeOf(processes.node);
   assert.ok(family.length >= 3, `node, writer and API server at least: ${family.length}`);
   for (const pid of family) {
-    const limits = saidOf(pid, 'limits');
+    const limits = outputOf(pid, 'limits');
     if (limits !== '') assert.match(limits, /^Max core file size +0 +0 /m, `process ${pid}`);
-    const status = saidOf(pid, 'status');
+    const status = outputOf(pid, 'status');
     if (status !== '') assert.match(status, /^Umask:\t0077$/m, `process ${pid}`);
   }
 });

@@ -37,14 +37,14 @@ const node = (at: number) => {
   return found;
 };
 
-const deny = (from: number, ...words: readonly string[]) =>
-  stockade(['deny', ...words, '--data', dirname(node(from).data)]);
+const deny = (from: number, ...args: readonly string[]) =>
+  stockade(['deny', ...args, '--data', dirname(node(from).data)]);
 
 /** Like the command, but without the cost of starting a process. */
 const denyNow = async (from: number, name: string): Promise<void> => {
   const client = await openAdminClient(node(from).data);
   try {
-    await client.ask(adminDeny, {
+    await client.request(adminDeny, {
       deny: [{ name, serial: '', issuer: '' }],
       lift: [],
       reason: 'stolen',
@@ -95,11 +95,11 @@ const writing = (at: number) => {
   const insert = { body: JSON.stringify(['INSERT INTO t VALUES (1)']) };
   const loop = (async () => {
     while (!stopped) {
-      let answer = await cluster.ask(at, '/db/execute', insert);
-      if (answer.status !== 200)
-        answer = await waitForLeader(() => cluster.ask(at, '/db/execute', insert));
-      if (answer.status === 200) done += 1;
-      else failed.push(answer.text);
+      let response = await cluster.request(at, '/db/execute', insert);
+      if (response.status !== 200)
+        response = await waitForLeader(() => cluster.request(at, '/db/execute', insert));
+      if (response.status === 200) done += 1;
+      else failed.push(response.text);
     }
   })();
   return {
@@ -157,11 +157,11 @@ const thiefOfThird = async (heard: string[]): Promise<Transport> => {
 
 const startThird = async (): Promise<void> => {
   third = new Running(['run', '--config', node(2).config]);
-  await third.says(/serving/);
+  await third.waitForOutput(/serving/);
 };
 
 const reachable = async (from: number, name: string): Promise<boolean> => {
-  const { text } = await cluster.ask(from, '/nodes');
+  const { text } = await cluster.request(from, '/nodes');
   return new RegExp(`"id":"${name}"[^}]*"reachable":true`).test(text);
 };
 
@@ -233,19 +233,19 @@ test('a denial that would leave no quorum is refused, and so is one of the node 
   const certs = (at: number): string => join(dirname(node(at).data), 'certs');
   const peer = (at: number): string => join(certs(at), 'peer.crt');
   const serial = (at: number): string => new X509Certificate(readFileSync(peer(at))).serialNumber;
-  for (const words of [
+  for (const args of [
     ['--certificate', peer(1)],
     ['--serial', serial(1)],
   ]) {
-    const refused = await deny(0, ...words);
-    assert.equal(refused.code, 4, words.join(' '));
+    const refused = await deny(0, ...args);
+    assert.equal(refused.code, 4, args.join(' '));
     assert.match(refused.stderr, /denying n2 would lose the quorum/);
   }
-  for (const words of [
+  for (const args of [
     ['--certificate', peer(0)],
     ['--serial', serial(0)],
   ]) {
-    assert.match((await deny(0, ...words)).stderr, /n1 is this node itself/);
+    assert.match((await deny(0, ...args)).stderr, /n1 is this node itself/);
   }
   for (const [name, what] of [
     ['peer-ca.crt', /is the certificate of an authority: denying it would have no effect/],
@@ -264,7 +264,7 @@ test('a denied node is listed, and reconnects when the denial is lifted', async 
   assert.match(listed.stdout, /^n3 {2}\d{4}-\S+Z {2}stolen\n$/);
   const seen = await stockade(['nodes', '--data', dirname(node(1).data)]);
   assert.match(seen.stdout, /^n3 +voter +denied /m);
-  const status = (await cluster.ask(1, '/status')).json as { store: { denied: unknown } };
+  const status = (await cluster.request(1, '/status')).json as { store: { denied: unknown } };
   assert.match(
     JSON.stringify(status.store.denied),
     /^\[\{"name":"n3","since":"\S+","reason":"stolen"\}\]$/,
@@ -280,9 +280,9 @@ test("one member's certificate can be denied and restored, but not a second one'
   assert.equal((await deny(0, '--certificate', peer(2))).code, 0);
   const { stdout } = await stockade(['nodes', '--data', dirname(node(0).data)]);
   assert.match(stdout, /^n3 +voter +denied /m);
-  for (const words of [['n2'], ['--certificate', peer(1)]]) {
-    const refused = await deny(0, ...words);
-    assert.match(refused.stderr, /denying n2 would lose the quorum/, words.join(' '));
+  for (const args of [['n2'], ['--certificate', peer(1)]]) {
+    const refused = await deny(0, ...args);
+    assert.match(refused.stderr, /denying n2 would lose the quorum/, args.join(' '));
   }
   assert.equal((await deny(0, '--certificate', peer(2), '--lift')).code, 0);
   for (const at of [0, 1]) await eventually('n3 is back', () => reachable(at, 'n3'));
@@ -329,8 +329,8 @@ const certified = (at: number) => {
     new Promise((resolve, reject) => {
       const asked = request(
         { agent, host: '127.0.0.1', port: cluster.portBase + 10 * at, path: '/whoami' },
-        (answer) => {
-          answer.resume().on('end', () => resolve(answer.statusCode ?? 0));
+        (response) => {
+          response.resume().on('end', () => resolve(response.statusCode ?? 0));
         },
       );
       asked.once('socket', (socket) => {
@@ -349,7 +349,7 @@ const certified = (at: number) => {
 
 test("TLS-12 REV-01 REV-02 REV-03 denying a user's certificate closes its connections on every node and rejects new ones", async (t) => {
   const connections = [0, 1, 2].map(certified);
-  for (const connection of connections) assert.equal(await connection.ask(), 200);
+  for (const connection of connections) assert.equal(await connection.request(), 200);
   const startMs = performance.now();
   const denied = await deny(1, '--certificate', cluster.file.admin.certificate);
   assert.equal(denied.code, 0, denied.stderr);
@@ -359,8 +359,8 @@ test("TLS-12 REV-01 REV-02 REV-03 denying a user's certificate closes its connec
   t.diagnostic(`cut in ${(performance.now() - startMs).toFixed(0)} ms, a process start included`);
   // The agents offer the sessions that they kept: nothing is resumed.
   for (const connection of connections) {
-    assert.equal(await connection.ask(), 401);
+    assert.equal(await connection.request(), 401);
     connection.close();
   }
-  assert.equal((await cluster.ask(0, '/whoami')).status, 200, 'the password still counts');
+  assert.equal((await cluster.request(0, '/whoami')).status, 200, 'the password still counts');
 });

@@ -24,7 +24,7 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
   const joins = [cluster.join(1, second), cluster.join(2, third)];
-  for (const run of joins) await run.says(/is a member/);
+  for (const run of joins) await run.waitForOutput(/is a member/);
   await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1), (2), (3)');
 });
 after(() => cluster.remove());
@@ -64,7 +64,7 @@ const run = (at: number): Running =>
   cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
 
 /** A request without certificate verification, because the server's has expired. */
-const askBlindly = (at: number, path: string, body?: string): Promise<[number, string]> =>
+const requestUnverified = (at: number, path: string, body?: string): Promise<[number, string]> =>
   new Promise((resolve, reject) => {
     const asked = request(
       {
@@ -77,12 +77,12 @@ const askBlindly = (at: number, path: string, body?: string): Promise<[number, s
         headers: body === undefined ? {} : { 'content-type': 'application/json' },
         agent: false,
       },
-      (answer) => {
+      (response) => {
         let text = '';
-        answer.on('data', (chunk: Buffer) => {
+        response.on('data', (chunk: Buffer) => {
           text += chunk.toString();
         });
-        answer.on('end', () => resolve([answer.statusCode ?? 0, text]));
+        response.on('end', () => resolve([response.statusCode ?? 0, text]));
       },
     );
     asked.on('error', reject);
@@ -136,18 +136,18 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
   const end = await shortened(pids);
   for (const at of three) {
     await eventually('it says that it is not ready, and why', async () => {
-      const [status, text] = await askBlindly(at, '/readyz');
+      const [status, text] = await requestUnverified(at, '/readyz');
       return status === 503 && text.includes(`certificate peer expired on ${end.toISOString()}`);
     });
   }
-  await assert.rejects(cluster.ask(0, '/readyz'), { code: 'CERT_HAS_EXPIRED' });
+  await assert.rejects(cluster.request(0, '/readyz'), { code: 'CERT_HAS_EXPIRED' });
   for (const at of three) {
     for (const name of ['peer', 'https']) {
-      const said = new RegExp(
+      const output = new RegExp(
         `certificate ${name} expired on .*renew it with stockade-certs renew`,
       );
       await eventually('the log says so', () =>
-        Promise.resolve(said.test(readFileSync(join(cluster.data(at), 'node.log'), 'utf8'))),
+        Promise.resolve(output.test(readFileSync(join(cluster.data(at), 'node.log'), 'utf8'))),
       );
     }
   }
@@ -155,8 +155,8 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
   const insert = JSON.stringify(['INSERT INTO t VALUES (4)']);
   for (const at of three) {
     const { status, text } = await waitForLeader(async () => {
-      const [code, said] = await askBlindly(at, '/db/execute', insert);
-      return { status: code, text: said };
+      const [code, output] = await requestUnverified(at, '/db/execute', insert);
+      return { status: code, text: output };
     });
     assert.equal(status, 200, text);
     assert.doesNotMatch(text, /error/);
@@ -179,8 +179,8 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
     assert.equal(renewed.status, 0, renewed.stderr);
     assert.equal(contentOf(data), before, 'data untouched');
   }
-  for (const node of three.map(run)) await node.says(/serving/);
+  for (const node of three.map(run)) await node.waitForOutput(/serving/);
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[6\]\]/);
   assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (5)'), /error/);
-  await eventually('it is ready', async () => (await cluster.ask(1, '/readyz')).status === 200);
+  await eventually('it is ready', async () => (await cluster.request(1, '/readyz')).status === 200);
 });

@@ -44,10 +44,10 @@ let token: JoinToken;
 
 const fileOf = (at: number, path: string): string =>
   readFileSync(join(cluster.data(at), path), 'utf8');
-const command = (...words: string[]) => stockade([...words, '--data', cluster.data(0)]);
+const command = (...args: string[]) => stockade([...args, '--data', cluster.data(0)]);
 const startLeader = async (...settings: string[]): Promise<void> => {
   leader = cluster.start(['run', '--config', join(cluster.data(0), 'node.yaml'), ...settings]);
-  await leader.says(/"msg":"serving"/);
+  await leader.waitForOutput(/"msg":"serving"/);
 };
 
 before(async () => {
@@ -113,7 +113,7 @@ test('JOIN-01 PEER-07 a joining node cannot choose its hosts, and its text is no
     await connection.send(signed(token, claim, key.keyPin, connection.binding)),
     /db.example.com, which could not be verified/,
   );
-  await leader.says(/could not be verified/);
+  await leader.waitForOutput(/could not be verified/);
   assert.doesNotMatch(leader.stderr, /hunter2/);
 });
 
@@ -128,9 +128,9 @@ test('PEER-06 PEER-07 a node joins during a flood from its own address, and the 
     flood(t, to, 100);
     flood(t, to, 350, await clientHello({ ALPNProtocols: [protocol] }));
   }
-  await leader.says(/too many unauthenticated connections/);
+  await leader.waitForOutput(/too many unauthenticated connections/);
   replica = cluster.join(1, tokenLine);
-  await replica.says(/^r1 is a member/m);
+  await replica.waitForOutput(/^r1 is a member/m);
   const lines = leader.stderr.slice(logged).match(/port was refused/g)?.length ?? 0;
   assert.ok(lines <= 3 * (61 + (performance.now() - startedMs) / 10_000), `${lines} lines`);
 });
@@ -165,8 +165,8 @@ test('PEER-02 a certificate that was never admitted cannot stop a node', async (
   peer.sendHello({ cluster: token.cluster });
   await peer.frame(frameKind.hello);
   peer.sendFrame(frameKind.refusal, encodeRefusal(recoveredMessage(n1)));
-  await leader.says(/"peer":"x9","role":"non-member","sent":"refusal"/);
-  assert.equal((await cluster.ask(0, '/readyz')).status, 200);
+  await leader.waitForOutput(/"peer":"x9","role":"non-member","sent":"refusal"/);
+  assert.equal((await cluster.request(0, '/readyz')).status, 200);
   assert.doesNotMatch(leader.stderr, /recovered_without|"alarm":"removed"/);
 });
 
@@ -188,7 +188,7 @@ test('PEER-05 forwarded writes are audited with their node, and refused if repli
     await cluster.execute(1, 'DELETE FROM t'),
     /replicaWrites is off.*"permission_denied"/,
   );
-  assert.equal((await cluster.ask(1, '/db/request', '["DELETE FROM t"]')).status, 403);
+  assert.equal((await cluster.request(1, '/db/request', '["DELETE FROM t"]')).status, 403);
   assert.match(await cluster.query(1, 'SELECT count(*) FROM t', 'weak'), /\[\[3\]\]/);
 });
 
@@ -214,7 +214,7 @@ test('PEER-03 PEER-04 the key of a replica cannot lead, move the term or crash t
     const message = { ...heartbeat('r1', 'n1'), term: term(sent) };
     transport.send([message, { ...message, kind: 'heartbeat-reply' }]);
   }
-  await leader.says(/"alarm":"impossible_term"/);
+  await leader.waitForOutput(/"alarm":"impossible_term"/);
   for (const method of Object.values(peerCalls).filter((one) => one !== peerCalls.leave)) {
     for (const payload of ['', '{', 'null', '{"from":0,"through":0}']) {
       await new Promise<CallReply>((done) =>
@@ -222,13 +222,13 @@ test('PEER-03 PEER-04 the key of a replica cannot lead, move the term or crash t
       );
     }
   }
-  assert.equal((await cluster.ask(0, '/nodes?nonvoters')).status, 200);
+  assert.equal((await cluster.request(0, '/nodes?nonvoters')).status, 200);
   const { store: now } = await cluster.status(0);
   assert.deepEqual([now.leader.node_id, now.raft.term], ['n1', before]);
   assert.match((await command('status')).stdout, /impossible_term: r1 sent/);
   assert.equal((await command('remove', 'r1')).code, 0);
   await eventually(
     'the alarm ends',
-    async () => !(await cluster.ask(0, '/status')).text.includes('impossible_term'),
+    async () => !(await cluster.request(0, '/status')).text.includes('impossible_term'),
   );
 });

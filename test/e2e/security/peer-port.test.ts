@@ -50,7 +50,7 @@ const outcome = (socket: Socket, hello: Buffer): Promise<{ bytes: Buffer; error:
     socket.write(hello);
   });
 
-const knock = (options: ConnectionOptions): Promise<{ bytes: Buffer; error: string }> => {
+const tryConnect = (options: ConnectionOptions): Promise<{ bytes: Buffer; error: string }> => {
   const socket = connect({
     host: '127.0.0.1',
     port: peerPort(),
@@ -62,8 +62,10 @@ const knock = (options: ConnectionOptions): Promise<{ bytes: Buffer; error: stri
 };
 
 /** Nothing of the protocol came back and the connection is closed. */
-const assertRefused = async (answer: Promise<{ bytes: Buffer; error: string }>): Promise<void> => {
-  const { bytes, error } = await answer;
+const assertRefused = async (
+  response: Promise<{ bytes: Buffer; error: string }>,
+): Promise<void> => {
+  const { bytes, error } = await response;
   assert.equal(bytes.length, 0, bytes.toString('latin1'));
   assert.doesNotMatch(error, /still open/);
 };
@@ -77,7 +79,8 @@ const member = (): ConnectionOptions => {
   };
 };
 
-test('TLS-07 without a client certificate the peer port refuses', () => assertRefused(knock({})));
+test('TLS-07 without a client certificate the peer port refuses', () =>
+  assertRefused(tryConnect({})));
 
 test('TLS-16 a certificate of another CA with the same names is refused', () => {
   const foreign = createAuthority({ kind: 'peer', cluster: clusterId });
@@ -87,13 +90,13 @@ test('TLS-16 a certificate of another CA with the same names is refused', () => 
     name: nodeNameFrom('n2'),
     hosts: ['127.0.0.1'],
   });
-  return assertRefused(knock({ cert: pair.certificate, key: pair.key }));
+  return assertRefused(tryConnect({ cert: pair.certificate, key: pair.key }));
 });
 
 test('ID-07 a user certificate of this cluster is refused at the peer port', () => {
   const { admin } = cluster.file;
   return assertRefused(
-    knock({ cert: readFileSync(admin.certificate), key: readFileSync(admin.key) }),
+    tryConnect({ cert: readFileSync(admin.certificate), key: readFileSync(admin.key) }),
   );
 });
 
@@ -116,16 +119,16 @@ test('TLS-01 plain TCP gets no byte of the protocol and is closed', async () => 
 });
 
 test("TLS-03 TLS 1.2 is refused, even with a member's certificate", async () => {
-  const { error } = await knock({ ...member(), minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' });
+  const { error } = await tryConnect({ ...member(), minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' });
   assert.match(error, /protocol version/i);
 });
 
 test("TLS-09 a member's certificate without the protocol's ALPN is refused", async () => {
-  await assertRefused(knock({ ...member(), ALPNProtocols: [] }));
-  await assertRefused(knock({ ...member(), ALPNProtocols: ['http/1.1'] }));
+  await assertRefused(tryConnect({ ...member(), ALPNProtocols: [] }));
+  await assertRefused(tryConnect({ ...member(), ALPNProtocols: ['http/1.1'] }));
 });
 
-test('control: a member\'s certificate with the correct options is accepted', async () => {
+test("control: a member's certificate with the correct options is accepted", async () => {
   const socket = connect({
     host: '127.0.0.1',
     port: peerPort(),

@@ -22,7 +22,7 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
   for (const run of [cluster.join(1, second), cluster.join(2, third)]) {
-    await run.says(/is a member/);
+    await run.waitForOutput(/is a member/);
   }
   pids = await Promise.all(three.map(async (at) => (await cluster.status(at)).processes.node));
   await cluster.execute(0, 'CREATE TABLE t (node INTEGER, n INTEGER)');
@@ -32,9 +32,9 @@ after(() => cluster.remove());
 const certs = (at: number, ...name: readonly string[]): string =>
   join(cluster.data(at), 'certs', ...name);
 
-const tool = async (...words: readonly string[]): Promise<void> => {
+const tool = async (...args: readonly string[]): Promise<void> => {
   const authority = ['--authority', join(cluster.data(0), 'authority')];
-  await promisify(execFile)(process.execPath, [certsProgram, ...words, ...authority]);
+  await promisify(execFile)(process.execPath, [certsProgram, ...args, ...authority]);
 };
 
 /** A CA, the node certificate that it issues, and that certificate's name in the log. */
@@ -93,9 +93,9 @@ const writing = (at: number) => {
   let stopped = false;
   const write = async (n: number, isSecond: boolean): Promise<string | undefined> => {
     const body = JSON.stringify([`INSERT INTO t VALUES (${at}, ${n})`]);
-    const ask = () => cluster.ask(at, '/db/execute', body);
+    const ask = () => cluster.request(at, '/db/execute', body);
     const text = await (isSecond ? waitForLeader(ask) : ask()).then(
-      (answer) => answer.text,
+      (response) => response.text,
       (error: unknown) => String(error),
     );
     return /"rows_affected":1/.test(text) ? undefined : text;

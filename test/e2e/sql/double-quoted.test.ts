@@ -22,6 +22,6 @@ test('double-quoted strings are accepted by default; what was written stays when
   appendFileSync(config, '\ncompat:\n  doubleQuotedStrings: false\n');
   const strict = await Cluster.resume(directory, portBase, 1);
   t.after(() => strict.stop());
-  assert.match((await strict.ask(0, '/db/execute', { body: write })).text, /no such column/);
+  assert.match((await strict.request(0, '/db/execute', { body: write })).text, /no such column/);
   assert.deepEqual(await strict.query(0, "SELECT a FROM t WHERE a = 'text'"), [['text']]);
 });

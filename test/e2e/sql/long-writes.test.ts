@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import type { Answer } from '#test/e2e/support/request.ts';
+import type { HttpResponse } from '#test/e2e/support/request.ts';
 import { addUsers, assertReplicasAgree, login, writerPid } from '#test/e2e/support/writes.ts';
 
 const counter = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
@@ -26,17 +26,17 @@ before(async () => {
 
 after(() => cluster.remove());
 
-const send = (user: string, text: string, query = '', at = leader): Promise<Answer> =>
-  cluster.ask(at, `/db/execute${query}`, { user: login(user), body: JSON.stringify([text]) });
+const send = (user: string, text: string, query = '', at = leader): Promise<HttpResponse> =>
+  cluster.request(at, `/db/execute${query}`, { user: login(user), body: JSON.stringify([text]) });
 
 /** Sent again while the machine is so busy that the wall time runs out first. */
-const sendPatiently = (...request: Parameters<typeof send>): Promise<Answer> =>
+const sendPatiently = (...request: Parameters<typeof send>): Promise<HttpResponse> =>
   eventually('the writer gets enough CPU time', async () => {
-    const answer = await send(...request);
-    return !/"code":"not_ready".*"applied":"no"/.test(answer.text) && answer;
+    const response = await send(...request);
+    return !/"code":"not_ready".*"applied":"no"/.test(response.text) && response;
   });
 
-const assertStopped = ({ status, text }: Answer, reason: RegExp): void => {
+const assertStopped = ({ status, text }: HttpResponse, reason: RegExp): void => {
   assert.equal(status, 422, text);
   assert.match(text, /"code":"statement_too_expensive".*"applied":"no"/);
   assert.match(text, reason);
@@ -44,7 +44,7 @@ const assertStopped = ({ status, text }: Answer, reason: RegExp): void => {
 
 /** The id of the request that the leader's writer is executing. */
 const executing = async (): Promise<string | undefined> => {
-  const { json } = await cluster.ask(leader, '/queries');
+  const { json } = await cluster.request(leader, '/queries');
   const { queries } = json as { queries: readonly { id: string; state: string }[] };
   return queries.find(({ state }) => state === 'executing')?.id;
 };
@@ -108,8 +108,8 @@ test('DELETE /queries/:id ends a write that is executing, and the write queued a
   const killed = send('killed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`);
   const id = await eventually('it executes', executing);
   const next = send('app', 'INSERT INTO b VALUES (2)');
-  const answer = await cluster.ask(leader, `/queries/${id}`, { method: 'DELETE' });
-  assert.equal(answer.status, 200, answer.text);
+  const response = await cluster.request(leader, `/queries/${id}`, { method: 'DELETE' });
+  assert.equal(response.status, 200, response.text);
   assert.match((await killed).text, /"code":"killed".*"applied":"no"/);
   assert.match((await next).text, /"rows_affected":1/);
 });
@@ -119,7 +119,7 @@ test('a leader that steps down stops the write that it is executing', async () =
   const long = send('deposed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`, '?redirect');
   await eventually('it executes', executing);
   await eventually('it steps down', async () => {
-    return (await cluster.ask(leader, '/leader?wait', { method: 'POST' })).status === 200;
+    return (await cluster.request(leader, '/leader?wait', { method: 'POST' })).status === 200;
   });
   const { status, text } = await long;
   assert.ok(status === 301 || text.includes('"applied":"no"'), text);
@@ -135,7 +135,9 @@ test('a follower whose writer does not finish an entry is repaired with a snapsh
   await cluster.execute(leader, ['INSERT INTO b VALUES (4)']);
   await eventually('it has the row', async () => {
     const query = encodeURIComponent('SELECT g FROM b WHERE g = 4');
-    return (await cluster.ask(follower, `/db/query?level=none&q=${query}`)).text.includes('[[4]]');
+    return (await cluster.request(follower, `/db/query?level=none&q=${query}`)).text.includes(
+      '[[4]]',
+    );
   });
   assert.notEqual(await writerPid(cluster, follower), stuck);
 });

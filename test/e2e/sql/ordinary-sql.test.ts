@@ -15,7 +15,7 @@ const app = `Basic ${btoa(`app:${password}`)}`;
 let cluster: FormedCluster;
 
 const post = (path: string, statements: readonly unknown[]) =>
-  whenReady(() => cluster.ask(1, path, JSON.stringify(statements), app));
+  whenReady(() => cluster.request(1, path, JSON.stringify(statements), app));
 
 const execute = async (statements: readonly unknown[], parameters = ''): Promise<void> => {
   const { status, text } = await post(`/db/execute${parameters}`, statements);
@@ -43,7 +43,7 @@ const restart = async (whileStopped = (): void => undefined): Promise<void> => {
       '4000',
     ]),
   );
-  await Promise.all(nodes.map((node) => node.says(/"msg":"serving"/)));
+  await Promise.all(nodes.map((node) => node.waitForOutput(/"msg":"serving"/)));
   await eventually(
     'the user can query',
     async () => (await post('/db/query', ['SELECT 1'])).status === 200,
@@ -53,7 +53,9 @@ const restart = async (whileStopped = (): void => undefined): Promise<void> => {
 before(async () => {
   cluster = await FormedCluster.prepare();
   const tokens = await cluster.init(['n2', 'n3'], ['--foreign-keys']);
-  await Promise.all(tokens.map((token, at) => cluster.join(at + 1, token).says(/is a member/)));
+  await Promise.all(
+    tokens.map((token, at) => cluster.join(at + 1, token).waitForOutput(/is a member/)),
+  );
   await restart(() => {
     const user = {
       username: 'app',
@@ -82,7 +84,7 @@ test('a file with FTS4 and with double-quoted strings in its schema loads and wo
     CREATE TRIGGER job_added AFTER INSERT ON job BEGIN INSERT INTO trail VALUES("added"); END;
     CREATE VIEW open_job AS SELECT id FROM job WHERE state = "open"`);
   file.close();
-  const loaded = await whenReady(() => cluster.ask(0, '/db/load', readFileSync(path)));
+  const loaded = await whenReady(() => cluster.request(0, '/db/load', readFileSync(path)));
   assert.equal(loaded.status, 200, loaded.text);
   await execute([
     "INSERT INTO job VALUES(2, 'open')",
@@ -226,7 +228,7 @@ test('all nodes hold the same, also after a restart and on a node that joins lat
   await restart();
   digests.push(...(await cluster.digests(3)));
   const { tokens } = await cluster.admit(0, ['n4']);
-  await cluster.join(3, tokens[0] ?? '').says(/is a member/);
+  await cluster.join(3, tokens[0] ?? '').waitForOutput(/is a member/);
   digests.push(...(await cluster.digests(4)));
   assert.equal(new Set(digests).size, 1);
   assert.match(await cluster.query(3, 'PRAGMA user_version', 'none'), /\[\[7\]\]/);

@@ -153,19 +153,19 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
 
   for (const [at, [row, ...statements]] of poison.entries()) {
     const body = JSON.stringify(statements);
-    const [answer] = await Promise.all([
-      cluster.ask(0, '/db/request', { body, user: login(`eve${at}`) }),
+    const [response] = await Promise.all([
+      cluster.request(0, '/db/request', { body, user: login(`eve${at}`) }),
       cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']),
     ]);
     if (row.startsWith('an upsert whose trigger')) {
       // It only looks endless: SQLite reads the ten source rows before the trigger adds any.
-      assert.match(answer.text, /"rows_affected":10/);
+      assert.match(response.text, /"rows_affected":10/);
       continue;
     }
     assert.match(
-      answer.text,
+      response.text,
       /"code":"(?:statement_too_expensive|timeout)".*"applied":"no"/,
-      `${row}: ${answer.text.slice(0, 500)}`,
+      `${row}: ${response.text.slice(0, 500)}`,
     );
   }
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM sink', 'strong'), [[0]]);
@@ -183,13 +183,13 @@ test('a write that randomly causes SQLITE_FULL does not stop a writer permanentl
       INSERT INTO n (u) VALUES (1); END`,
   ]);
   const body = JSON.stringify(['INSERT INTO t VALUES (1)']);
-  const answers: string[] = [];
+  const responses: string[] = [];
   for (let round = 0; round < 10; round += 1) {
-    const sent = Array.from({ length: 10 }, () => cluster.ask(0, '/db/execute', { body }));
-    answers.push(...(await Promise.all(sent)).map(({ text }) => text));
+    const sent = Array.from({ length: 10 }, () => cluster.request(0, '/db/execute', { body }));
+    responses.push(...(await Promise.all(sent)).map(({ text }) => text));
   }
-  for (const text of answers) assert.match(text, /rows_affected|exhausted|"applied":"no"/);
-  assert.ok(answers.some((text) => /full/i.test(text)));
-  const done = answers.filter((text) => text.includes('rows_affected')).length;
+  for (const text of responses) assert.match(text, /rows_affected|exhausted|"applied":"no"/);
+  assert.ok(responses.some((text) => /full/i.test(text)));
+  const done = responses.filter((text) => text.includes('rows_affected')).length;
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'strong'), [[done]]);
 });

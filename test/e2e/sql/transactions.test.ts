@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import type { Answer } from '#test/e2e/support/request.ts';
+import type { HttpResponse } from '#test/e2e/support/request.ts';
 import { assertReplicasAgree, writerPid } from '#test/e2e/support/writes.ts';
 
 let cluster: Cluster;
@@ -30,9 +30,9 @@ const later =
 
 const open = (at: number): Promise<string> =>
   eventually('one is open', async () => {
-    const answer = await cluster.ask(at, '/db/transaction', { method: 'POST' });
-    if (answer.status === 200) return (answer.json as { readonly id: string }).id;
-    assert.match(answer.text, later);
+    const response = await cluster.request(at, '/db/transaction', { method: 'POST' });
+    if (response.status === 200) return (response.json as { readonly id: string }).id;
+    assert.match(response.text, later);
     return undefined;
   });
 
@@ -41,42 +41,43 @@ const write = (at: number, statement: string): Promise<unknown> => {
   const headers = { 'idempotency-key': randomUUID() };
   const body = JSON.stringify([statement]);
   return eventually('a write is done', async () => {
-    const answer = await cluster.ask(at, '/db/execute', { body, headers });
-    assert.doesNotMatch(answer.text, /"results":.*"error"/);
-    const isDone = answer.status === 200 || answer.text.includes('"applied":"yes"');
-    if (!isDone) assert.match(answer.text, later);
+    const response = await cluster.request(at, '/db/execute', { body, headers });
+    assert.doesNotMatch(response.text, /"results":.*"error"/);
+    const isDone = response.status === 200 || response.text.includes('"applied":"yes"');
+    if (!isDone) assert.match(response.text, later);
     return isDone;
   });
 };
 
-const run = (at: number, id: string, ...statements: readonly unknown[]): Promise<Answer> =>
-  cluster.ask(at, `/db/transaction/${id}`, { body: JSON.stringify(statements) });
+const run = (at: number, id: string, ...statements: readonly unknown[]): Promise<HttpResponse> =>
+  cluster.request(at, `/db/transaction/${id}`, { body: JSON.stringify(statements) });
 
 /** Retries until the outcome is known. */
-const commit = (at: number, id: string): Promise<Answer> =>
+const commit = (at: number, id: string): Promise<HttpResponse> =>
   eventually('what came of a commit', async () => {
-    const answer = await cluster.ask(at, `/db/transaction/${id}/commit`, { method: 'POST' });
-    return answer.status !== 429 && answer.status < 500 && answer;
+    const response = await cluster.request(at, `/db/transaction/${id}/commit`, { method: 'POST' });
+    return response.status !== 429 && response.status < 500 && response;
   });
 
-const codeOf = ({ json }: Answer): string | undefined => (json as { readonly code?: string }).code;
+const codeOf = ({ json }: HttpResponse): string | undefined =>
+  (json as { readonly code?: string }).code;
 
 const rollBack = (at: number, id: string): Promise<unknown> =>
-  cluster.ask(at, `/db/transaction/${id}`, { method: 'DELETE' }).catch(() => undefined);
+  cluster.request(at, `/db/transaction/${id}`, { method: 'DELETE' }).catch(() => undefined);
 
 /** Whether a transaction was lost to a leader change or a stalled process. */
-const isOver = async (answer: Answer, at: number, id: string): Promise<boolean> => {
-  if (answer.status === 200) return false;
+const isOver = async (response: HttpResponse, at: number, id: string): Promise<boolean> => {
+  if (response.status === 200) return false;
   // A node that misses the leader's response reports `unknown` for any step.
-  const isHeard = !/"code":"(?:unreachable|timeout)"/.test(answer.text);
-  if (isHeard) assert.match(answer.text, /"applied":"no"/);
-  if (answer.status === 409) return true;
-  assert.match(answer.text, later);
+  const isHeard = !/"code":"(?:unreachable|timeout)"/.test(response.text);
+  if (isHeard) assert.match(response.text, /"applied":"no"/);
+  if (response.status === 409) return true;
+  assert.match(response.text, later);
   await rollBack(at, id);
   return true;
 };
 
-const centsIn = ({ json }: Answer): number => {
+const centsIn = ({ json }: HttpResponse): number => {
   const { results } = json as { readonly results: readonly { readonly values: number[][] }[] };
   return results[0]?.values[0]?.[0] ?? Number.NaN;
 };
@@ -139,16 +140,16 @@ test('transfers through all nodes at once lose no update, and all nodes end equa
   await assertReplicasAgree(cluster);
 });
 
-const succeeds = async (asked: Promise<Answer>): Promise<Answer> => {
-  const answer = await asked;
-  assert.doesNotMatch(answer.text, /"error"/);
-  return answer;
+const succeeds = async (asked: Promise<HttpResponse>): Promise<HttpResponse> => {
+  const response = await asked;
+  assert.doesNotMatch(response.text, /"error"/);
+  return response;
 };
 
 test('twenty concurrent read-modify-write transactions all commit without a retry', async () => {
   await cluster.execute(0, ['CREATE TABLE hot(n INTEGER)', 'INSERT INTO hot VALUES(0)']);
   const post = (at: number, path: string) =>
-    succeeds(cluster.ask(at, `/db/transaction${path}`, { method: 'POST' }));
+    succeeds(cluster.request(at, `/db/transaction${path}`, { method: 'POST' }));
   await Promise.all(
     Array.from({ length: 20 }, async (_, client) => {
       const at = client % 3;
@@ -164,7 +165,7 @@ test('twenty concurrent read-modify-write transactions all commit without a retr
 test('an entry appended during a transaction neither ends it nor delays reads', async () => {
   const { at } = await cluster.leading();
   const commitIndex = async () =>
-    /"commit_index":(\d+)/.exec((await cluster.ask(at, '/status')).text)?.[1];
+    /"commit_index":(\d+)/.exec((await cluster.request(at, '/status')).text)?.[1];
   const id = await open(at);
   await succeeds(run(0, id, 'CREATE TABLE drawn(v)', 'SAVEPOINT s'));
   await succeeds(run(1, id, 'INSERT INTO drawn VALUES(random())', 'SELECT random()'));
@@ -212,18 +213,18 @@ test('a leader change aborts open transactions, and a retried commit gets the sa
   const leader = await eventually('another leader', async () => {
     const now = await cluster.leader(before);
     if (now !== before) return now;
-    await cluster.ask(before, '/leader?wait', { method: 'POST' });
+    await cluster.request(before, '/leader?wait', { method: 'POST' });
     return undefined;
   });
   for (const at of [before, leader]) {
     assert.equal((await commit(at, done)).text, committed.text);
     const read = await eventually('somebody knows of the open one', async () => {
-      const told = await run(at, left, 'SELECT 1');
-      return told.status < 500 && told;
+      const reported = await run(at, left, 'SELECT 1');
+      return reported.status < 500 && reported;
     });
-    for (const answer of [read, await commit(at, left)]) {
-      assert.equal(answer.status, 409, answer.text);
-      assert.match(answer.text, /"code":"transaction_ended".*"applied":"no"/);
+    for (const response of [read, await commit(at, left)]) {
+      assert.equal(response.status, 409, response.text);
+      assert.match(response.text, /"code":"transaction_ended".*"applied":"no"/);
     }
   }
   const rows = await cluster.query(
@@ -246,7 +247,11 @@ test('when leaders are killed, a retried commit is applied at most once and repo
   const committed: string[] = [];
   let [refusals, asked, working] = [0, 0, true];
   /** One transaction; undefined: its statements were refused. */
-  const attempt = async (at: number, id: string, name: string): Promise<Answer | undefined> => {
+  const attempt = async (
+    at: number,
+    id: string,
+    name: string,
+  ): Promise<HttpResponse | undefined> => {
     const read = await run(at, id, 'SELECT n FROM counter');
     if (read.status !== 200) {
       await rollBack(at, id);
@@ -265,21 +270,21 @@ test('when leaders are killed, a retried commit is applied at most once and repo
       asked += 1;
       // Rotate through the nodes, because the previous one may be dead.
       const path = `/db/transaction/${id}/commit`;
-      const answer = await cluster
-        .ask((at + asked) % 3, path, { method: 'POST' })
+      const response = await cluster
+        .request((at + asked) % 3, path, { method: 'POST' })
         .catch(() => undefined);
-      return answer !== undefined && answer.status !== 429 && answer.status < 500 && answer;
+      return response !== undefined && response.status !== 429 && response.status < 500 && response;
     });
   };
   const client = async (at: number): Promise<void> => {
     for (let number = 0; working; number++) {
       const name = `${at}-${number}`;
       const id = await open(at).catch(() => '');
-      const answer = id === '' ? undefined : await attempt(at, id, name).catch(() => undefined);
-      if (answer?.status === 200) committed.push(name);
+      const response = id === '' ? undefined : await attempt(at, id, name).catch(() => undefined);
+      if (response?.status === 200) committed.push(name);
       else refusals += 1;
-      if (answer !== undefined && answer.status !== 200) {
-        assert.ok(await isOver(answer, at, id));
+      if (response !== undefined && response.status !== 200) {
+        assert.ok(await isOver(response, at, id));
       }
     }
   };
@@ -291,8 +296,8 @@ test('when leaders are killed, a retried commit is applied at most once and repo
     process.kill(cluster.file.nodes[leader.at]?.pid ?? 0, 'SIGKILL');
     await cluster.leading((leader.at + 1) % 3, leader.term);
     await eventually('the killed node serves again', async () => {
-      const answer = await cluster.ask(leader.at, '/readyz').catch(() => undefined);
-      return answer?.status === 200;
+      const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
+      return response?.status === 200;
     });
   }
   working = false;
@@ -314,19 +319,19 @@ test('a statement that runs too long aborts its transaction, and other writes co
   ).join(', ')})`;
   const killed = eventually('it is run', async () => {
     id = await open(0);
-    const told = await cluster.ask(0, `/db/transaction/${id}?db_timeout=200ms`, {
+    const reported = await cluster.request(0, `/db/transaction/${id}?db_timeout=200ms`, {
       body: JSON.stringify([long]),
     });
-    if (told.status < 500) return told;
+    if (reported.status < 500) return reported;
     await rollBack(0, id);
     return undefined;
   });
   for (let round = 0; round < 5; round++) {
     await write(1, 'INSERT INTO transfer(cents) VALUES(0)');
   }
-  const answer = await killed;
-  assert.equal(answer.status, 422, answer.text);
-  assert.match(answer.text, /"code":"statement_too_expensive".*"applied":"no"/);
+  const response = await killed;
+  assert.equal(response.status, 422, response.text);
+  assert.match(response.text, /"code":"statement_too_expensive".*"applied":"no"/);
   await eventually('the transaction is over', async () => {
     const ended = await run(0, id, 'SELECT 1');
     return codeOf(ended) === 'transaction_ended';

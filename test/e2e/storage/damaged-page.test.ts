@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
-import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
+import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 /** Overwrites the first page of table `t` on a stopped or idle node. */
 const rot = (data: string): void => {
@@ -27,14 +27,17 @@ test('a replica with a damaged page', async (t) => {
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
   const { at: leader } = await cluster.leading();
   const read = async (at: number): Promise<string> =>
-    (await cluster.ask(at, '/db/query?level=none&q=SELECT+sum(a)+FROM+t').catch(() => undefined))
-      ?.text ?? '';
+    (
+      await cluster
+        .request(at, '/db/query?level=none&q=SELECT+sum(a)+FROM+t')
+        .catch(() => undefined)
+    )?.text ?? '';
   const reads = (at: number, what: RegExp) =>
     eventually(`node ${at} answers ${what}`, async () => what.test(await read(at)));
   const damaged = async (at: number): Promise<number> => {
     const { pid, config, data } = cluster.file.nodes[at] ?? assert.fail();
     await reads(at, /\[\[1\]\]/);
-    await endedPid(pid, 'SIGTERM');
+    await killPid(pid, 'SIGTERM');
     rot(data);
     startNode(t, config);
     await reads(at, /malformed \(SQLITE_CORRUPT\).*"storage_failed"/);
@@ -43,10 +46,12 @@ test('a replica with a damaged page', async (t) => {
 
   await t.test('refuses a backup, and receives a snapshot after a content check', async () => {
     const at = await damaged((leader + 1) % 3);
-    const backup = await cluster.ask(at, '/db/backup?noleader');
+    const backup = await cluster.request(at, '/db/backup?noleader');
     assert.match(backup.text, /damaged.*"storage_failed"/);
     await eventually('a check finds it', async () => {
-      const { text } = await cluster.ask(leader, '/consistency?timeout=25s', { method: 'POST' });
+      const { text } = await cluster.request(leader, '/consistency?timeout=25s', {
+        method: 'POST',
+      });
       return text.includes('followers_differ');
     });
     await reads(at, /\[\[1\]\]/);
@@ -55,7 +60,7 @@ test('a replica with a damaged page', async (t) => {
   await t.test('receives a snapshot when a write hits the page', async () => {
     const at = await damaged((leader + 2) % 3);
     const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
-    await waitForLeader(() => cluster.ask(leader, '/db/execute', { body }));
+    await waitForLeader(() => cluster.request(leader, '/db/execute', { body }));
     await reads(at, /\[\[3\]\]/);
   });
 });
@@ -66,11 +71,11 @@ test('a leader too damaged to send a snapshot steps down, and both nodes are rep
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
   const { at: leader } = await cluster.leading();
   const away = cluster.file.nodes[(leader + 1) % 3] ?? assert.fail();
-  await endedPid(away.pid, 'SIGTERM');
+  await killPid(away.pid, 'SIGTERM');
   for (const name of 'uvw') await cluster.execute(leader, [`CREATE TABLE ${name} (a)`]);
   await eventually('the leader lets go of what that one lacks', async () => {
-    await cluster.ask(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
-    const { text } = await cluster.ask(leader, '/status');
+    await cluster.request(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
+    const { text } = await cluster.request(leader, '/status');
     const indexOf = (name: string) => Number(new RegExp(`"${name}": ?"?(\\d+)`).exec(text)?.[1]);
     return indexOf('last_snapshot_index') >= indexOf('last_log_index') - 1;
   });
@@ -78,7 +83,7 @@ test('a leader too damaged to send a snapshot steps down, and both nodes are rep
   startNode(t, away.config);
   const query = '/db/query?level=none&q=SELECT+sum(a),(SELECT+count(*)+FROM+w)+FROM+t';
   const isWhole = async (at: number): Promise<boolean> =>
-    (await cluster.ask(at, query).catch(() => undefined))?.text.includes('[[1,0]]') === true;
+    (await cluster.request(at, query).catch(() => undefined))?.text.includes('[[1,0]]') === true;
   await eventually('the follower has all', () => isWhole((leader + 1) % 3));
   assert.notEqual((await cluster.leading()).at, leader);
   await eventually('the old leader has a snapshot', () => isWhole(leader));
@@ -91,11 +96,11 @@ test('a leader that hits a damaged page during a write steps down and is repaire
   const { at: leader, term } = await cluster.leading();
   rot(cluster.file.nodes[leader]?.data ?? assert.fail());
   const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
-  const { text } = await cluster.ask(leader, '/db/execute', { body });
+  const { text } = await cluster.request(leader, '/db/execute', { body });
   assert.match(text, /"code":"storage_failed".*"applied":"no"/);
   await cluster.execute((await cluster.leading(leader, term)).at, ['INSERT INTO t VALUES (2)']);
   await eventually('the old leader has a snapshot', async () => {
-    const answer = await cluster.ask(leader, '/db/query?level=none&q=SELECT+sum(a)+FROM+t');
-    return answer.text.includes('[[3]]');
+    const response = await cluster.request(leader, '/db/query?level=none&q=SELECT+sum(a)+FROM+t');
+    return response.text.includes('[[3]]');
   });
 });

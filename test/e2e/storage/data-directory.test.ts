@@ -4,7 +4,7 @@ import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Cluster, eventually, whenReady } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
-import { endedPid } from '#test/e2e/support/run-node.ts';
+import { killPid } from '#test/e2e/support/run-node.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
 test('one node and its directory', async (t) => {
@@ -16,13 +16,14 @@ test('one node and its directory', async (t) => {
   t.after(() => cluster.remove());
   const node = cluster.file.nodes[0] ?? assert.fail();
   const write = (...statements: readonly unknown[]) =>
-    whenReady(() => cluster.ask(0, '/db/execute', { body: JSON.stringify(statements) }));
+    whenReady(() => cluster.request(0, '/db/execute', { body: JSON.stringify(statements) }));
 
   await t.test('all tables of a migration are usable despite concurrent reads', async () => {
     const tables = Array.from({ length: 40 }, (_, at) => `m${at}`);
     const migration = { isOver: false };
     const asking = (async () => {
-      while (!migration.isOver) await cluster.ask(0, '/db/query?level=none&q=SELECT+*+FROM+m39');
+      while (!migration.isOver)
+        await cluster.request(0, '/db/query?level=none&q=SELECT+*+FROM+m39');
     })();
     await write(...tables.map((name) => `CREATE TABLE ${name} (a)`));
     migration.isOver = true;
@@ -35,8 +36,8 @@ test('one node and its directory', async (t) => {
     const row = ['INSERT INTO m0 VALUES (?)', 'x'.repeat(700_000)];
     for (const _ of [1, 2, 3]) assert.equal((await write(row)).status, 200);
     const refused = await eventually('it is refused', async () => {
-      const answer = await write('UPDATE m39 SET a = 1');
-      return answer.status !== 200 && answer;
+      const response = await write('UPDATE m39 SET a = 1');
+      return response.status !== 200 && response;
     });
     assert.equal(refused.status, 507);
     assert.match(refused.text, /db\.quotaBytes.*"code":"disk_full".*"applied":"no"/);
@@ -45,25 +46,28 @@ test('one node and its directory', async (t) => {
     await eventually('it is taken', async () => (await write(row)).status === 200);
   });
 
-  await t.test('the directory stays locked against recover and a second node while the writer is replaced', async () => {
-    const writer = childOf(node.pid, 'stockade-writer') ?? assert.fail();
-    // A paused node starts no new writer, and the dead one holds no lock.
-    process.kill(node.pid, 'SIGSTOP');
-    const gone = endedPid(writer, 'SIGKILL');
-    try {
-      for (const words of [
-        ['recover', node.data],
-        ['run', '--config', node.config],
-      ]) {
-        const other = new Running(words);
-        t.after(() => other.kill('SIGKILL'));
-        assert.equal(await other.ended(), 5, other.stderr);
-        assert.match(other.stderr, /another server holds .*node-lock/);
+  await t.test(
+    'the directory stays locked against recover and a second node while the writer is replaced',
+    async () => {
+      const writer = childOf(node.pid, 'stockade-writer') ?? assert.fail();
+      // A paused node starts no new writer, and the dead one holds no lock.
+      process.kill(node.pid, 'SIGSTOP');
+      const gone = killPid(writer, 'SIGKILL');
+      try {
+        for (const args of [
+          ['recover', node.data],
+          ['run', '--config', node.config],
+        ]) {
+          const other = new Running(args);
+          t.after(() => other.kill('SIGKILL'));
+          assert.equal(await other.ended(), 5, other.stderr);
+          assert.match(other.stderr, /another server holds .*node-lock/);
+        }
+      } finally {
+        process.kill(node.pid, 'SIGCONT');
       }
-    } finally {
-      process.kill(node.pid, 'SIGCONT');
-    }
-    await gone;
-    assert.equal((await write('INSERT INTO m1 VALUES (1)')).status, 200);
-  });
+      await gone;
+      assert.equal((await write('INSERT INTO m1 VALUES (1)')).status, 200);
+    },
+  );
 });

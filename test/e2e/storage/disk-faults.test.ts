@@ -17,13 +17,13 @@ const inject = async (
   calls: string,
   fault: string,
 ): Promise<ChildProcess | undefined> => {
-  const words = ['-f', '-e', `trace=${calls}`, '-e', `inject=${calls}:${fault}`, '-p', `${pid}`];
-  const strace = spawn(straceProgram, words, { stdio: ['ignore', 'ignore', 'pipe'] });
-  let said = '';
+  const args = ['-f', '-e', `trace=${calls}`, '-e', `inject=${calls}:${fault}`, '-p', `${pid}`];
+  const strace = spawn(straceProgram, args, { stdio: ['ignore', 'ignore', 'pipe'] });
+  let output = '';
   strace.stderr.on('data', (chunk: Buffer) => {
-    said += chunk.toString();
+    output += chunk.toString();
   });
-  const isAttached = (): boolean => said.includes(`Process ${pid} attached`);
+  const isAttached = (): boolean => output.includes(`Process ${pid} attached`);
   await eventually('strace is attached, or may not', () =>
     Promise.resolve(isAttached() || strace.exitCode !== null),
   );
@@ -45,12 +45,12 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
   await cluster.execute(0, ['CREATE TABLE t (a UNIQUE)']);
   const { nodes } = cluster.file;
   await cluster.stop();
-  const said = ['', '', ''];
+  const output = ['', '', ''];
   const start = (at: number): ChildProcess => {
     const child = startNode(t, nodes[at]?.config ?? '', 'pipe');
-    said[at] = '';
+    output[at] = '';
     child.stderr?.on('data', (chunk: Buffer) => {
-      said[at] += chunk.toString();
+      output[at] += chunk.toString();
     });
     return child;
   };
@@ -59,14 +59,14 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
   const write = async (at: number): Promise<void> => {
     const body = JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', ++written]]);
     await eventually('the write is taken', async () => {
-      const answer = await cluster.ask(at, '/db/execute', { body }).catch(() => undefined);
-      return answer?.status === 200;
+      const response = await cluster.request(at, '/db/execute', { body }).catch(() => undefined);
+      return response?.status === 200;
     });
   };
   const allHaveAll = async (): Promise<void> => {
     for (const at of [0, 1, 2]) {
       await eventually(`node ${at} is ready and has all rows`, async () => {
-        const ready = await cluster.ask(at, '/readyz').catch(() => undefined);
+        const ready = await cluster.request(at, '/readyz').catch(() => undefined);
         if (ready?.status !== 200) return false;
         return (await cluster.query(at, 'SELECT count(*) FROM t', 'none'))[0]?.[0] === written;
       });
@@ -88,7 +88,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
       await inject(child.pid ?? 0, calls, `error=${code}`);
       await write(other);
       assert.deepEqual(await closed, [1, null]);
-      assert.match(said[at] ?? '', new RegExp(`${code.split(':')[0]}.*the node is exiting`));
+      assert.match(output[at] ?? '', new RegExp(`${code.split(':')[0]}.*the node is exiting`));
       await write(other);
       running[at] = start(at);
       await allHaveAll();
@@ -101,7 +101,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     await inject(writer, 'pwrite64', 'error=EROFS');
     await write(at);
     await allHaveAll();
-    assert.match(said[at] ?? '', /SQLITE_IOERR_WRITE.*the writer ended/);
+    assert.match(output[at] ?? '', /SQLITE_IOERR_WRITE.*the writer ended/);
   });
 
   await t.test('fsync hangs: it reports the stall, transfers leadership and recovers', async () => {
@@ -111,10 +111,10 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     await write(other);
     await eventually('another one leads', async () => ((await cluster.leader(other)) ?? at) !== at);
     await eventually('it raises the alarm', async () => {
-      const { text } = await waitForLeader(() => cluster.ask(at, '/status'));
+      const { text } = await waitForLeader(() => cluster.request(at, '/status'));
       return text.includes('log_stalled');
     });
-    assert.equal((await cluster.ask(at, '/readyz')).status, 503);
+    assert.equal((await cluster.request(at, '/readyz')).status, 503);
     await write(other);
     await ended(strace ?? assert.fail(), 'SIGKILL');
     await allHaveAll();

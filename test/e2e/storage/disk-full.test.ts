@@ -28,8 +28,8 @@ const leave = (directory: string, freeBytes: number): void => {
 };
 
 const levelOf = async (cluster: Cluster): Promise<string> => {
-  const answer = await cluster.ask(0, '/status');
-  return (answer.json as { disk: { level: string } }).disk.level;
+  const response = await cluster.request(0, '/status');
+  return (response.json as { disk: { level: string } }).disk.level;
 };
 
 test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and recovers when space is freed', async (t) => {
@@ -37,7 +37,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   if (disk === undefined) return t.skip('mounting a small file system needs root');
   let cluster = await Cluster.start(1, [], disk);
   t.after(() => cluster.stop());
-  const write = (sql: string) => cluster.ask(0, '/db/execute', { body: JSON.stringify([sql]) });
+  const write = (sql: string) => cluster.request(0, '/db/execute', { body: JSON.stringify([sql]) });
   const level = (wanted: string): Promise<boolean> =>
     eventually(`the disk is ${wanted}`, async () => (await levelOf(cluster)) === wanted);
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
@@ -67,7 +67,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   const resumed = Cluster.resume(join(disk, 'cluster'), cluster.portBase, 1);
   await eventually('the reserve is freed', () => Promise.resolve(!existsSync(reserve)));
   await eventually('the node listens again', () =>
-    cluster.ask(0, '/readyz', { timeoutMs: 2000 }).then(
+    cluster.request(0, '/readyz', { timeoutMs: 2000 }).then(
       ({ status }) => status === 503,
       () => false,
     ),
@@ -85,7 +85,7 @@ test('a database that has filled its disk takes writes again when its rows are g
   const cluster = await Cluster.start(1, [], disk);
   t.after(() => cluster.stop());
   const status = async (sql: string): Promise<number> =>
-    (await cluster.ask(0, '/db/execute', { body: JSON.stringify([sql]) })).status;
+    (await cluster.request(0, '/db/execute', { body: JSON.stringify([sql]) })).status;
   const { config } = cluster.file.nodes[0] ?? assert.fail();
   await cluster.execute(0, ['CREATE TABLE t(v); CREATE TABLE kept(v)']);
   for (let row = 0; row < 60; row += 1)

@@ -75,29 +75,29 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
       stdio: ['ignore', 'ignore', 'pipe'],
     },
   );
-  let said = '';
+  let output = '';
   strace.stderr.on('data', (chunk: Buffer) => {
-    said += chunk.toString();
+    output += chunk.toString();
   });
   const attached = await eventually('strace is attached, or may not', () =>
     Promise.resolve(
       strace.exitCode !== null
         ? 'refused'
-        : pids.every((one) => said.includes(`Process ${one} attached`)) && 'attached',
+        : pids.every((one) => output.includes(`Process ${one} attached`)) && 'attached',
     ),
   );
-  if (attached === 'refused') return t.diagnostic(`strace may not attach here: ${said}`);
+  if (attached === 'refused') return t.diagnostic(`strace may not attach here: ${output}`);
   const sinceMs = performance.now();
   await insert(writes);
   // strace prints its summary last, so wait for the end of the stream.
   const ended = new Promise((resolve) => strace.once('close', resolve));
   strace.kill('SIGINT');
   await ended;
-  const counts = countsFrom(said);
+  const counts = countsFrom(output);
   t.diagnostic(JSON.stringify([...counts]));
   // A checkpoint follows every mebibyte of the WAL.
   const checkpointsMax = Math.floor((2.5 * (warmUpWrites + 2 * writes)) / 200);
-  const synced = [...said.matchAll(/sync\(\d+<([^>]*)>/g)].map(([, path = '']) => path);
+  const synced = [...output.matchAll(/sync\(\d+<([^>]*)>/g)].map(([, path = '']) => path);
   const syncsIn = (directory: string): number =>
     synced.filter((path) => path.includes(directory)).length;
   assert.equal(syncsIn('/data/raft/'), writes);

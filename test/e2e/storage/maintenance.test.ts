@@ -25,14 +25,14 @@ const numberIn = (text: string, name: string): number =>
 test('three nodes vacuum and analyze at the same entries and hold the same afterwards', async (t) => {
   const cluster = await FormedCluster.prepare();
   t.after(() => cluster.remove());
-  const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
-  assert.equal((await stockade(words)).code, 0);
+  const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
+  assert.equal((await stockade(args)).code, 0);
   const config = join(cluster.data(0), 'node.yaml');
   appendFileSync(config, 'db:\n  autoVacuum: 3s\n  autoOptimize: 3s\n');
-  await cluster.start(['run', '--config', config]).says(/serving/);
+  await cluster.start(['run', '--config', config]).waitForOutput(/serving/);
   const { tokens } = await cluster.admit(0, ['n2', 'n3']);
   const joining = [cluster.join(1, tokens[0] ?? ''), cluster.join(2, tokens[1] ?? '')];
-  for (const run of joining) await run.says(/member/);
+  for (const run of joining) await run.waitForOutput(/member/);
   await cluster.execute(0, 'CREATE TABLE t(a, b)', 'CREATE INDEX t_a ON t(a)');
   // Send literal data: on a stalled machine, generating it in SQL could exceed the time limit.
   const rows = Array.from({ length: 200 }, (_, at) => [
@@ -40,14 +40,15 @@ test('three nodes vacuum and analyze at the same entries and hold the same after
     at,
     'x'.repeat(4000),
   ]);
-  await waitForLeader(() => cluster.ask(0, '/db/execute?transaction', JSON.stringify(rows)));
+  await waitForLeader(() => cluster.request(0, '/db/execute?transaction', JSON.stringify(rows)));
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /200/);
   await eventually('most rows are gone', async () => {
     await cluster.execute(0, 'DELETE FROM t WHERE a > 3');
     return /\[\[4\]\]/.test(await cluster.query(0, 'SELECT count(*) FROM t'));
   });
   const emptied = (await cluster.status(0)).store.raft.commit_index;
-  const metrics = async (at: number): Promise<string> => (await cluster.ask(at, '/metrics')).text;
+  const metrics = async (at: number): Promise<string> =>
+    (await cluster.request(at, '/metrics')).text;
   for (const at of [0, 1, 2]) {
     await eventually(`node ${at} is compact and has statistics`, async () => {
       // Only n1 is configured for maintenance, so it must be the leader.

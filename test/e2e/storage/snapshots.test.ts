@@ -204,8 +204,8 @@ test('a node that missed compacted entries catches up through a snapshot', async
     process.kill(pid, 'SIGCONT');
     await eventually('writes are taken again', async () => {
       const body = JSON.stringify(["INSERT INTO marks VALUES ('again')"]);
-      const answer = await cluster.ask(at, '/db/execute', { body });
-      return answer.status === 200;
+      const response = await cluster.request(at, '/db/execute', { body });
+      return response.status === 200;
     });
     await catchesUp();
   });

@@ -11,12 +11,12 @@ import { cryptoRandom } from '#io/random.ts';
 import { freePortBase, removeDirectory, waitForLeader } from './cluster.ts';
 import { Running } from './running.ts';
 
-interface MeetingAnswer {
+interface NodeResponse {
   readonly status: number;
   readonly text: string;
 }
 
-export class MeetingNodes {
+export class BootstrapNodes {
   readonly directory: string;
   readonly portBase: number;
   readonly #running: Running[] = [];
@@ -27,7 +27,7 @@ export class MeetingNodes {
   }
 
   /** Directories of `count` nodes with certificates of one authority. */
-  static async prepare(count: number): Promise<MeetingNodes> {
+  static async prepare(count: number): Promise<BootstrapNodes> {
     const directory = join(mkdtempSync(join(tmpdir(), 'stockade-meet-')), 'nodes');
     const portBase = await freePortBase(count);
     prepareDirectory({
@@ -38,7 +38,7 @@ export class MeetingNodes {
       random: cryptoRandom,
       progress: () => undefined,
     });
-    const nodes = new MeetingNodes(directory, portBase);
+    const nodes = new BootstrapNodes(directory, portBase);
     rmSync(join(nodes.data(0), 'bootstrap.json'));
     return nodes;
   }
@@ -85,12 +85,12 @@ export class MeetingNodes {
   }
 
   /** Sends a request as the administrator to node `at` or another port, waiting for a leader. */
-  async ask(at: number, path: string, body?: string, port?: number): Promise<string> {
+  async request(at: number, path: string, body?: string, port?: number): Promise<string> {
     const there = port ?? this.portBase + 10 * at;
-    return (await waitForLeader(() => this.#askOnce(there, path, body))).text;
+    return (await waitForLeader(() => this.#requestOnce(there, path, body))).text;
   }
 
-  #askOnce(port: number, path: string, body?: string): Promise<MeetingAnswer> {
+  #requestOnce(port: number, path: string, body?: string): Promise<NodeResponse> {
     const password = readFileSync(join(this.directory, 'admin.password'), 'utf8').trim();
     return new Promise((resolve, reject) => {
       const asked = request(

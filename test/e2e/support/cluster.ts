@@ -11,7 +11,7 @@ import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { stockadeProgram } from '#test/programs.ts';
-import { type Answer, type AskOptions, askNode } from './request.ts';
+import { type HttpResponse, type RequestOptions, sendRequest } from './request.ts';
 
 /** The timeout for expected events. It is generous, to allow for overloaded machines. */
 export const patienceMs = 180_000;
@@ -46,9 +46,9 @@ export interface Ended {
 }
 
 /** Runs `stockade` to completion in `cwd`. */
-export const stockade = (words: readonly string[], cwd = process.cwd()): Promise<Ended> =>
+export const stockade = (args: readonly string[], cwd = process.cwd()): Promise<Ended> =>
   new Promise((resolve) => {
-    const child = spawn(process.execPath, [stockadeProgram, ...words], {
+    const child = spawn(process.execPath, [stockadeProgram, ...args], {
       cwd,
       stdio: ['ignore', 'pipe', 'pipe'],
       timeout: patienceMs,
@@ -133,25 +133,25 @@ export const unanswered =
  * Retries a request that was not applied because of a leader change. A node waits three seconds for
  * a leader, and an election on a busy machine may take longer.
  */
-export const waitForLeader = <Told extends Pick<Answer, 'status' | 'text'>>(
-  ask: () => Promise<Told>,
-): Promise<Told> =>
+export const waitForLeader = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
+  request: () => Promise<Result>,
+): Promise<Result> =>
   eventually('somebody leads and takes the request', async () => {
-    const answer = await ask();
-    const isTold = answer.status < 503 || !notNow.test(answer.text);
-    return isTold || /"applied":"(?:yes|unknown)"/.test(answer.text) ? answer : undefined;
+    const response = await ask();
+    const isReported = response.status < 503 || !notNow.test(response.text);
+    return isReported || /"applied":"(?:yes|unknown)"/.test(response.text) ? response : undefined;
   });
 
 /** The errors of a node whose database lags after a writer restart or a machine stall. */
 const isLate = /"code":"not_ready".*"applied":"no"|"error":"index \d+: timeout waiting for fsm"/;
 
 /** Like `waitForLeader`, but also retries while the database lags. */
-export const whenReady = <Told extends Pick<Answer, 'status' | 'text'>>(
-  ask: () => Promise<Told>,
-): Promise<Told> =>
+export const whenReady = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
+  request: () => Promise<Result>,
+): Promise<Result> =>
   eventually('the database keeps up', async () => {
-    const answer = await waitForLeader(ask);
-    return isLate.test(answer.text) ? undefined : answer;
+    const response = await waitForLeader(ask);
+    return isLate.test(response.text) ? undefined : response;
   });
 
 /** An election timeout long enough to keep the leader through short stalls. */
@@ -268,34 +268,34 @@ export class Cluster {
   }
 
   /** Sends a request to node `at` (from 0), by default as the administrator. */
-  ask(at: number, path: string, options: AskOptions = {}): Promise<Answer> {
+  request(at: number, path: string, options: RequestOptions = {}): Promise<HttpResponse> {
     const user = 'user' in options ? options.user : { name: 'admin', password: this.password };
-    return askNode(this.#agent, this.portBase + 10 * at, path, { ...options, user });
+    return sendRequest(this.#agent, this.portBase + 10 * at, path, { ...options, user });
   }
 
   /** Executes statements on node `at` and asserts that all succeed. */
   async execute(at: number, statements: readonly unknown[], query = ''): Promise<unknown> {
     const body = JSON.stringify(statements);
-    const answer = await whenReady(() => this.ask(at, `/db/execute${query}`, { body }));
-    assert.equal(answer.status, 200, answer.text);
-    assert.doesNotMatch(answer.text, /"error"/);
-    return answer.json;
+    const response = await whenReady(() => this.request(at, `/db/execute${query}`, { body }));
+    assert.equal(response.status, 200, response.text);
+    assert.doesNotMatch(response.text, /"error"/);
+    return response.json;
   }
 
   /** Runs one query on node `at` and gives the rows. */
   async query(at: number, sql: string, level = 'weak'): Promise<readonly (readonly unknown[])[]> {
     const path = `/db/query?level=${level}&q=${encodeURIComponent(sql)}`;
-    const answer = await whenReady(() => this.ask(at, path));
-    assert.equal(answer.status, 200, answer.text);
-    const body = answer.json as { results: { values?: unknown[][]; error?: string }[] };
-    assert.equal(body.results[0]?.error, undefined, answer.text);
+    const response = await whenReady(() => this.request(at, path));
+    assert.equal(response.status, 200, response.text);
+    const body = response.json as { results: { values?: unknown[][]; error?: string }[] };
+    assert.equal(body.results[0]?.error, undefined, response.text);
     return body.results[0]?.values ?? [];
   }
 
   /** The leader and term according to the given node, if there is a leader. */
   async leadership(ask = 0): Promise<Leadership | undefined> {
-    const answer = await this.ask(ask, '/status', { timeoutMs: 5000 }).catch(() => undefined);
-    const { store } = (answer?.json ?? {}) as {
+    const response = await this.request(ask, '/status', { timeoutMs: 5000 }).catch(() => undefined);
+    const { store } = (response?.json ?? {}) as {
       readonly store?: {
         readonly leader?: { readonly node_id?: string };
         readonly raft?: { readonly term?: number };

@@ -9,7 +9,7 @@ const text = readFileSync(
 );
 
 /** The code blocks marked as runnable, by name. */
-export const pageCommands: ReadonlyMap<string, string> = new Map(
+export const documentedCommands: ReadonlyMap<string, string> = new Map(
   [...text.matchAll(/^```sh run=(\S+)\n([^\n]*)\n```$/gm)].map(([, name = '', line = '']) => [
     name,
     line,
@@ -17,11 +17,11 @@ export const pageCommands: ReadonlyMap<string, string> = new Map(
 );
 
 /** The `stockade` arguments of a block, with its placeholders substituted. */
-export const pageWords = (
+export const documentedArgs = (
   name: string,
   values: Readonly<Record<string, string>>,
 ): readonly string[] => {
-  const [program, ...words] = pageCommands.get(name)?.split(' ') ?? [];
+  const [program, ...args] = documentedCommands.get(name)?.split(' ') ?? [];
   assert.equal(program, 'stockade', `the page has a command ${name}`);
-  return words.map((word) => values[word] ?? word);
+  return args.map((word) => values[word] ?? word);
 };

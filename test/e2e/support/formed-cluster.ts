@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { eventually, freePortBase, removeDirectory, whenReady } from './cluster.ts';
 import { Running } from './running.ts';
 
-interface FormedAnswer {
+interface FormedResponse {
   readonly status: number;
   readonly text: string;
 }
@@ -40,8 +40,8 @@ export class FormedCluster {
 
   /** Starts the first node and admits `names`. Returns their tokens in order. */
   async init(names: readonly string[], more: readonly string[] = []): Promise<readonly string[]> {
-    const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
-    const run = this.start([...words, '--admit', names.join(','), ...more, ...this.options(0)]);
+    const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
+    const run = this.start([...args, '--admit', names.join(','), ...more, ...this.options(0)]);
     return tokensOf(run, names.length);
   }
 
@@ -56,8 +56,8 @@ export class FormedCluster {
   }
 
   /** Starts a long-running command that is stopped with the cluster. */
-  start(words: readonly string[], input?: string): Running {
-    const run = new Running(words, input === undefined ? {} : { input });
+  start(args: readonly string[], input?: string): Running {
+    const run = new Running(args, input === undefined ? {} : { input });
     this.#running.push(run);
     return run;
   }
@@ -81,12 +81,12 @@ export class FormedCluster {
   }
 
   /** One request to node `at` as the administrator, unless `authorization` is given. */
-  ask(
+  request(
     at: number,
     path: string,
     body?: string | Buffer,
     authorization?: string,
-  ): Promise<FormedAnswer> {
+  ): Promise<FormedResponse> {
     const password = readFileSync(join(this.data(0), 'admin.password'), 'utf8').trim();
     return new Promise((resolve, reject) => {
       const asked = request(
@@ -128,23 +128,23 @@ export class FormedCluster {
   /** Executes statements, waiting for a leader, and returns the response body. */
   async execute(at: number, ...statements: readonly string[]): Promise<string> {
     const body = JSON.stringify(statements);
-    return (await whenReady(() => this.ask(at, '/db/execute', body))).text;
+    return (await whenReady(() => this.request(at, '/db/execute', body))).text;
   }
 
   /** Runs a query, waiting for a leader, and returns the response body. */
   async query(at: number, sql: string, level = 'linearizable'): Promise<string> {
     const path = `/db/query?level=${level}&q=${encodeURIComponent(sql)}`;
-    return (await whenReady(() => this.ask(at, path))).text;
+    return (await whenReady(() => this.request(at, path))).text;
   }
 
   async status(at: number): Promise<FormedStatus> {
-    return JSON.parse((await this.ask(at, '/status')).text) as FormedStatus;
+    return JSON.parse((await this.request(at, '/status')).text) as FormedStatus;
   }
 
   /** The content hashes, once the given number of nodes have reported. */
   digests(count: number): Promise<readonly string[]> {
     return eventually('all nodes tell what they hold', async () => {
-      const { content } = JSON.parse((await this.ask(0, '/consistency', '')).text) as {
+      const { content } = JSON.parse((await this.request(0, '/consistency', '')).text) as {
         readonly content?: { readonly nodes: readonly { readonly digest: string }[] } | null;
       };
       const digests = content?.nodes.map(({ digest }) => digest).filter((one) => one !== '') ?? [];
@@ -176,9 +176,9 @@ export const contentOf = (path: string): string => {
 
 /** Waits for the join lines of a command and gives their tokens. */
 const tokensOf = async (run: Running, count: number): Promise<readonly string[]> => {
-  await run.says(/waiting for /);
+  await run.waitForOutput(/waiting for /);
   // That message is on standard error, which may be read before standard output.
-  await run.says(new RegExp(`(?:^stockade join STK1-[^\\n]+\\n){${count}}`, 'm'));
+  await run.waitForOutput(new RegExp(`(?:^stockade join STK1-[^\\n]+\\n){${count}}`, 'm'));
   const lines = run.stdout.match(/^stockade join STK1-[^\n]+$/gm) ?? [];
   if (lines.length !== count) throw new Error(`${lines.length} join lines:\n${run.stdout}`);
   return lines.map((line) => line.slice('stockade join '.length));

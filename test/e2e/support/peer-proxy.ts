@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 
 /** Whether the connecting process can be identified on this platform. */
-export const canTellDiallers = process.platform === 'linux';
+export const canIdentifyPeers = process.platform === 'linux';
 
 /** The limit on delayed or stalled bytes, per direction of a connection. */
 const waitingBytesMax = 4 << 20;

@@ -16,7 +16,7 @@ const all = (): readonly { readonly pid: number; readonly parent: number }[] =>
     });
 
 /** A process and all that descend from it. */
-export const familyOf = (root: number): readonly number[] => {
+export const processTreeOf = (root: number): readonly number[] => {
   const processes = all();
   const found = [root];
   for (let at = 0; at < found.length; at++) {

@@ -7,12 +7,12 @@ import assert from 'node:assert/strict';
 import { isLinearizable, type Operation } from '#test/sim/linearizability.ts';
 import { type Input, modelFor } from '#test/sim/workload.ts';
 import { type Cluster, eventually } from './cluster.ts';
-import type { Answer } from './request.ts';
+import type { HttpResponse } from './request.ts';
 
 const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 
 /** Longer than every server timeout. */
-const answerMsMax = 30_000;
+const responseMsMax = 30_000;
 /** The pause between operations keeps the history small enough to check quickly. */
 const pauseMs = 15;
 
@@ -80,7 +80,7 @@ export class RecordedLoad {
   }
 
   /** Stops the clients and asserts that the history is linearizable. */
-  async judge(): Promise<void> {
+  async verify(): Promise<void> {
     await this.stop();
     const done = await this.#idsDone();
     const wasDone = new Set(done);
@@ -125,8 +125,8 @@ export class RecordedLoad {
   async #read(at: number, key: string): Promise<void> {
     const calledAt = ++this.#clock;
     const body = JSON.stringify([['SELECT v FROM cells WHERE k = ?', key]]);
-    const answer = await this.#ask(at, '/db/query?level=linearizable', body);
-    const output = valueIn(answer);
+    const response = await this.#ask(at, '/db/query?level=linearizable', body);
+    const output = valueIn(response);
     // A read without a response does not constrain the history.
     if (output === undefined) return;
     this.counts.read += 1;
@@ -145,8 +145,8 @@ export class RecordedLoad {
         ? ['UPDATE cells SET v = v || ? WHERE k = ?', `,${value}`, key]
         : ['UPDATE cells SET v = ? WHERE k = ?', value, key];
     const body = JSON.stringify([change, ['INSERT INTO done (id) VALUES (?)', id]]);
-    const answer = await this.#ask(at, '/db/execute?transaction', body);
-    const outcome = outcomeOf(answer);
+    const response = await this.#ask(at, '/db/execute?transaction', body);
+    const outcome = outcomeOf(response);
     this.counts[outcome] += 1;
     this.#written.push({ id, outcome });
     if (outcome === 'refused') return;
@@ -154,9 +154,13 @@ export class RecordedLoad {
     this.#recorded.push({ key, id, operation: { input: { kind, value }, calledAt, returned } });
   }
 
-  async #ask(at: number, path: string, body: string): Promise<Answer | 'not-sent' | undefined> {
+  async #ask(
+    at: number,
+    path: string,
+    body: string,
+  ): Promise<HttpResponse | 'not-sent' | undefined> {
     try {
-      return await this.#cluster.ask(at, path, { body, timeoutMs: answerMsMax });
+      return await this.#cluster.request(at, path, { body, timeoutMs: responseMsMax });
     } catch (error) {
       const code = error instanceof Error && 'code' in error ? error.code : undefined;
       return code === 'ECONNREFUSED' ? 'not-sent' : undefined;
@@ -164,15 +168,16 @@ export class RecordedLoad {
   }
 }
 
-const outcomeOf = (answer: Answer | 'not-sent' | undefined): Written['outcome'] => {
-  if (answer === undefined) return 'unknown';
-  if (answer === 'not-sent' || answer.text.includes('"applied":"no"')) return 'refused';
-  return answer.status === 200 && !answer.text.includes('"error"') ? 'acknowledged' : 'unknown';
+const outcomeOf = (response: HttpResponse | 'not-sent' | undefined): Written['outcome'] => {
+  if (response === undefined) return 'unknown';
+  if (response === 'not-sent' || response.text.includes('"applied":"no"')) return 'refused';
+  return response.status === 200 && !response.text.includes('"error"') ? 'acknowledged' : 'unknown';
 };
 
-const valueIn = (answer: Answer | 'not-sent' | undefined): string | undefined => {
-  if (answer === undefined || answer === 'not-sent' || answer.status !== 200) return undefined;
-  const body = answer.json as { readonly results?: { readonly values?: unknown[][] }[] };
+const valueIn = (response: HttpResponse | 'not-sent' | undefined): string | undefined => {
+  if (response === undefined || response === 'not-sent' || response.status !== 200)
+    return undefined;
+  const body = response.json as { readonly results?: { readonly values?: unknown[][] }[] };
   const value = body.results?.[0]?.values?.[0]?.[0];
   return typeof value === 'string' ? value : undefined;
 };

@@ -1,7 +1,7 @@
 // One HTTPS request to a node on loopback, for end-to-end tests.
 import { type Agent, request } from 'node:https';
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly text: string;
@@ -9,7 +9,7 @@ export interface Answer {
   readonly json: unknown;
 }
 
-export interface AskOptions {
+export interface RequestOptions {
   readonly method?: string;
   readonly body?: string | Buffer;
   readonly headers?: Readonly<Record<string, string>>;
@@ -18,12 +18,12 @@ export interface AskOptions {
 }
 
 /** Sends a request; the agent holds the CA. */
-export const askNode = (
+export const sendRequest = (
   agent: Agent,
   port: number,
   path: string,
-  options: AskOptions,
-): Promise<Answer> => {
+  options: RequestOptions,
+): Promise<HttpResponse> => {
   const { body, user, timeoutMs = 90_000 } = options;
   return new Promise((resolve, reject) => {
     const asked = request(

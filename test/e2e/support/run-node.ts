@@ -28,7 +28,7 @@ export const ended = async (child: ChildProcess, signal: NodeJS.Signals): Promis
 };
 
 /** Signals a process by ID and waits for it to exit. */
-export const endedPid = async (pid: number, signal: NodeJS.Signals): Promise<void> => {
+export const killPid = async (pid: number, signal: NodeJS.Signals): Promise<void> => {
   process.kill(pid, signal);
   await eventually(`process ${pid} is gone`, () => {
     try {

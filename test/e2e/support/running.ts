@@ -11,7 +11,7 @@ export class Running {
   #stderr = '';
 
   constructor(
-    words: readonly string[],
+    args: readonly string[],
     options: {
       readonly input?: string;
       readonly cwd?: string;
@@ -20,7 +20,7 @@ export class Running {
   ) {
     this.#child = spawn(
       process.execPath,
-      ['--disable-warning=ExperimentalWarning', stockadeProgram, ...words],
+      ['--disable-warning=ExperimentalWarning', stockadeProgram, ...args],
       {
         stdio: ['pipe', 'pipe', 'pipe'],
         // Do not inherit the environment: a node refuses some variables.
@@ -62,7 +62,7 @@ export class Running {
   }
 
   /** Waits for matching output. Fails if the process exits first. */
-  says(pattern: RegExp): Promise<RegExpExecArray> {
+  waitForOutput(pattern: RegExp): Promise<RegExpExecArray> {
     return eventually(`${String(pattern)} is said`, () => {
       const found = pattern.exec(this.#stdout) ?? pattern.exec(this.#stderr);
       if (found === null && this.#isOver) {

@@ -19,7 +19,7 @@ export const addUsers = async (
   for (const user of users) file.push({ ...user, password: hash, perms: ['query', 'execute'] });
   writeFileSync(cluster.file.auth, JSON.stringify(file));
   for (const at of cluster.file.nodes.keys()) {
-    const { status, text } = await cluster.ask(at, '/auth/reload', { method: 'POST' });
+    const { status, text } = await cluster.request(at, '/auth/reload', { method: 'POST' });
     assert.equal(status, 200, text);
   }
 };
@@ -27,14 +27,14 @@ export const addUsers = async (
 /** The process id of a node's writer; not of its spare. */
 export const writerPid = (cluster: Cluster, at: number): Promise<number> =>
   eventually('the node has a writer', async () => {
-    const { text } = await cluster.ask(at, '/status');
+    const { text } = await cluster.request(at, '/status');
     return Number(/"writer":\{"pid":(\d+)/.exec(text)?.[1]) || undefined;
   });
 
 /** Compares the content hashes of all nodes, and checks that no entry's digest differed. */
 export const assertReplicasAgree = async (cluster: Cluster): Promise<void> => {
-  const verdict = await eventually('the content of all nodes is compared', async () => {
-    const { json } = await cluster.ask(0, '/consistency?timeout=30s', { method: 'POST' });
+  const verification = await eventually('the content of all nodes is compared', async () => {
+    const { json } = await cluster.request(0, '/consistency?timeout=30s', { method: 'POST' });
     const { content } = json as {
       readonly content?: {
         readonly result: string;
@@ -43,8 +43,11 @@ export const assertReplicasAgree = async (cluster: Cluster): Promise<void> => {
     };
     return content?.nodes.every(({ agrees }) => agrees !== null) === true && content.result;
   });
-  assert.equal(verdict, 'agree');
+  assert.equal(verification, 'agree');
   for (const at of cluster.file.nodes.keys()) {
-    assert.match((await cluster.ask(at, '/metrics')).text, /^stockade_digest_mismatches_total 0$/m);
+    assert.match(
+      (await cluster.request(at, '/metrics')).text,
+      /^stockade_digest_mismatches_total 0$/m,
+    );
   }
 };

@@ -83,7 +83,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n1, peer: n3 }
             exp_annotations:
               summary: n3 lacks more than 10,000 entries of the log
-              action: It catches up, or gets a snapshot; its disk or network is slow. It does not count for safety.
+              action: Check its disk and network. It adds no redundancy until it has caught up.
       - eval_time: 12m
         alertname: StockadeFollowerLags
         exp_alerts: []
@@ -93,7 +93,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n1, peer: n3 }
             exp_annotations:
               summary: n1 cannot reach n3
-              action: The log of either says why (`peer not connected`). The network, or a certificate.
+              action: Look for `peer not connected` in both logs. Check the network and the certificates.
       - eval_time: 10m
         alertname: StockadeSyncSlow
         exp_alerts:
@@ -107,7 +107,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n2 }
             exp_annotations:
               summary: The write-ahead log of n2 is not being checkpointed
-              action: Reads that last for minutes hold it up; the node ends the oldest of them.
+              action: Long-running reads block checkpoints. The node cancels the oldest of them.
       - eval_time: 12m
         alertname: StockadeWriteAheadLogLarge
         exp_alerts: []
@@ -117,7 +117,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:
               summary: Connections are being refused at the peer port of n1
-              action: Its log says who. That port is for the nodes only; close it to others.
+              action: The log shows the source. Restrict this port to the cluster's nodes.
       - eval_time: 3m
         alertname: StockadeLeaderChanges
         exp_alerts:
@@ -144,7 +144,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n3 }
             exp_annotations:
               summary: n3 applies writes without capturing what they change
-              action: Its log says why. The stream gets a hole (`GAP`) when it captures again; other nodes have the changes.
+              action: Its log says why. The stream reports a `GAP` when capture resumes; other nodes have the changes.
       - eval_time: 2m
         alertname: StockadeChangesMissing
         exp_alerts: []
@@ -154,4 +154,4 @@ tests:
           - exp_labels: { severity: ticket, instance: n2 }
             exp_annotations:
               summary: The stream of changes of n2 has a gap
-              action: Whoever follows it there gets a `GAP` and reads the tables again; docs/CDC.md has the reasons.
+              action: Consumers of this node receive a `GAP` and must read the tables again; docs/CDC.md has the reasons.

@@ -16,7 +16,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} does not respond"
-          action: One node of three may be away; start it before another one goes.
+          action: A cluster of three tolerates one failure. Restart the node before another fails.
       - alert: StockadeNodeNotReady
         expr: stockade_node_ready == 0
         for: 2m
@@ -49,7 +49,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in less than two weeks
-          action: "`stockade-certs renew`; a running node takes the new file by itself."
+          action: "`stockade-certs renew`; a running node reloads the new file automatically."
       - alert: StockadeCertificateEndsSoon
         expr: stockade_certificate_left_seconds < 2 * 24 * 3600
         labels: { severity: page }
@@ -62,21 +62,21 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The database of {{ $labels.instance }} does not keep up with its log
-          action: At 10,000 entries a leader takes no more writes. Disk, or a write that takes long?
+          action: At 10,000 entries a leader refuses writes. Check for a slow disk or a long write.
       - alert: StockadeFollowerLags
         expr: stockade_raft_follower_lag_entries > 10000
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.peer }} lacks more than 10,000 entries of the log"
-          action: It catches up, or gets a snapshot; its disk or network is slow. It does not count for safety.
+          action: Check its disk and network. It adds no redundancy until it has caught up.
       - alert: StockadeMemberNotConnected
         expr: stockade_peer_connected == 0
         for: 2m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $labels.peer }}"
-          action: The log of either says why (`peer not connected`). The network, or a certificate.
+          action: Look for `peer not connected` in both logs. Check the network and the certificates.
       - alert: StockadeSyncSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(stockade_log_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
@@ -90,7 +90,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The write-ahead log of {{ $labels.instance }} is not being checkpointed
-          action: Reads that last for minutes hold it up; the node ends the oldest of them.
+          action: Long-running reads block checkpoints. The node cancels the oldest of them.
       - alert: StockadeHeldUp
         expr: histogram_quantile(0.99, sum by (instance, process, le) (rate(stockade_process_loop_delay_seconds_bucket{process=~"node|api"}[5m]))) > 0.5
         for: 5m
@@ -104,7 +104,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: Connections are being refused at the peer port of {{ $labels.instance }}
-          action: Its log says who. That port is for the nodes only; close it to others.
+          action: The log shows the source. Restrict this port to the cluster's nodes.
       - alert: StockadeLeaderChanges
         expr: increase(stockade_raft_leader_changes_total[15m]) > 4
         labels: { severity: ticket }
@@ -130,10 +130,10 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} applies writes without capturing what they change"
-          action: Its log says why. The stream gets a hole (`GAP`) when it captures again; other nodes have the changes.
+          action: Its log says why. The stream reports a `GAP` when capture resumes; other nodes have the changes.
       - alert: StockadeChangesMissing
         expr: increase(stockade_changes_gaps_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
           summary: The stream of changes of {{ $labels.instance }} has a gap
-          action: Whoever follows it there gets a `GAP` and reads the tables again; docs/CDC.md has the reasons.
+          action: Consumers of this node receive a `GAP` and must read the tables again; docs/CDC.md has the reasons.

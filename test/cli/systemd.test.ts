@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { notifySystemd, watchdogCheck, watchdogEveryMs } from '#cli/systemd.ts';
-import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
@@ -107,7 +107,7 @@ test('the watchdog is fed at half its timeout, by the right process, while the m
 test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown', async (t) => {
   if (missing) return t.skip('systemd-notify or python3 is not here');
   const { path, heard } = await listening(t);
-  const nodes = await MeetingNodes.prepare(1);
+  const nodes = await BootstrapNodes.prepare(1);
   t.after(() => nodes.remove());
   const config = join(nodes.directoryOf(0), 'node.yaml');
   const args = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];

@@ -1,19 +1,20 @@
 // Starts real nodes in the configurations of the recordings (configurations.json). As there, the
 // first node is the initial leader.
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { type Answer, type AskOptions, askNode } from '#test/e2e/support/request.ts';
+import { type HttpResponse, type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
 export interface RecordedServer {
   readonly nodes: number;
   readonly portOf: (at: number) => number;
   /** Sends as the administrator by default. An undefined user sends no credentials. */
-  readonly ask: (at: number, path: string, options: AskOptions) => Promise<Answer>;
+  readonly ask: (at: number, path: string, options: RequestOptions) => Promise<HttpResponse>;
   /** Hands the leadership to a node, if another has it. */
   readonly letLead: (at: number) => Promise<void>;
   readonly remove: () => Promise<void>;
@@ -105,7 +106,7 @@ const formedServer = (cluster: FormedCluster, nodes: number): RecordedServer => 
   const agent = new Agent({ ca, keepAlive: true });
   const ask: Ask = (at, path, options) => {
     const user = { name: 'admin', password };
-    return askNode(agent, cluster.portBase + 10 * at, path, { user, ...options });
+    return sendRequest(agent, cluster.portBase + 10 * at, path, { user, ...options });
   };
   return {
     nodes,
@@ -137,7 +138,7 @@ const startAlone = async (): Promise<RecordedServer> => {
   const agent = new Agent({ ca, keepAlive: true });
   const user = { name: 'admin', password: cluster.password };
   await eventually('the node serves', async () => {
-    const response = await askNode(agent, cluster.portBase, '/readyz?noleader', { user }).catch(
+    const response = await sendRequest(agent, cluster.portBase, '/readyz?noleader', { user }).catch(
       () => undefined,
     );
     return response?.status === 200;
@@ -146,7 +147,7 @@ const startAlone = async (): Promise<RecordedServer> => {
     nodes: 1,
     portOf: (at) => cluster.portBase + 10 * at,
     ask: (at, path, options) =>
-      askNode(agent, cluster.portBase + 10 * at, path, { user, ...options }),
+      sendRequest(agent, cluster.portBase + 10 * at, path, { user, ...options }),
     letLead: () => Promise.reject(new Error('it cannot lead')),
     remove: async () => {
       agent.destroy();

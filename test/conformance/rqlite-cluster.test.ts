@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { eventually, patienceMs } from '#test/e2e/support/cluster.ts';
-import type { Answer, AskOptions } from '#test/e2e/support/request.ts';
+import type { HttpResponse, RequestOptions } from '#test/e2e/support/request.ts';
 import { type RecordedServer, startRecorded, usersOf } from './recorded-servers.ts';
 import { type VolatileRules, withoutVolatile } from './volatile-values.ts';
 
@@ -119,11 +119,11 @@ const shown = (text: string, roles: Roles, server: RecordedServer): string => {
 const bodyOf = (step: Step, text: string): string =>
   step.compare === undefined ? withoutVolatile(text, step.volatile ?? {}) : '';
 
-const locationOf = ({ headers }: Answer): string | null =>
+const locationOf = ({ headers }: HttpResponse): string | null =>
   typeof headers['location'] === 'string' ? headers['location'] : null;
 
 /** As recorded where there were users; otherwise the administrator, who is the default. */
-const userOf = ({ configuration }: Scenario, { request }: Step): Pick<AskOptions, 'user'> => {
+const userOf = ({ configuration }: Scenario, { request }: Step): Pick<RequestOptions, 'user'> => {
   const users = usersOf(configuration);
   if (users === undefined) return {};
   const known = users.find(({ username }) => username === request.user);
@@ -136,7 +136,7 @@ const send = (
   scenario: Scenario,
   step: Step,
   roles: Roles,
-): Promise<Answer> => {
+): Promise<HttpResponse> => {
   const { request } = step;
   const { text, base64 } = request.body ?? {};
   const body =
@@ -157,7 +157,7 @@ const same = (one: unknown, other: unknown): boolean =>
   JSON.stringify(one) === JSON.stringify(other);
 
 /** A transient refusal from a busy node, with nothing applied. */
-const isOnlyLate = ({ status, text }: Answer): boolean =>
+const isOnlyLate = ({ status, text }: HttpResponse): boolean =>
   (status === 429 || status >= 503) && !/"applied":"(?:yes|unknown)"/.test(text);
 
 /** Sends a step, retrying until it matches or its time is up. */

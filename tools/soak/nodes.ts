@@ -276,7 +276,7 @@ export class Nodes {
       const found = this.#nodes.findIndex(({ name }) => name === status?.store.leader.node_id);
       if (found >= 0) return found;
     }
-    throw new Error('nobody knows a leader');
+    throw new Error('no node knows a leader');
   }
 
   /** Ends all nodes. */

@@ -13,13 +13,13 @@ export const confirmFingerprint = async ({
   readonly keyPin: string;
 }): Promise<void> => {
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  const question = `Does the screen of ${name} show these words?\n  ${fingerprintOf(keyPin)}\nyes or no: `;
+  const question = `Does the screen of ${name} show this fingerprint?\n  ${fingerprintOf(keyPin)}\nyes or no: `;
   // End of input counts as "no".
   const ended = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));
   const reply = await Promise.race([terminal.question(question), ended]);
   terminal.close();
   if (reply.trim().toLowerCase() === 'yes') return;
-  throw new CodedError('permission_denied', `the words of ${name} were not confirmed`, {
+  throw new CodedError('permission_denied', `the fingerprint of ${name} was not confirmed`, {
     hint: 'The token may have leaked. Create a new one.',
   });
 };

@@ -112,9 +112,7 @@ const becomeMember = async (
   const nowMs = systemClock.wallMs();
   const identity = { kind: 'node', cluster, name } as const;
   const certificate = selfSignedCertificate({ identity, commonName: name, key: peerKey, nowMs });
-  report(
-    `the words of this machine's key: ${fingerprintOf(publicKeyPinOf(publicKeyFrom(peerKey)))}`,
-  );
+  report(`key fingerprint of this node: ${fingerprintOf(publicKeyPinOf(publicKeyFrom(peerKey)))}`);
   const probe = cryptoRandom.bytes(probeBytes);
   // Check that the API port is free, to avoid adding a member that cannot start.
   const api = { ...addresses.httpListen, what: 'port of the API', option: '--http-port' };

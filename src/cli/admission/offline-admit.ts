@@ -72,9 +72,7 @@ export const admitOffline = async (
       );
     }
     report(`${request.name} asks to join as ${request.peerAddress}`);
-    report(
-      `the words of its key: ${fingerprintOf(keyPin)}; compare them with those on its own screen`,
-    );
+    report(`its key fingerprint: ${fingerprintOf(keyPin)}; compare it with the one on its screen`);
     if (input.flag('confirm')) await confirmFingerprint({ name: request.name, keyPin });
     const signed = sign(request, keyPin);
     if (pinOf(signed.peerCertificate) !== keyPin) {

@@ -77,7 +77,7 @@ export const prepareOfflineJoin = async (
   put(path, offlineRequestText(request));
   put(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
   put(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
-  report(`the words of this machine's key: ${fingerprintOf(pinOf(joining))}`);
+  report(`key fingerprint of this node: ${fingerprintOf(pinOf(joining))}`);
   report(`copy ${path} to a member and run there: stockade admit --request ${name}.request`);
   report('then copy the admission file back and run here: stockade join --certificate FILE');
   process.stdout.write(`${path}\n`);

@@ -149,9 +149,9 @@ export const readyCommand: Command = {
   run: async (input) => {
     const { name, ready, leader, alarms } = await requestLocalNode(input, adminStatus, undefined);
     if (input.flag('json')) process.stdout.write(`${JSON.stringify({ name, ready, leader })}\n`);
-    else if (ready) process.stdout.write(`${name} serves\n`);
+    else if (ready) process.stdout.write(`${name} is ready\n`);
     else {
-      throw new CodedError('not_ready', `${name} does not serve yet`, {
+      throw new CodedError('not_ready', `${name} is not ready`, {
         hint:
           alarms?.[0] ??
           (leader === '' ? 'There is no leader: see stockade nodes.' : 'It is catching up.'),

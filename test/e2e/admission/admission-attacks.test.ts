@@ -291,8 +291,8 @@ test('--confirm shows the key fingerprint on both sides and admits only after a 
   const careful = await cluster.admit(0, ['n3'], ['--confirm'], 'no\n');
   const refused = await tryToJoin(careful.tokens[0] ?? '');
   assert.equal(refused.code, 3);
-  assert.match(refused.stderr, /the words of n3 were not confirmed/);
-  const words = /the words of this machine's key: ((?:[a-z]{5} ?){6})$/m.exec(refused.stderr)?.[1];
+  assert.match(refused.stderr, /the fingerprint of n3 was not confirmed/);
+  const words = /key fingerprint of this node: ((?:[a-z]{5} ?){6})$/m.exec(refused.stderr)?.[1];
   assert.ok(words !== undefined && careful.run.stderr.includes(words), careful.run.stderr);
   await careful.run.stop();
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);

@@ -134,7 +134,7 @@ test('a port in use is reported before the cluster is contacted', async () => {
 });
 
 test('the join listener is closed when the last grant is used', async () => {
-  const refused = await eventually('nobody listens for joining nodes any more', async () => {
+  const refused = await eventually('the join listener is closed', async () => {
     const late = cluster.join(3, tokens[0] ?? '');
     await late.ended();
     return late.stderr.includes('cannot reach a join listener') ? late : undefined;

@@ -78,7 +78,7 @@ test('a node joins with a request file and an admission file, neither of which c
   assert.equal(admitted.code, 0, admitted.stderr);
   assert.notEqual(wordsIn(prepared), '');
   assert.equal(wordsIn(admitted), wordsIn(prepared), 'both screens show the same words');
-  assert.match(admitted.stderr, /compare them with those on its own screen/);
+  assert.match(admitted.stderr, /compare it with the one on its screen/);
   assert.equal(statSync(out).mode & 0o777, 0o600);
   assert.doesNotMatch(readFileSync(out, 'utf8'), /PRIVATE/);
   await joinWith(1, out).waitForOutput(/^n2 is a member: n1 \(voter\), n2 \(\w+\)/m);
@@ -211,7 +211,7 @@ test('the output defaults to NAME.admission and overwrites only an admission for
   assert.deepEqual(readdirSync(here), ['n4.admission']);
   for (const other of ['of the operator', readFileSync(carried('n2.admission'), 'utf8')]) {
     writeFileSync(own, other);
-    refused(await admitHere(), 5, /n4\.admission is there already/);
+    refused(await admitHere(), 5, /n4\.admission already exists/);
     assert.equal(readFileSync(own, 'utf8'), other);
   }
 });

@@ -59,7 +59,7 @@ test('a node reports every metric family, except those for events that have not 
   // Readiness polling may have abandoned a connection to a slow node.
   const before = handshakes((await cluster.request(leader, '/metrics')).text);
   for (const { url } of cluster.file.nodes) await refusedAt(Number(new URL(url).port));
-  const text = await eventually('writer and API server have told their numbers', async () => {
+  const text = await eventually('writer and API server have reported their metrics', async () => {
     const { text: output } = await cluster.request(leader, '/metrics');
     const isReported = numberOf(output, 'stockade_writer_batch_duration_seconds_count') > 0;
     // A stalled machine may have raised a temporary alarm.

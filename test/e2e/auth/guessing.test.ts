@@ -40,7 +40,7 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled with
   const report = JSON.parse(output) as Report;
   const [before, after] = report.terms;
   assert.ok(before > 0);
-  assert.equal(after, before, 'nobody was elected again');
+  assert.equal(after, before, 'there was no election');
   assert.equal(report.known.refused, 0, 'who was known was served');
   assert.ok(report.known.requests > 0);
   assert.equal(report.joiningNode.status, 200, 'who came again from elsewhere was let in');

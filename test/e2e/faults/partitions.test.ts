@@ -33,7 +33,7 @@ class Troubled {
 
   /** The leader that a node sees, other than `not`. */
   leader(seenBy: number, not?: number): Promise<number> {
-    return eventually('somebody leads', async () => {
+    return eventually('there is a leader', async () => {
       const at = await this.#running.cluster.leader(seenBy);
       return at === not ? undefined : at;
     });

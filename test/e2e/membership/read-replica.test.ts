@@ -63,7 +63,7 @@ test('a read replica forwards writes and serves reads locally', async () => {
 
 test('without voters a read replica serves `auto` reads, but none that need freshness or a leader', async () => {
   await second.stop('SIGTERM');
-  await eventually('nobody leads', async () =>
+  await eventually('there is no leader', async () =>
     /error/.test((await cluster.request(2, '/db/query?level=weak&q=SELECT%201')).text),
   );
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t', 'auto'), /\[\[2\]\]/);
@@ -73,7 +73,7 @@ test('without voters a read replica serves `auto` reads, but none that need fres
   );
   second = cluster.start(['run', '--config', join(cluster.data(1), 'node.yaml')]);
   await second.waitForOutput(/"msg":"serving"/);
-  await eventually('somebody leads again', async () =>
+  await eventually('there is a leader again', async () =>
     /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'weak')),
   );
 });
@@ -88,7 +88,7 @@ test('status and nodes print tables, and ready sets the exit code', async () => 
   assert.match(nodes.stdout, /^NAME {2}ROLE +STATE +BEHIND {2}PEER +API$/m);
   await eventually(
     'the replica is ready',
-    async () => (await asked(2, ['ready'])).stdout === 'r1 serves\n',
+    async () => (await asked(2, ['ready'])).stdout === 'r1 is ready\n',
   );
   const away = await stockade(['ready', '--data', join(cluster.directory, 'nothing')]);
   assert.equal(away.code, 4);

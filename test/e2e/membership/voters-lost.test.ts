@@ -109,5 +109,5 @@ test('a silent read replica is removed after the configured time, and a node wit
   });
   assert.match(alone, /^node +n1: \w+, votes, not ready$/m);
   const ready = await stockade(['ready', '--data', cluster.data(0)]);
-  assert.match(ready.stderr, /n1 does not serve yet\n {2}There is no leader/);
+  assert.match(ready.stderr, /n1 is not ready\n {2}There is no leader/);
 });

@@ -102,10 +102,10 @@ test('DISASTERS: recovery from a lost quorum, with recover and with peers.json',
       });
       const isLed = async (at: number): Promise<boolean> =>
         ((await storeOf(at))?.leader.node_id ?? '') !== '';
-      for (const at of [1, 2]) await eventually('somebody leads them', () => isLed(at));
+      for (const at of [1, 2]) await eventually('they have a leader', () => isLed(at));
       survivor = startNode(t, n1.config);
       for (const { log } of others) {
-        await eventually('it hears that it was left behind', () =>
+        await eventually('it learns of the new epoch', () =>
           Promise.resolve(log().includes('stopped serving and campaigning')),
         );
       }
@@ -115,7 +115,7 @@ test('DISASTERS: recovery from a lost quorum, with recover and with peers.json',
         const response = await cluster.request(at, path, { body }).catch(() => undefined);
         assert.notEqual(response?.status, 200, response?.text);
       }
-      await eventually('whoever led them gave up', async () => {
+      await eventually('their leader steps down', async () => {
         const stores = await Promise.all([storeOf(1), storeOf(2)]);
         return stores.every((store) => store !== undefined && store.raft.state !== 'Leader');
       });

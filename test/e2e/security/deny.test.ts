@@ -206,7 +206,9 @@ test('REV-01 REV-02 a thief with a node key is cut off everywhere within a secon
       Promise.resolve(
         others.every((name) =>
           heard.some((line) =>
-            line.startsWith(`${name} down: refused by the peer: denied: node n3 is on the deny-list`),
+            line.startsWith(
+              `${name} down: refused by the peer: denied: node n3 is on the deny-list`,
+            ),
           ),
         ),
       ),

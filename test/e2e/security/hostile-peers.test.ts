@@ -147,7 +147,7 @@ test('PEER-06 idle connections and malformed requests on the admin socket keep n
     );
   }
   flood(t, { path }, 130);
-  assert.equal((await command('ready')).stdout, 'n1 serves\n');
+  assert.equal((await command('ready')).stdout, 'n1 is ready\n');
   assert.doesNotMatch(leader.stderr, /hunter2/);
 });
 

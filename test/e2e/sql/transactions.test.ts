@@ -218,7 +218,7 @@ test('a leader change aborts open transactions, and a retried commit gets the sa
   });
   for (const at of [before, leader]) {
     assert.equal((await commit(at, done)).text, committed.text);
-    const read = await eventually('somebody knows of the open one', async () => {
+    const read = await eventually('the state of the open transaction is known', async () => {
       const reported = await run(at, left, 'SELECT 1');
       return reported.status < 500 && reported;
     });

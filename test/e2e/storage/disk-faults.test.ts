@@ -74,7 +74,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
   };
   const leader = async () => {
     await allHaveAll();
-    const at = await eventually('somebody leads', () => cluster.leader());
+    const at = await eventually('there is a leader', () => cluster.leader());
     return { at, other: (at + 1) % 3, child: running[at] ?? assert.fail() };
   };
 

@@ -48,7 +48,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   const refused = await write("INSERT INTO t(v) VALUES('d')");
   assert.equal(refused.status, 507, refused.text);
   assert.match(refused.text, /"code":"disk_full".*"applied":"no"/);
-  await eventually('a trusted user makes room', async () => {
+  await eventually('a trusted user frees space', async () => {
     const { status } = await write("DELETE FROM t WHERE v = 'c'");
     return status === 200;
   });
@@ -115,7 +115,7 @@ test('a database that has filled its disk takes writes again when its rows are g
   leave(disk, 30 * mib);
   const node = startNode(t, config);
   await eventually(
-    'the room is back',
+    'the space is reclaimed',
     async () => (await levelOf(cluster).catch(() => '')) === 'ample',
   );
   await ended(node, 'SIGTERM');

@@ -136,8 +136,8 @@ export const unanswered =
 export const waitForLeader = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
   request: () => Promise<Result>,
 ): Promise<Result> =>
-  eventually('somebody leads and takes the request', async () => {
-    const response = await ask();
+  eventually('a leader accepts the request', async () => {
+    const response = await request();
     const isReported = response.status < 503 || !notNow.test(response.text);
     return isReported || /"applied":"(?:yes|unknown)"/.test(response.text) ? response : undefined;
   });
@@ -150,7 +150,7 @@ export const whenReady = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
   request: () => Promise<Result>,
 ): Promise<Result> =>
   eventually('the database keeps up', async () => {
-    const response = await waitForLeader(ask);
+    const response = await waitForLeader(request);
     return isLate.test(response.text) ? undefined : response;
   });
 
@@ -293,8 +293,10 @@ export class Cluster {
   }
 
   /** The leader and term according to the given node, if there is a leader. */
-  async leadership(ask = 0): Promise<Leadership | undefined> {
-    const response = await this.request(ask, '/status', { timeoutMs: 5000 }).catch(() => undefined);
+  async leadership(observer = 0): Promise<Leadership | undefined> {
+    const response = await this.request(observer, '/status', { timeoutMs: 5000 }).catch(
+      () => undefined,
+    );
     const { store } = (response?.json ?? {}) as {
       readonly store?: {
         readonly leader?: { readonly node_id?: string };
@@ -308,14 +310,14 @@ export class Cluster {
   }
 
   /** The leader's number (from 0) according to the given node, if there is a leader. */
-  async leader(ask = 0): Promise<number | undefined> {
-    return (await this.leadership(ask))?.at;
+  async leader(observer = 0): Promise<number | undefined> {
+    return (await this.leadership(observer))?.at;
   }
 
   /** Waits until the given node knows a leader elected after the term `since`. */
-  leading(ask = 0, since = 0): Promise<Leadership> {
-    return eventually('somebody leads', async () => {
-      const leadership = await this.leadership(ask);
+  leading(observer = 0, since = 0): Promise<Leadership> {
+    return eventually('there is a leader', async () => {
+      const leadership = await this.leadership(observer);
       return leadership !== undefined && leadership.term > since ? leadership : undefined;
     });
   }

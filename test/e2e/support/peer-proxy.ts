@@ -83,15 +83,6 @@ interface Connection {
   readonly pumps: readonly [Pump, Pump];
 }
 
-/** Bytes that arrived at the proxy. */
-export interface Passage {
-  readonly from: number;
-  readonly to: number;
-  /** The connection number, from 1. */
-  readonly connection: number;
-  readonly bytes: number;
-}
-
 /** Counters for test diagnostics. */
 export interface ProxyCounts {
   connections: number;
@@ -102,8 +93,6 @@ export interface ProxyCounts {
 /** Nodes are numbered from 0. */
 export class PeerProxy {
   readonly counts: ProxyCounts = { connections: 0, refused: 0, reset: 0 };
-  /** Called for each chunk that arrives. */
-  onBytes: (passage: Passage) => void = () => undefined;
   readonly #pids: () => readonly number[];
   readonly #servers: Server[] = [];
   readonly #rules = new Map<string, Rule>();
@@ -215,11 +204,6 @@ export class PeerProxy {
       ],
     };
     this.#connections.add(connection);
-    const { connections: number } = this.counts;
-    const tell = (one: number, other: number, bytes: Buffer): void =>
-      this.onBytes({ from: one, to: other, connection: number, bytes: bytes.length });
-    dialled.on('data', (bytes: Buffer) => tell(from, to, bytes));
-    target.on('data', (bytes: Buffer) => tell(to, from, bytes));
     const forget = (): void => {
       if (dialled.destroyed && target.destroyed) this.#connections.delete(connection);
     };

@@ -125,7 +125,7 @@ export class RecordedLoad {
   async #read(at: number, key: string): Promise<void> {
     const calledAt = ++this.#clock;
     const body = JSON.stringify([['SELECT v FROM cells WHERE k = ?', key]]);
-    const response = await this.#ask(at, '/db/query?level=linearizable', body);
+    const response = await this.#request(at, '/db/query?level=linearizable', body);
     const output = valueIn(response);
     // A read without a response does not constrain the history.
     if (output === undefined) return;
@@ -145,7 +145,7 @@ export class RecordedLoad {
         ? ['UPDATE cells SET v = v || ? WHERE k = ?', `,${value}`, key]
         : ['UPDATE cells SET v = ? WHERE k = ?', value, key];
     const body = JSON.stringify([change, ['INSERT INTO done (id) VALUES (?)', id]]);
-    const response = await this.#ask(at, '/db/execute?transaction', body);
+    const response = await this.#request(at, '/db/execute?transaction', body);
     const outcome = outcomeOf(response);
     this.counts[outcome] += 1;
     this.#written.push({ id, outcome });
@@ -154,7 +154,7 @@ export class RecordedLoad {
     this.#recorded.push({ key, id, operation: { input: { kind, value }, calledAt, returned } });
   }
 
-  async #ask(
+  async #request(
     at: number,
     path: string,
     body: string,

@@ -184,9 +184,4 @@ export const exceptions: readonly Exception[] = [
     module: '#replication/writer-client.ts',
     reason: 'declared in a higher layer',
   },
-  {
-    file: 'src/workers/writer/writer-supervisor.ts',
-    module: '#workers/writer/watchdog.ts',
-    reason: 'declared in a higher layer',
-  },
 ];

@@ -44,7 +44,7 @@ const moduleUrl = (path: string): string =>
 const makerInside = async (t: TestContext, root: string) => {
   const text = `
     import { readFile } from 'node:fs/promises';
-    import { createDirectoryAtomically, textWriter } from ${moduleUrl('cli/whole-directory.ts')};
+    import { createDirectoryAtomically, textWriter } from ${moduleUrl('cli/atomic-directory.ts')};
     import { systemFiles } from ${moduleUrl('io/file-system.ts')};
     import { cryptoRandom } from ${moduleUrl('io/random.ts')};
     const effects = { files: systemFiles, random: cryptoRandom };

@@ -346,7 +346,7 @@ const certified = (at: number) => {
   const gone = (): void => {
     open -= 1;
   };
-  return { ask, open: () => open, close: () => agent.destroy() };
+  return { request: ask, open: () => open, close: () => agent.destroy() };
 };
 
 test("TLS-12 REV-01 REV-02 REV-03 denying a user's certificate closes its connections on every node and rejects new ones", async (t) => {

@@ -64,7 +64,7 @@ export class Webhook {
   }
 
   /** Accepts a high-water mark from the current leader. Returns false for other peer calls. */
-  answer(
+  handleCall(
     from: NodeName,
     method: number,
     payload: Buffer,

@@ -195,7 +195,7 @@ export class ConsistencyChecker {
   }
 
   /** Collects the outcome notes from incoming Raft messages. */
-  heard(messages: readonly Message[]): void {
+  onMessages(messages: readonly Message[]): void {
     const { softState } = this.#options.consensus.raft;
     if (softState.role !== 'leader') return;
     for (const message of messages) {
@@ -206,7 +206,7 @@ export class ConsistencyChecker {
   }
 
   /** Serves a peer call. Returns false if the method belongs to another module. */
-  answer(
+  handleCall(
     from: NodeName,
     method: number,
     payload: Buffer,

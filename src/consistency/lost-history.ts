@@ -45,7 +45,7 @@ export class LostHistory {
   }
 
   /** Handles an alarm from Raft. Returns false if it is not about lost history. */
-  heard(alarm: CoreAlarm): boolean {
+  onAlarm(alarm: CoreAlarm): boolean {
     const { self, raft, alarms } = this.#options;
     if (alarm.kind === 'committed-entry-contradicted') {
       if (this.#options.memory.missingIndex > 0) return true;

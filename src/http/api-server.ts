@@ -4,31 +4,27 @@
 import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { Auth } from '#auth/open-auth.ts';
-import { ConnectionTable } from '#http/connections/connection-table.ts';
-import { Listener, type ListenTarget } from '#http/connections/listener.ts';
-import { type AuditOptions, RequestAudit } from '#http/plugins/audit.ts';
-import type { Denial } from '#http/plugins/auth.ts';
-import { RequestBodies } from '#http/plugins/bodies.ts';
-import type { Services } from '#http/plugins/context.ts';
-import { UnsentResponses } from '#http/plugins/responses.ts';
-import type { KnownHosts } from '#http/plugins/security.ts';
-import { type QueueFailure, type QueueSettings, WriteQueue } from '#http/queue/write-queue.ts';
-import { type ReadConsoleFile, readConsoleFiles } from '#http/routes/console.ts';
-import { ChangeStreams } from '#http/service/change-streams.ts';
-import { DataService, type ReadLimits } from '#http/service/data-service.ts';
-import {
-  type KillResult,
-  RunningRequests,
-  type SlowRequest,
-} from '#http/service/running-requests.ts';
-import { serveForwarded } from '#http/service/serve-forwarded.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import { startApp } from './app.ts';
 import type { Backend, RunningQuery } from './backend.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
+import { ConnectionTable } from './connections/connection-table.ts';
+import { Listener, type ListenTarget } from './connections/listener.ts';
 import { ApiServerCounters } from './counters.ts';
+import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
+import type { Denial } from './plugins/auth.ts';
+import { RequestBodies } from './plugins/bodies.ts';
+import type { Services } from './plugins/context.ts';
+import { UnsentResponses } from './plugins/responses.ts';
+import type { KnownHosts } from './plugins/security.ts';
+import { type QueueFailure, type QueueSettings, WriteQueue } from './queue/write-queue.ts';
+import { type ReadConsoleFile, readConsoleFiles } from './routes/console.ts';
+import { ChangeStreams } from './service/change-streams.ts';
+import { DataService, type ReadLimits } from './service/data-service.ts';
+import { type KillResult, RunningRequests, type SlowRequest } from './service/running-requests.ts';
+import { serveForwarded } from './service/serve-forwarded.ts';
 
 export interface ApiServerOptions {
   readonly tls: ServerOptions;

@@ -92,7 +92,7 @@ export interface Backend {
   /** The number of running readers. */
   readonly readers: number;
   /** The metrics of the node and of all its API servers. */
-  numbers(): Promise<NodeNumbers>;
+  metrics(): Promise<NodeMetrics>;
   /** The node's own part of `/status`: an object, keys in order. */
   status(): Promise<Record<string, unknown>>;
 }
@@ -200,7 +200,7 @@ export type ReadReply =
 export type ForwardedReply = ({ readonly kind: 'reply' } & ForwardReply) | BackendRefusal;
 
 /** A node's contribution to `/metrics`. */
-export interface NodeNumbers {
+export interface NodeMetrics {
   readonly proposalsInFlight: number;
   /** The names of the active alarms. */
   readonly alarms: readonly string[];

@@ -1,8 +1,9 @@
 // Request metrics of an API server. All labels come from fixed sets, so that clients cannot create
 // new series.
-import type { RequestState } from '#http/plugins/context.ts';
+
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
+import type { RequestState } from './plugins/context.ts';
 
 /**
  * Why a connection was closed: a failed TLS handshake, an unacceptable certificate, a bad PROXY

@@ -27,7 +27,7 @@ export class BackgroundTasks {
 
   /** The node serves no reads or writes until the restore is complete. */
   get isRestoring(): boolean {
-    return this.#parts.restore?.owed === true;
+    return this.#parts.restore?.isPending === true;
   }
 
   /** Why writes are refused, if they are. */
@@ -47,7 +47,7 @@ export class BackgroundTasks {
 
   /** Handles a peer RPC. Returns false if the method belongs to another component. */
   answer(...[from, method, payload, reply]: Parameters<Webhook['answer']>): boolean {
-    return this.#parts.webhook?.answer(from, method, payload, reply) === true;
+    return this.#parts.webhook?.handleCall(from, method, payload, reply) === true;
   }
 
   samples(): readonly Sample[] {

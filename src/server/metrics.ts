@@ -2,13 +2,13 @@
 
 import type { AuditState } from '#audit/audit-log.ts';
 import { votingNames } from '#cluster/membership/members.ts';
-import type { NodeNumbers } from '#http/backend.ts';
+import type { NodeMetrics } from '#http/backend.ts';
 import { diskSamples } from '#server/disk/disk-monitor.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { RaftNode } from './raft-node.ts';
 
 /** An API server that exits during collection is omitted. */
-export const collectMetrics = async (node: RaftNode): Promise<NodeNumbers> => {
+export const collectMetrics = async (node: RaftNode): Promise<NodeMetrics> => {
   const { supervisor: writer, apiServers } = node;
   const [ofWriter, ofApiServers] = await Promise.all([
     writer.samples(),

@@ -358,7 +358,7 @@ export class RaftNode {
   /** Handles Raft messages from one peer, in order. */
   onMessages(messages: readonly Message[]): void {
     if (this.cluster.removal.leftBehind) return;
-    this.checker.heard(messages);
+    this.checker.onMessages(messages);
     this.driver.step(messages);
     this.contact.heard(messages);
   }
@@ -445,7 +445,7 @@ export class RaftNode {
 
   /** Routes a peer RPC to the component that owns its method. */
   onCall(...[from, method, payload, reply]: Parameters<TransportOptions['onCall']>): void {
-    if (this.checker.answer(from, method, payload, reply)) return;
+    if (this.checker.handleCall(from, method, payload, reply)) return;
     if (method === peerCalls.usersDigest && this.#users !== undefined) {
       reply(Buffer.from(this.#users.digest));
       return;
@@ -554,7 +554,7 @@ export class RaftNode {
       },
       onReadStates: (states) => this.rounds.ended(states),
       onAlarm: (alarm) => {
-        if (!this.checker.history.heard(alarm)) options.log.error({ alarm }, 'alarm');
+        if (!this.checker.history.onAlarm(alarm)) options.log.error({ alarm }, 'alarm');
       },
       onAppend: (entries) => {
         this.raftMetrics.appended(entries);

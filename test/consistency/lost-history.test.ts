@@ -29,7 +29,7 @@ const lostBy = (name: string) => ({
 
 test('a node that lost acknowledged entries stops serving until it has them again', () => {
   const { history, raft, reported } = nodeWith('follower', 4);
-  assert.equal(history.heard(lostBy('n1')), true);
+  assert.equal(history.onAlarm(lostBy('n1')), true);
   history.tick();
   assert.equal(history.isHere, true);
   assert.match(reported()[0] ?? '', /^this node acknowledged entries up to 9 and has them up to 4/);
@@ -41,7 +41,7 @@ test('a node that lost acknowledged entries stops serving until it has them agai
 
 test('such a node serves if it is elected, since its history becomes authoritative', () => {
   const { history, raft, reported } = nodeWith('follower', 4);
-  history.heard(lostBy('n1'));
+  history.onAlarm(lostBy('n1'));
   raft.softState.role = 'leader';
   history.tick();
   assert.equal(history.isHere, false);
@@ -50,7 +50,7 @@ test('such a node serves if it is elected, since its history becomes authoritati
 
 test('the leader reports such a follower until it is removed, and keeps serving', () => {
   const { history, members, reported } = nodeWith('leader', 9);
-  history.heard(lostBy('n3'));
+  history.onAlarm(lostBy('n3'));
   history.tick();
   assert.equal(history.isHere, false);
   assert.match(
@@ -66,7 +66,7 @@ test('a node whose committed entries conflict with the leader stops serving', ()
   const { history, raft, reported } = nodeWith('follower', 9);
   const node = nodeId('n2');
   for (const index of [5, 6]) {
-    history.heard({ kind: 'committed-entry-contradicted', node, index: logIndex(index) });
+    history.onAlarm({ kind: 'committed-entry-contradicted', node, index: logIndex(index) });
   }
   history.tick();
   assert.equal(history.isHere, true);
@@ -79,7 +79,7 @@ test('a node whose committed entries conflict with the leader stops serving', ()
 test('other Raft alarms are not handled', () => {
   const { history } = nodeWith('leader', 9);
   const alarm = { kind: 'malformed-message', node: nodeId('n2'), reason: 'x' } as const;
-  assert.equal(history.heard(alarm), false);
+  assert.equal(history.onAlarm(alarm), false);
 });
 
 test('a conflict is remembered across restarts until the node becomes leader', () => {
@@ -89,7 +89,7 @@ test('a conflict is remembered across restarts until the node becomes leader', (
     node: nodeId('n2'),
     index: logIndex(4),
   } as const;
-  nodeWith('follower', 4, memory).history.heard(alarm);
+  nodeWith('follower', 4, memory).history.onAlarm(alarm);
   const { history, raft, reported } = nodeWith('follower', 4, memory);
   history.tick();
   assert.deepEqual([history.isHere, reported().length], [true, 1]);

@@ -230,7 +230,7 @@ export class LocalBackend implements Backend {
     return Promise.resolve({ kind: 'done', made });
   };
 
-  numbers: Backend['numbers'] = () =>
+  metrics: Backend['metrics'] = () =>
     Promise.resolve({
       proposalsInFlight: 3,
       alarms: ['apply_stalled'],

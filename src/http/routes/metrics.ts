@@ -1,6 +1,6 @@
 // GET /metrics: the metrics of this node and all its API servers, for Prometheus.
 import type { FastifyInstance } from 'fastify';
-import type { NodeNumbers, NodeView } from '#http/backend.ts';
+import type { NodeMetrics, NodeView } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
 import { exposition, expositionType, type Sample, summed } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
@@ -17,13 +17,13 @@ export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
     },
     handler: async (_request, reply) => {
       const { backend, version, certificateEnds, wallMs } = app.services;
-      const numbers = await backend.numbers();
+      const metrics = await backend.metrics();
       const samples = [
         { name: 'stockade_build_info', labels: { version }, value: 1 },
-        ...summed(numbers.apiServers),
+        ...summed(metrics.apiServers),
         ...samplesOfView(backend.view, leaderSilentMs(backend)),
-        ...samplesOfNode(numbers),
-        ...numbers.samples,
+        ...samplesOfNode(metrics),
+        ...metrics.samples,
         ...expirySamples(certificateEnds(), wallMs()),
       ];
       return reply.type(expositionType).send(exposition(families, samples));
@@ -50,10 +50,10 @@ const samplesOfView = (view: NodeView, silentMs: number): readonly Sample[] => [
   plain('stockade_node_ready', view.ready ? 1 : 0),
 ];
 
-const samplesOfNode = (numbers: NodeNumbers): readonly Sample[] => [
-  ...numbers.alarms.map((alarm) => ({ name: 'stockade_alarm', labels: { alarm }, value: 1 })),
-  plain('stockade_raft_proposals_in_flight', numbers.proposalsInFlight),
-  ...Object.entries(numbers.restarts).map(([process, value]) => ({
+const samplesOfNode = (metrics: NodeMetrics): readonly Sample[] => [
+  ...metrics.alarms.map((alarm) => ({ name: 'stockade_alarm', labels: { alarm }, value: 1 })),
+  plain('stockade_raft_proposals_in_flight', metrics.proposalsInFlight),
+  ...Object.entries(metrics.restarts).map(([process, value]) => ({
     name: 'stockade_process_restarts_total',
     labels: { process },
     value,

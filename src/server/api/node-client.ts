@@ -238,13 +238,17 @@ export class ApiServerBackend implements Backend {
   };
 
   backup: Backend['backup'] = (request, mayBeStale) =>
-    this.#permitted('backup', 'This node is running the maximum number of backups; try again later', async () => {
-      const refusal = await new Promise<BackendRefusal | undefined>((resolve) => {
-        this.#gate.pass({ requestId: '', mayBeStale }, resolve);
-      });
-      if (refusal !== undefined) throw new CodedError(refusal.code, refusal.message);
-      return openBackup({ directory: this.#directory, ...request });
-    });
+    this.#permitted(
+      'backup',
+      'This node is running the maximum number of backups; try again later',
+      async () => {
+        const refusal = await new Promise<BackendRefusal | undefined>((resolve) => {
+          this.#gate.pass({ requestId: '', mayBeStale }, resolve);
+        });
+        if (refusal !== undefined) throw new CodedError(refusal.code, refusal.message);
+        return openBackup({ directory: this.#directory, ...request });
+      },
+    );
 
   openLoad: Backend['openLoad'] = () =>
     this.#permitted('load', 'Another load is running on this node; try again later', () =>
@@ -265,7 +269,7 @@ export class ApiServerBackend implements Backend {
   reloadUsers: Backend['reloadUsers'] = (requestId) =>
     this.#channel.ask(reloadAuthFile, { requestId });
 
-  numbers: Backend['numbers'] = oneAtATime(() => this.#channel.ask(nodeMetrics, undefined));
+  metrics: Backend['metrics'] = oneAtATime(() => this.#channel.ask(nodeMetrics, undefined));
 
   queries: Backend['queries'] = oneAtATime(() => this.#channel.ask(listQueries, undefined));
   kill: Backend['kill'] = (id) => this.#channel.ask(killQuery, { id });

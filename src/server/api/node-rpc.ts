@@ -6,7 +6,7 @@ import type { Applied, ErrorCode } from '#errors.ts';
 import type {
   BackendProposal,
   LeaderView,
-  NodeNumbers,
+  NodeMetrics,
   NodeView,
   ReapReply,
   RunningQuery,
@@ -467,7 +467,7 @@ export const reapDisk: Method<undefined, ReapReply> = {
 };
 
 /** API server to node: collect the metrics of all processes. */
-export const nodeMetrics: Method<undefined, NodeNumbers> = {
+export const nodeMetrics: Method<undefined, NodeMetrics> = {
   kind: 16,
   request: emptyCodec,
   reply: jsonCodec(),

@@ -44,7 +44,7 @@ export interface RestoreLoop {
 export class RestoreAtStart {
   readonly #options: Pick<RestoreOptions, 'directory' | 'effects' | 'log'>;
   readonly #fetched: OpenFetched;
-  #owed = true;
+  #isPending = true;
   #stopped = false;
 
   constructor(
@@ -56,14 +56,14 @@ export class RestoreAtStart {
   }
 
   /** While this is true, the node serves no reads or writes. */
-  get owed(): boolean {
-    return this.#owed;
+  get isPending(): boolean {
+    return this.#isPending;
   }
 
   /** Waits for leadership and replicates the backup, retrying until it succeeds. */
   async run(loop: RestoreLoop): Promise<void> {
     const { log } = this.#options;
-    while (this.#owed && !this.#stopped) {
+    while (this.#isPending && !this.#stopped) {
       if (loop.schemaIndex() > 0) {
         this.#end(loop);
         log.error('the backup was not restored: the cluster has data already');
@@ -105,7 +105,7 @@ export class RestoreAtStart {
   }
 
   #end({ done }: RestoreLoop): void {
-    this.#owed = false;
+    this.#isPending = false;
     const { directory, effects } = this.#options;
     removeRestoreMark(directory, effects.files);
     this.#fetched.release();
@@ -167,11 +167,7 @@ const hasRestoreMark = (directory: string, files: FileSystem): boolean =>
   files.status(join(directory, markName)) !== undefined;
 
 /** `what` names the backup, for an operator who finds the file. */
-const writeRestoreMark = (
-  directory: string,
-  what: string,
-  effects: AtomicWriteEffects,
-): void => {
+const writeRestoreMark = (directory: string, what: string, effects: AtomicWriteEffects): void => {
   const content = Buffer.from(`${what}\n`);
   writeFileAtomically({ path: join(directory, markName), content }, effects);
 };

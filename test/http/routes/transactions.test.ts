@@ -187,12 +187,15 @@ test('forbidden statements and malformed ids are refused, and the transaction co
   const id = await open();
   for (const [statement, code] of [
     ["ATTACH 'x' AS x", 'statement_refused'],
-    ['PRAGMA writable_schema = ON', 'statement_refused'],
+    ['VACUUM', 'statement_refused'],
     ['SELECT * FROM _stockade_meta', 'statement_refused'],
   ] as const) {
     const response = await run(id, [statement]);
     assert.match(response.text, new RegExp(`"code":"${code}".*"applied":"no"`), statement);
   }
+  // The pragma is accepted but has no effect.
+  await run(id, ['PRAGMA writable_schema = ON']);
+  assert.match((await run(id, ['DELETE FROM sqlite_schema'])).text, /"error":/);
   for (const path of ['x', '..', `${id}x`, id.toUpperCase()]) {
     assert.match(
       (await send('POST', `/db/transaction/${path}/commit`, { user })).text,

@@ -165,23 +165,8 @@ export const exceptions: readonly Exception[] = [
     reason: 'declared in a higher layer',
   },
   {
-    file: 'src/config/config.ts',
-    module: '#server/maintenance.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
     file: 'src/config/settings.ts',
     module: '#http/queue/write-queue.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/workers/writer/writer-process.ts',
-    module: '#replication/apply-feed.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/workers/writer/writer-process.ts',
-    module: '#replication/writer-client.ts',
     reason: 'declared in a higher layer',
   },
 ];

@@ -12,7 +12,6 @@ import type { QueueSettings } from '#http/queue/write-queue.ts';
 import { isLoopbackAddress } from '#identity/loopback.ts';
 import { unreachable } from '#invariant.ts';
 import { parseYaml } from '#io/yaml-text.ts';
-import type { MaintenanceIntervals } from '#server/maintenance.ts';
 import {
   type BackupConfig,
   backupConfigFrom,
@@ -78,7 +77,7 @@ export interface NodeConfig {
   readonly db: {
     readonly foreignKeys: boolean;
     /** Milliseconds between runs. Undefined disables a kind. */
-    readonly maintenance: MaintenanceIntervals;
+    readonly maintenance: Readonly<Record<'vacuum' | 'optimize', number | undefined>>;
     readonly readers: number;
     readonly statementDeadlineMs: number;
     readonly writeTimeoutMs: number;
@@ -382,7 +381,6 @@ const anonymousFrom = (text: string, listen: Address): readonly Permission[] => 
 /** `host:port`, with brackets around an IPv6 address. */
 export const addressText = ({ host, port }: Address): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
-
 
 /** Reads `db.foreignKeys` from an encoded cluster record. A joining node must match it. */
 export const foreignKeysIn = (clusterRecord: Uint8Array): boolean =>

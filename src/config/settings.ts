@@ -135,10 +135,7 @@ export const settings: readonly Setting[] = [
     1024 * 1024 * 1024,
     'Largest request body.',
   ),
-  text(
-    'http.allowOrigins',
-    'Comma-separated origins whose web pages may use the API (CORS).',
-  ),
+  text('http.allowOrigins', 'Comma-separated origins whose web pages may use the API (CORS).'),
   text(
     'http.allowHosts',
     'Comma-separated Host header values to accept besides the names in the certificate.',
@@ -207,8 +204,7 @@ export const settings: readonly Setting[] = [
     key: 'cluster.leaveOnStop',
     kind: 'flag',
     standard: 'false',
-    meaning:
-      'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
+    meaning: 'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
   },
   {
     key: 'cluster.replicaWrites',
@@ -338,7 +334,13 @@ export const settings: readonly Setting[] = [
   maintainedEvery('db.autoVacuum', 'VACUUM, which removes free pages and preserves rowids'),
   maintainedEvery('db.autoOptimize', 'ANALYZE, which updates query planner statistics'),
   whole('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one read.'),
-  whole('db.quotaBytes', 0, 0, 2 ** 47, 'Database size above which the leader refuses new data. 0 disables the quota.'),
+  whole(
+    'db.quotaBytes',
+    0,
+    0,
+    2 ** 47,
+    'Database size above which the leader refuses new data. 0 disables the quota.',
+  ),
   whole(
     'consistency.checkHours',
     168,
@@ -409,11 +411,7 @@ export const settings: readonly Setting[] = [
     standard: String(queueStandard.transaction),
     meaning: 'Execute each batch as one transaction.',
   },
-  flag(
-    'compat.statusCodes',
-    false,
-    'Respond with 401 to every denied request, as rqlite does.',
-  ),
+  flag('compat.statusCodes', false, 'Respond with 401 to every denied request, as rqlite does.'),
   flag(
     'compat.doubleQuotedStrings',
     true,
@@ -424,11 +422,7 @@ export const settings: readonly Setting[] = [
     false,
     'Accept plaintext passwords in the auth file, as rqlite does.',
   ),
-  flag(
-    'insecure.cdcEndpoint',
-    false,
-    'Allow an http:// cdc.endpoint on loopback, for testing.',
-  ),
+  flag('insecure.cdcEndpoint', false, 'Allow an http:// cdc.endpoint on loopback, for testing.'),
   text(
     'insecure.anonymous',
     'Comma-separated permissions that the user `*` may hold besides `ready`. Loopback only.',

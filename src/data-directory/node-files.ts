@@ -124,7 +124,6 @@ export const removeBootstrap = (directory: string, files: FileSystem): void => {
   files.syncDirectory(directory);
 };
 
-
 /** Declared apart from peers-file.ts so that a normal start does not load SQLite. */
 export const peersFilePath = (dataDirectory: string): string =>
   join(dataDirectory, 'raft', 'peers.json');

@@ -9,6 +9,7 @@ import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
+import type { ApplyingWriter } from '#workers/writer/writer-process.ts';
 
 /** A busy machine hashes, writes and checks a loaded file at about 10 MB/s. */
 const installBytesPerMs = 10_000;
@@ -33,12 +34,6 @@ export interface ApplyFeedEvents {
   /** The database contains exactly the entries up to `index`. */
   readonly onPaused: (index: LogIndex, resume: () => void) => void;
   readonly onFailed: (error: Error) => void;
-}
-
-/** What the feed needs of a writer. `done` is not called if the process dies. */
-export interface ApplyingWriter {
-  apply(entries: readonly CommittedEntry[], done: (batch: AppliedBatch) => void): void;
-  commit(done: (batch: AppliedBatch) => void): void;
 }
 
 /** Entries that the writer works on. */
@@ -69,7 +64,7 @@ export class ApplyFeed {
   /** How many entries this writer was sent. */
   #sentToWriter = 0;
   /** No entry after this one is sent. */
-  #pausedBehind: LogIndex | undefined;
+  #pausedAfter: LogIndex | undefined;
   readonly #nowMs: () => number;
   /** When an entry was last applied, or the backlog began. */
   #progressMs: number;
@@ -173,7 +168,7 @@ export class ApplyFeed {
     this.#frames = [];
     this.#sentToWriter = 0;
     this.#bytesInFlight = 0;
-    this.#pausedBehind = undefined;
+    this.#pausedAfter = undefined;
     this.#appliedIndex = appliedIndex;
     this.#sentIndex = appliedIndex;
     this.pump();
@@ -189,7 +184,7 @@ export class ApplyFeed {
   pump(): void {
     while (
       this.#writer !== undefined &&
-      this.#pausedBehind === undefined &&
+      this.#pausedAfter === undefined &&
       this.#sentIndex < this.#commitIndex &&
       this.#frames.length < writerFramesInFlightMax &&
       this.#bytesInFlight < writerBytesInFlightMax
@@ -210,7 +205,7 @@ export class ApplyFeed {
   #sendFrame(writer: ApplyingWriter, found: readonly Entry[]): void {
     const pause = found.findIndex((entry) => this.#events.pausesAfter(entry));
     const entries = pause < 0 ? found : found.slice(0, pause + 1);
-    if (pause >= 0) this.#pausedBehind = found[pause]?.index;
+    if (pause >= 0) this.#pausedAfter = found[pause]?.index;
     this.#sentToWriter += entries.length;
     const last = entries.at(-1);
     if (last === undefined) return;
@@ -226,7 +221,7 @@ export class ApplyFeed {
       this.#appliedIndex = logIndex(batch.appliedIndex);
       this.#progressMs = this.#nowMs();
       this.#events.onApplied(batch, entries);
-      if (this.#appliedIndex === this.#pausedBehind) this.#reportPause(this.#pausedBehind);
+      if (this.#appliedIndex === this.#pausedAfter) this.#reportPause(this.#pausedAfter);
       this.pump();
     };
     if (found === this.#executed) {
@@ -247,7 +242,7 @@ export class ApplyFeed {
 
   /** Ignores the in-flight limits, to avoid reading the same entries from disk twice. */
   #sendLoaded(writer: ApplyingWriter, entries: readonly Entry[]): void {
-    for (let at = 0; at < entries.length && this.#pausedBehind === undefined; ) {
+    for (let at = 0; at < entries.length && this.#pausedAfter === undefined; ) {
       const count = this.#sendsSingly ? 1 : entries.length - at;
       this.#sendFrame(writer, entries.slice(at, at + count));
       at += count;
@@ -256,8 +251,8 @@ export class ApplyFeed {
 
   #reportPause(index: LogIndex): void {
     this.#events.onPaused(index, () => {
-      if (this.#pausedBehind !== index) return;
-      this.#pausedBehind = undefined;
+      if (this.#pausedAfter !== index) return;
+      this.#pausedAfter = undefined;
       this.pump();
     });
   }

@@ -30,9 +30,9 @@ const never = Number.NEGATIVE_INFINITY;
 
 export class LeaderContact {
   readonly #options: LeaderContactOptions;
-  #lookedMs: number | undefined;
-  #deafUntilMs = never;
-  #heardMs = never;
+  #checkedMs: number | undefined;
+  #ignoreUntilMs = never;
+  #contactMs = never;
   #newest: Mark = { index: 0, atMs: never };
   /** Not replaced until reached, so that a node that always lags a little still makes progress. */
   #awaited: Mark = this.#newest;
@@ -66,7 +66,7 @@ export class LeaderContact {
   ages(appliedIndex: number): Ages {
     const { raft } = this.#options;
     const { role, term } = raft.softState;
-    const nowMs = role === 'leader' ? this.#mark(raft.commitIndex) : this.#look();
+    const nowMs = role === 'leader' ? this.#mark(raft.commitIndex) : this.#now();
     if (role === 'leader' && term !== this.#leadership.term) {
       this.#leadership = { term, index: raft.lastIndex, atMs: nowMs };
     }
@@ -81,7 +81,7 @@ export class LeaderContact {
     const isNew = role === 'leader' && nowMs - this.#leadership.atMs < takingLeadershipMs;
     return {
       atMs: nowMs,
-      leaderContactMs: Math.min(nowMs - this.#heardMs, Number.MAX_SAFE_INTEGER),
+      leaderContactMs: Math.min(nowMs - this.#contactMs, Number.MAX_SAFE_INTEGER),
       dataAgeMs: Math.min(nowMs - this.#reachedMs, Number.MAX_SAFE_INTEGER),
       inheritedIndex: isNew ? this.#leadership.index : 0,
     };
@@ -94,9 +94,9 @@ export class LeaderContact {
 
   /** Records leader contact, and the commit index if there is one. Returns the time. */
   #mark(index: number | undefined): number {
-    const atMs = this.#look();
-    if (atMs < this.#deafUntilMs && this.#heardMs !== never) return atMs;
-    this.#heardMs = atMs;
+    const atMs = this.#now();
+    if (atMs < this.#ignoreUntilMs && this.#contactMs !== never) return atMs;
+    this.#contactMs = atMs;
     if (index === undefined) return atMs;
     // Heartbeats overtake appends, and a new leader may report a lower index than the old one.
     this.#newest = { index: Math.max(index, this.#newest.index), atMs };
@@ -107,13 +107,13 @@ export class LeaderContact {
    * Returns the time and detects process pauses. After a pause, buffered messages may be stale and
    * this node may wrongly believe that it leads. CheckQuorum settles that within two timeouts.
    */
-  #look(): number {
+  #now(): number {
     const { raft, electionMs } = this.#options;
     const nowMs = this.#options.nowMs();
-    const hasPaused = nowMs - (this.#lookedMs ?? nowMs) > electionMs;
-    this.#lookedMs = nowMs;
+    const hasPaused = nowMs - (this.#checkedMs ?? nowMs) > electionMs;
+    this.#checkedMs = nowMs;
     if (hasPaused && !(raft.softState.role === 'leader' && raft.membership.voters.length === 1)) {
-      this.#deafUntilMs = nowMs + 2 * electionMs;
+      this.#ignoreUntilMs = nowMs + 2 * electionMs;
     }
     return nowMs;
   }

@@ -96,7 +96,7 @@ export class LogCompactor {
       this.#notes.push({ index: this.#appliedIndex, bytes: this.#appliedBytes });
     }
     const stepEntries = Math.max(stepEntriesMin, Math.floor(trailingEntries / 8));
-    if (this.#sinceEntries >= stepEntries || this.#sinceBytes >= segmentBytes) void this.#trim();
+    if (this.#sinceEntries >= stepEntries || this.#sinceBytes >= segmentBytes) void this.#compact();
   }
 
   /**
@@ -126,23 +126,23 @@ export class LogCompactor {
   async snapshot(trailing: number): Promise<boolean> {
     const { trailingEntries, durableIndex } = this.#options;
     const commands = this.#commands;
-    this.#trimTo(await durableIndex(), trailing === 0 ? trailingEntries : trailing);
+    this.#compactTo(await durableIndex(), trailing === 0 ? trailingEntries : trailing);
     this.#commands = Math.max(0, this.#commands - commands);
     return commands > 0;
   }
 
-  async #trim(): Promise<void> {
+  async #compact(): Promise<void> {
     if (this.#asking) return;
     this.#asking = true;
     this.#sinceEntries = 0;
     this.#sinceBytes = 0;
     const durable = await this.#options.durableIndex().catch(() => 0);
     this.#asking = false;
-    this.#trimTo(durable, this.#options.trailingEntries);
+    this.#compactTo(durable, this.#options.trailingEntries);
   }
 
-  #trimTo(durable: number, trailingEntries: number): void {
-    const index = Math.min(durable, this.#mayGo(trailingEntries));
+  #compactTo(durable: number, trailingEntries: number): void {
+    const index = Math.min(durable, this.#discardableIndex(trailingEntries));
     if (index <= this.#compactedIndex) return;
     this.#compactedIndex = index;
     this.#notes = this.#notes.filter((note) => note.index >= index);
@@ -152,7 +152,7 @@ export class LogCompactor {
   }
 
   /** The highest index that is no longer needed, or exceeds the hard limit. */
-  #mayGo(trailingEntries: number): number {
+  #discardableIndex(trailingEntries: number): number {
     const { raft, trailingBytes, heldIndex } = this.#options;
     const outside = Math.max(
       this.#appliedIndex - trailingEntries,

@@ -79,8 +79,8 @@ export class RaftDriver {
   }
 
   /** Handles one timer tick. The core's clock advances only if `shouldTick` is set. */
-  turn(heard: boolean): void {
-    if (heard) this.#raft.tick();
+  turn(shouldTick: boolean): void {
+    if (shouldTick) this.#raft.tick();
     this.drain();
     this.#turns += 1;
   }

@@ -1,16 +1,7 @@
 // The sequencer's view of the writer process. It gives each request its time and seed, and
 // translates the writer's results.
 
-import type {
-  Executed,
-  HeldBegin,
-  HeldFinish,
-  HeldStep,
-  Refused,
-  RequestResult,
-  StepResult,
-  WriteBatch,
-} from '#db/writer/writer.ts';
+import type { Refused, RequestResult } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
@@ -24,18 +15,8 @@ import {
 } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import type { WriterUsage } from '#workers/writer/watchdog.ts';
+import type { ExecutingWriter } from '#workers/writer/writer-process.ts';
 import type { Batch, Execution, SequencedWriter, StepDone } from './sequencer.ts';
-
-/** The leader's calls of `Writer`, made asynchronous. `done` is not called if the process dies. */
-export interface ExecutingWriter {
-  execute(batch: WriteBatch, done: (results: readonly RequestResult[]) => void): void;
-  beginHeld(begin: HeldBegin): void;
-  stepHeld(step: HeldStep, done: (result: StepResult) => void): void;
-  finishHeld(finish: HeldFinish, done: (result: Executed | Refused) => void): void;
-  rollback(): void;
-  /** Kills the process; its supervisor replaces it at once. */
-  abandon(): void;
-}
 
 export interface WriterClientOptions {
   readonly supervisor: {

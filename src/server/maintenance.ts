@@ -13,10 +13,9 @@ const mib = 1024 * 1024;
 
 /** Larger databases are skipped: maintenance blocks all nodes for about a second per 100 MB. */
 export const maintainedBytesMax = 256 * mib;
-export const lookEveryMs = 1000;
+export const pollEveryMs = 1000;
 /** Delay before a failed attempt is retried. */
-export const againMs = 60_000;
-
+export const retryMs = 60_000;
 
 /** Milliseconds between runs. Undefined disables a kind. */
 export type MaintenanceIntervals = Readonly<Record<MaintenanceKind, number | undefined>>;
@@ -35,7 +34,7 @@ export interface MaintenanceOptions {
   readonly monotonicMs: () => number;
 }
 
-const noRoom =
+const noSpace =
   'maintenance was skipped here: the disk has no space for a second copy of the database';
 
 export class Maintenance {
@@ -46,12 +45,12 @@ export class Maintenance {
   readonly #doneMs = new Map<MaintenanceKind, number>();
   #isBusy = false;
   #notBeforeMs = 0;
-  #isTold = false;
+  #hasWarned = false;
 
   constructor(options: MaintenanceOptions) {
     this.#options = options;
     const wanted = Object.values(options.intervals).some((interval) => interval !== undefined);
-    this.#timer = wanted ? setInterval(() => void this.look(), lookEveryMs) : undefined;
+    this.#timer = wanted ? setInterval(() => void this.poll(), pollEveryMs) : undefined;
   }
 
   /** How long the last one of a kind took, from the proposal until it was applied here. */
@@ -68,7 +67,7 @@ export class Maintenance {
   }
 
   /** Runs the maintenance that is due, if any. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     const { mayRun, monotonicMs, samples, databaseBytes, wallMs, intervals, log } = this.#options;
     if (this.#isBusy || monotonicMs() < this.#notBeforeMs || !mayRun()) return;
     this.#isBusy = true;
@@ -78,14 +77,15 @@ export class Maintenance {
       if (kind === undefined || !mayRun()) return;
       const bytes = databaseBytes();
       if (bytes > maintainedBytesMax) {
-        if (!this.#isTold) log.warn({ bytes, kind }, 'the database is too large for maintenance');
-        this.#isTold = true;
+        if (!this.#hasWarned)
+          log.warn({ bytes, kind }, 'the database is too large for maintenance');
+        this.#hasWarned = true;
         return;
       }
       await this.#run(kind, vacuumsSkippedIn(before));
     } catch (error) {
       // For example, the writer is being replaced.
-      this.#notBeforeMs = monotonicMs() + againMs;
+      this.#notBeforeMs = monotonicMs() + retryMs;
       log.warn({ err: error }, 'maintenance was not begun; trying again later');
     } finally {
       this.#isBusy = false;
@@ -111,11 +111,11 @@ export class Maintenance {
       this.#doneMs.set(kind, this.#options.wallMs());
       // The outcome is the same on all nodes. Only the writer's metrics show a local skip.
       const skipped = await this.#options.samples().then(vacuumsSkippedIn, () => 0);
-      if (skipped > skippedBefore) log.warn({ kind }, noRoom);
+      if (skipped > skippedBefore) log.warn({ kind }, noSpace);
       else log.info({ kind, tookMs }, 'maintenance is done');
       return;
     }
-    this.#notBeforeMs = monotonicMs() + againMs;
+    this.#notBeforeMs = monotonicMs() + retryMs;
     log.warn({ kind, reason: problem }, 'maintenance was not done; trying again later');
   }
 

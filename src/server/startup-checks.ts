@@ -72,7 +72,6 @@ export const refuseAuthorityKeys = (
   }
 };
 
-
 const described: Readonly<Record<Probe, string>> = {
   'plain-tcp': 'plain TCP',
   'no-certificate': 'no certificate',
@@ -117,7 +116,11 @@ export const verifyPeerPort = async (
     return;
   }
   const what = wrong.map(({ probe, outcome }) => `${probe} ${outcome}`).join(', ');
-  throw new CodedError('internal', `the peer port does not refuse unauthenticated clients: ${what}`, {
-    hint: 'This node must not serve like this; report it as a security fault.',
-  });
+  throw new CodedError(
+    'internal',
+    `the peer port does not refuse unauthenticated clients: ${what}`,
+    {
+      hint: 'This node must not serve like this; report it as a security fault.',
+    },
+  );
 };

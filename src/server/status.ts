@@ -7,7 +7,7 @@ import { databaseSizes } from '#db/storage/database-files.ts';
 import { goDurationText } from '#duration.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
-import { looked } from '#server/disk/disk-monitor.ts';
+import { tryMeasure } from '#server/disk/disk-monitor.ts';
 import { version } from '#version.ts';
 import type { RaftNode } from './raft-node.ts';
 
@@ -33,7 +33,7 @@ const auditOf = (
       };
 
 const sizesOf = (config: NodeConfig, files: FileSystem): Readonly<Record<string, number>> =>
-  looked(() => {
+  tryMeasure(() => {
     const { databaseBytes, logBytes } = databaseSizes(config.node.data, files);
     return { size: databaseBytes, wal_size: logBytes };
   });

@@ -44,7 +44,9 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_raft_commit_index: gauge('The last index known to be committed.'),
   stockade_raft_applied_index: gauge('The last index that the database holds.'),
   stockade_raft_lag_entries: gauge('Entries that are committed and not applied.'),
-  stockade_raft_leader_contact_seconds: gauge('Time since the last leader contact; 0 on the leader.'),
+  stockade_raft_leader_contact_seconds: gauge(
+    'Time since the last leader contact; 0 on the leader.',
+  ),
   stockade_raft_proposals_in_flight: gauge('Writes that await their outcome.'),
   stockade_raft_campaigns_total: counter('Election campaigns of this node, including PreVote.'),
   stockade_raft_elections_won_total: counter('Times this node became the leader.'),
@@ -67,9 +69,7 @@ export const families: Readonly<Record<string, Family>> = {
   ),
   stockade_writer_entries_total: counter('Entries that the writer applied.'),
   stockade_wal_bytes: gauge("Bytes of SQLite's write-ahead log."),
-  stockade_wal_checkpoint_duration_seconds: histogram(
-    'Duration of WAL checkpoints.',
-  ),
+  stockade_wal_checkpoint_duration_seconds: histogram('Duration of WAL checkpoints.'),
   stockade_database_bytes: gauge('Bytes of the database file.'),
   stockade_readers: gauge('Reader processes that run.'),
   stockade_readers_killed_total: counter('Readers killed because a read passed its deadline.'),
@@ -93,9 +93,7 @@ export const families: Readonly<Record<string, Family>> = {
     'Connections and API requests refused for their handshake, certificate or number; `displaced`: closed to admit another.',
   ),
 
-  stockade_backup_runs_total: counter(
-    'Scheduled backup attempts, by result.',
-  ),
+  stockade_backup_runs_total: counter('Scheduled backup attempts, by result.'),
   stockade_backup_running: gauge('1 while a scheduled backup is under way here.'),
   stockade_backup_newest_timestamp_seconds: gauge(
     'When the newest backup in the store was taken, as this node knows.',
@@ -109,16 +107,12 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_maintenance_last_duration_seconds: gauge(
     'Duration of the last VACUUM or ANALYZE, on the leader that proposed it.',
   ),
-  stockade_maintenance_skipped_total: counter(
-    'VACUUM runs skipped for lack of disk space.',
-  ),
+  stockade_maintenance_skipped_total: counter('VACUUM runs skipped for lack of disk space.'),
 
   stockade_process_restarts_total: counter('Processes of this node that ended and were replaced.'),
   stockade_process_start_time_seconds: gauge('Unix time at which the node started.'),
   stockade_process_resident_memory_bytes: gauge('Memory of the processes of this kind.'),
   stockade_process_cpu_seconds_total: counter('CPU time of the processes of this kind.'),
   stockade_process_open_fds: gauge('Open file descriptors; Linux only.'),
-  stockade_process_loop_delay_seconds: histogram(
-    'Event loop delay, measured with a 100 ms timer.',
-  ),
+  stockade_process_loop_delay_seconds: histogram('Event loop delay, measured with a 100 ms timer.'),
 };

@@ -20,7 +20,7 @@ export class ProcessMetrics {
   readonly #delays = new Histogram();
   #lastMs: number;
   /** Cached for a second, because listing 10,000 descriptors takes 25 ms. */
-  #descriptors = { atMs: Number.NEGATIVE_INFINITY, numbers: {} };
+  #descriptors = { atMs: Number.NEGATIVE_INFINITY, metrics: {} };
 
   /** @param nowMs a monotonic clock, milliseconds */
   constructor(kind: ProcessKind, files: FileSystem, nowMs: () => number) {
@@ -38,12 +38,12 @@ export class ProcessMetrics {
     const labels = { process: this.#kind };
     const { user, system } = process.cpuUsage();
     if (this.#lastMs - this.#descriptors.atMs >= 1000) {
-      this.#descriptors = { atMs: this.#lastMs, numbers: descriptorsOf(this.#files) };
+      this.#descriptors = { atMs: this.#lastMs, metrics: descriptorsOf(this.#files) };
     }
     const own = {
       stockade_process_resident_memory_bytes: process.memoryUsage.rss(),
       stockade_process_cpu_seconds_total: (user + system) / 1e6,
-      ...this.#descriptors.numbers,
+      ...this.#descriptors.metrics,
     };
     return [
       ...Object.entries(own).map(([name, value]) => ({ name, labels, value })),

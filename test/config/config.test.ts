@@ -31,7 +31,7 @@ const refusal = (over: Partial<ConfigSources>): CodedError => {
   throw new Error('it was accepted');
 };
 
-test('paths are relative to the file they stand in, defaults fill the rest', () => {
+test('paths are relative to the file that contains them, defaults fill the rest', () => {
   const config = configFrom(sources());
   assert.equal(config.node.data, '/srv/stockade/data');
   assert.equal(config.auth.file, '/etc/auth.json');
@@ -87,7 +87,7 @@ test('an unknown key is refused with the nearest one, wherever it stands', () =>
   assert.match(refusal({ flags }).details.hint ?? '', /http\.listen/);
 });
 
-test('a missing setting, a wrong number, a wrong address: one sentence and the way out', () => {
+test('a missing setting, a wrong number, a wrong address: one sentence and a hint', () => {
   const file = { path: '/x/node.yaml', text: complete.replace('name: n1, ', '') };
   assert.match(refusal({ file }).message, /node\.name is not set/);
   const short = refusal({ flags: new Map([['raft.heartbeatMs', '1']]) });
@@ -192,7 +192,7 @@ test('CFG-01 insecure.anonymous is off, takes permissions but no administration,
   }
 });
 
-test('how a cluster is found: settings that contradict each other are refused with the way out', () => {
+test('how a cluster is found: settings that contradict each other are refused with a hint', () => {
   const wrong = (entries: readonly [string, string][]): string =>
     refusal({ flags: new Map(entries) }).message;
   const expect: [string, string] = ['cluster.bootstrapExpect', '3'];

@@ -8,7 +8,7 @@ import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 
-test('PERM-03 a key or a certificate that is a link is refused as such, with the way out', (t) => {
+test('PERM-03 a key or a certificate that is a link is refused as such, with a hint', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'stockade-files-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   const link = join(folder, 'peer.key');

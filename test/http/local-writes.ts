@@ -1,11 +1,12 @@
 // The real write path and transactions over a writer in this process. The log commits whatever is
 // proposed in the next turn of the event loop, and the writer cannot be killed.
+
 import assert from 'node:assert/strict';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { WritePath } from '#replication/write-path.ts';
-import type { ExecutingWriter } from '#replication/writer-client.ts';
+import type { ExecutingWriter } from '#workers/writer/writer-process.ts';
 
 /** `onApplied` is called before the clients of a batch are answered. */
 export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch) => void) => {

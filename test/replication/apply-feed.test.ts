@@ -1,11 +1,13 @@
 // The entries on their way to the writer are bounded.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
-import { ApplyFeed, type ApplyingWriter } from '#replication/apply-feed.ts';
+import { ApplyFeed } from '#replication/apply-feed.ts';
+import type { ApplyingWriter } from '#workers/writer/writer-process.ts';
 
 const mib = 1024 * 1024;
 
@@ -13,8 +15,10 @@ const mib = 1024 * 1024;
 const nodeOf = (bytes: number) => {
   const data = Buffer.alloc(bytes);
   const entryAt = (index: number): Entry => ({
-    ...{ index: logIndex(index), term: term(1) },
-    ...{ kind: 'command', data },
+    index: logIndex(index),
+    term: term(1),
+    kind: 'command',
+    data,
   });
   const raft = { commitIndex: 0, cachedEntries: (from: number) => [entryAt(from)] };
   const feed = new ApplyFeed(raft as unknown as Raft, {} as DurableLog, logIndex(0), () => 0, {
@@ -29,8 +33,13 @@ const nodeOf = (bytes: number) => {
   const applyOne = (): void => {
     const [entries, done] = sent.shift() ?? assert.fail();
     done({
-      ...{ appliedIndex: entries.at(-1)?.index ?? 0, appliedTerm: 1, schemaIndex: 0 },
-      ...{ outcomeChain: Buffer.alloc(32), marks: [], outcomes: [], mismatches: [] },
+      appliedIndex: entries.at(-1)?.index ?? 0,
+      appliedTerm: 1,
+      schemaIndex: 0,
+      outcomeChain: Buffer.alloc(32),
+      marks: [],
+      outcomes: [],
+      mismatches: [],
       replaced: false,
     });
   };
@@ -41,7 +50,7 @@ for (const [what, bytes, inFlight] of [
   ['number', 10, writerFramesInFlightMax],
   ['bytes', mib, writerBytesInFlightMax / mib],
 ] as const) {
-  test(`a writer that does not answer is sent no more entries: by ${what}`, () => {
+  test(`a writer that does not respond is sent no more entries: by ${what}`, () => {
     const { feed, sent, applyOne } = nodeOf(bytes);
     feed.committed(logIndex(1000));
     assert.equal(sent.length, inFlight);

@@ -32,7 +32,7 @@ const take = (queue: FairQueue, nowMs = 0): string =>
     .map(({ request }) => request.requestId)
     .join(' ');
 
-test('users take turns, and requests that are put back keep their order', () => {
+test('users take turns, and requests that are requeued keep their order', () => {
   const queue = queueOf('a1', 'a2', 'a3', 'b1', 'c1', 'b2');
   queue.putBack(queue.takeBatch(0).slice(1));
   assert.equal(take(queue), 'b1 c1 a2 b2 a3');

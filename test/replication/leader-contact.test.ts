@@ -10,7 +10,12 @@ import { LeaderContact } from '#replication/leader-contact.ts';
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 
 const beat = (committed: number, from = n2): Heartbeat => ({
-  ...{ kind: 'heartbeat', from, to: n1, term: term(2), commitIndex: logIndex(0), readContext: 0 },
+  kind: 'heartbeat',
+  from,
+  to: n1,
+  term: term(2),
+  commitIndex: logIndex(0),
+  readContext: 0,
   leaderCommitIndex: logIndex(committed),
 });
 
@@ -38,7 +43,7 @@ const follower = (voters = [n1, n2, n3]) => {
   return { clock, raft, contact, run, lead };
 };
 
-test('without a leader the data ages from the last word of one; others do not count', () => {
+test('without a leader the data ages from the last contact with one; others do not count', () => {
   const { raft, contact, run } = follower();
   assert.equal(contact.ages(5).leaderContactMs, Number.MAX_SAFE_INTEGER);
   contact.heard([beat(5)]);
@@ -78,7 +83,7 @@ test('a node that is always a little behind has data that is a little old', () =
   }
 });
 
-test('what is read behind a pause of the process makes nothing fresh', () => {
+test('what is read after a pause of the process makes nothing fresh', () => {
   const { clock, contact, run } = follower();
   contact.heard([beat(5)]);
   clock.nowMs += 60_000;
@@ -88,7 +93,7 @@ test('what is read behind a pause of the process makes nothing fresh', () => {
   assert.equal(contact.ages(5).leaderContactMs, 0);
 });
 
-test('a leader is not sure of its leadership behind a pause, unless it is alone', () => {
+test('a leader is not sure of its leadership after a pause, unless it is alone', () => {
   for (const [voters, silentMs] of [
     [[n1, n2, n3], 700],
     [[n1], 0],

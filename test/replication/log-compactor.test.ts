@@ -1,5 +1,5 @@
-// What the compactor lets go of, with real cores: whatever it decides the core must be able to live
-// with, so each trim is also one of its log.
+// What the compactor discards, with real cores: whatever it decides the core must be able to live
+// with, so each compaction is also one of its log.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { logIndex } from '#raft/types.ts';
@@ -170,7 +170,7 @@ test('a follower that was not heard lately keeps nothing', async () => {
   assert.ok(appliedIndex() - compactedIndex() <= 40);
 });
 
-test('what a snapshot under way needs behind it stays', async () => {
+test('what a snapshot in progress needs behind it stays', async () => {
   let held: number | undefined = 42;
   const { write, compactedIndex } = trimmed(['a'], { trailingEntries: 0, heldIndex: () => held });
   await write(200);
@@ -200,14 +200,14 @@ test('an adopted snapshot takes the place of what was counted before it', async 
     disk.durable.compactedIndex,
     database.appliedIndex,
   );
-  // Its answer comes when the log begins after entry 1000 already.
+  // Its reply comes when the log begins after entry 1000 already.
   compactor.applied([...database.applied]);
   compactor.restarted(logIndex(1000));
   await new Promise(setImmediate);
   assert.deepEqual(trims, []);
 });
 
-test('who lacks a doubted entry is not sent it, although the disk still has it', async () => {
+test('a follower that lacks a doubted entry is not sent it, although the disk still has it', async () => {
   for (const [doubtedIndex, isSent] of [
     [0, true],
     [20, false],

@@ -25,7 +25,7 @@ test('when catching up is overdue only who asked for any data reads; a waiting r
   assert.deepEqual(seen, ['weak reads']);
 });
 
-test('a restarted leader whose disk fails refuses reads for good; one at an endless entry does not', (t) => {
+test('a restarted leader whose disk fails refuses reads permanently; one at an endless entry does not', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const feed = { appliedIndex: logIndex(7), overdueMs: 10 * visibleWaitMs };
   let isWell = false;

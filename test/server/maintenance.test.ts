@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome } from '#protocol/outcome.ts';
-import { againMs, Maintenance, maintainedBytesMax } from '#server/maintenance.ts';
+import { Maintenance, maintainedBytesMax, retryMs } from '#server/maintenance.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { maintainedSamples } from '#workers/writer/writer-metrics.ts';
 
@@ -44,58 +44,58 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     monotonicMs: () => world.nowMs,
   });
   t.after(() => maintenance.stop());
-  return { world, look: () => maintenance.look() };
+  return { world, poll: () => maintenance.poll() };
 };
 
-test('it is asked for once, although the writer says its old numbers for a while', async (t) => {
-  const { world, look } = leader(t);
-  await look();
-  await look();
+test('it is asked for once, although the writer reports stale metrics for a while', async (t) => {
+  const { world, poll } = leader(t);
+  await poll();
+  await poll();
   assert.equal(world.asked, 1);
   world.nowMs += dayMs - 1;
-  await look();
+  await poll();
   assert.equal(world.asked, 1);
   world.nowMs += 1;
-  await look();
+  await poll();
   assert.equal(world.asked, 2);
 });
 
 test('a new leader goes on where the last one was, and nobody else asks', async (t) => {
-  const { world, look } = leader(t);
+  const { world, poll } = leader(t);
   world.lastMs = { vacuum: noonMs - dayMs + 1000 };
-  await look();
+  await poll();
   assert.equal(world.asked, 0);
   world.nowMs += 1000;
   world.leads = false;
-  await look();
+  await poll();
   assert.equal(world.asked, 0);
   world.leads = true;
-  await look();
+  await poll();
   assert.equal(world.asked, 1);
 });
 
 test('nothing is asked for while the database is too large; a failure rests', async (t) => {
-  const { world, look } = leader(t);
+  const { world, poll } = leader(t);
   world.bytes = maintainedBytesMax + 1;
-  await look();
+  await poll();
   assert.equal(world.asked, 0);
   world.bytes = maintainedBytesMax;
   world.error = 'no such thing';
-  await look();
-  await look();
+  await poll();
+  await poll();
   assert.equal(world.asked, 1);
-  world.nowMs += againMs;
+  world.nowMs += retryMs;
   world.error = '';
-  await look();
-  await look();
+  await poll();
+  await poll();
   assert.equal(world.asked, 2);
 });
 
-test('a VACUUM for which this disk had no room is not said to be done', async (t) => {
-  const { world, look } = leader(t);
+test('a VACUUM for which this disk had no space is not said to be done', async (t) => {
+  const { world, poll } = leader(t);
   for (const hasRoom of [false, true]) {
     world.hasRoom = hasRoom;
-    await look();
+    await poll();
     world.nowMs += dayMs;
   }
   assert.match(world.said.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);

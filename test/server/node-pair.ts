@@ -1,4 +1,4 @@
-// Two voters whose loops run in the process of the test, so that it can say what a peer or an API
+// Two voters whose Raft nodes run in the process of the test, so that it can say what a peer or an API
 // server would. Logs, writers, snapshots and TLS between them are real; there are no API servers.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -41,7 +41,12 @@ const openNode = async (path: string) => {
   const start = { directory, cluster: identity.cluster, foreignKeys: config.db.foreignKeys };
   const { supervisor, writer } = await WriterSupervisor.open({ ...start, changeBytes: 0 }, log);
   const raftNode = await openRaftNode({
-    ...{ config, effects, log, identity, supervisor, database: writer.started },
+    config,
+    effects,
+    log,
+    identity,
+    supervisor,
+    database: writer.started,
     material: () => material.current(),
     bootstrap: readBootstrap(directory, files),
     discovery: openDiscovery(config, files),
@@ -58,7 +63,9 @@ const openNode = async (path: string) => {
     if (supervisor.pid !== 0) process.kill(supervisor.pid, what);
   };
   return {
-    ...{ name: identity.name, raftNode, supervisor },
+    name: identity.name,
+    raftNode,
+    supervisor,
     /** Proposes a statement, as an API server does. */
     write: (text: string): Promise<ProposeReply> => {
       const judged = { schemaIndex: raftNode.view().schemaIndex, changesSchema: false };

@@ -1,4 +1,4 @@
-// What a node counts: each counter by what moves it, and what must not move it.
+// Node metrics: each counter by what moves it, and what must not move it.
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -36,7 +36,7 @@ const barriers = (...indexes: readonly number[]): readonly Entry[] =>
     data: Buffer.alloc(0),
   }));
 
-test('a campaign counts once, whatever its rehearsal came to; a leader that stays counts once', () => {
+test('a campaign counts once, whatever its PreVote result; a leader that stays counts once', () => {
   const numbers = new RaftMetrics(() => 0);
   numbers.roleChanged(state('follower', 1, 'n2'));
   numbers.roleChanged(state('pre-candidate', 1));
@@ -65,7 +65,7 @@ test('the leader times each batch from its append to its commit; what a follower
   numbers.committed(logIndex(3));
   assert.equal(count(), 1);
   assert.equal(numberOf(numbers.samples(), 'stockade_raft_commit_duration_seconds_sum'), 0.03);
-  // Deposed: what is still under way may never be committed.
+  // Deposed: what is still in progress may never be committed.
   numbers.roleChanged(state('follower', 3, 'n2'));
   numbers.committed(logIndex(4));
   assert.equal(count(), 1);
@@ -97,7 +97,7 @@ test('a process tells its memory, CPU and descriptors; a process that is gone ha
   assert.deepEqual(residentSamples('reader', [2 ** 30], systemFiles), []);
 });
 
-test('the writer counts batches, entries and write-backs; the disk is told by its files', (context) => {
+test('the writer counts batches, entries and checkpoints; the disk is told by its files', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-numbers-'));
   context.after(() => rmSync(directory, { recursive: true }));
   prepareDatabaseFiles(directory, effects);
@@ -108,7 +108,7 @@ test('the writer counts batches, entries and write-backs; the disk is told by it
   const samples = numbers.samples();
   assert.equal(numberOf(samples, 'stockade_writer_batch_duration_seconds_count'), 1);
   assert.equal(numberOf(samples, 'stockade_writer_entries_total'), 2);
-  // So small a log is not written back.
+  // So small a log is not checkpointed.
   assert.equal(numberOf(samples, 'stockade_wal_checkpoint_duration_seconds_count'), 0);
   numbers.maintain({ ...writer, maintain: () => true });
   assert.equal(numberOf(numbers.samples(), 'stockade_wal_checkpoint_duration_seconds_count'), 1);

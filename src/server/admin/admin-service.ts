@@ -76,8 +76,8 @@ export const serveAdmin = (channel: Channel, context: AdminContext): void => {
     const names = grants.map(({ name }) => name).join(', ');
     audited(`admit ${names}`, reply, () => admission.grant(channel, grants, ttlMs));
   });
-  channel.serve(adminAdmitOffline, (carried, reply) => {
-    audited(`admit ${carried.name} by file`, reply, () => admission.admitOffline(carried));
+  channel.serve(adminAdmitOffline, (request, reply) => {
+    audited(`admit ${request.name} by file`, reply, () => admission.admitOffline(request));
   });
   channel.serve(adminSignFor, ({ names }, reply) => {
     audited(`sign for ${names.join(', ')}`, reply, () =>

@@ -181,10 +181,10 @@ const openApiServer = async (
   });
   channel.serve(apiServerQueries, (_request, reply) => reply(apiServer.queries()));
   channel.serve(killInApiServer, ({ id }, reply) => reply(apiServer.kill(id)));
-  const numbers = new ProcessMetrics('api', systemEffects.files, nowMs);
+  const metrics = new ProcessMetrics('api', systemEffects.files, nowMs);
   channel.serve(sampleApiServer, (_request, reply) => {
     const readersMemory = residentSamples('reader', readers.pids(), systemEffects.files);
-    reply([...apiServer.samples(), ...numbers.samples(), ...readersMemory]);
+    reply([...apiServer.samples(), ...metrics.samples(), ...readersMemory]);
   });
   await apiServer
     .listen({ kind: 'handle', handle: await listeningHandle })

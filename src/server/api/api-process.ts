@@ -27,7 +27,7 @@ import {
  * Seconds without a ping reply before the process is killed. A hung API server on the leader blocks
  * forwarded requests too.
  */
-const silentLooksMax = 15;
+const missedPingsMax = 15;
 
 export interface ApiServerProcessEvents {
   /** Attach the node's methods before the API server is told to start. */
@@ -69,7 +69,7 @@ export interface ApiServerProcess {
 export const startApiServerProcess = async (
   start: ApiServerStart,
   handle: Promise<ListeningHandle>,
-  told: ApiServerState,
+  state: ApiServerState,
   events: ApiServerProcessEvents,
   child = spawnApiServer(),
 ): Promise<ApiServerProcess> => {
@@ -85,9 +85,9 @@ export const startApiServerProcess = async (
     },
   });
   events.onChannel(channel);
-  channel.notify(pushView, told.view());
-  channel.notify(pushDenied, told.denied());
-  channel.notify(pushCertificates, told.certificates());
+  channel.notify(pushView, state.view());
+  channel.notify(pushDenied, state.denied());
+  channel.notify(pushCertificates, state.certificates());
   const answered = channel.ask(startApiServer, start).catch((cause: unknown) => {
     throw new CodedError('internal', 'the API server process ended while it started', {
       cause,
@@ -101,7 +101,7 @@ export const startApiServerProcess = async (
     throw new CodedError(answer.code, answer.message, { hint: answer.hint });
   }
   running = true;
-  watchResponses(channel, pingApiServer, silentLooksMax, () => {
+  watchResponses(channel, pingApiServer, missedPingsMax, () => {
     events.onSilent();
     child.kill();
   });

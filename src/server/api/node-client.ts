@@ -84,7 +84,7 @@ export class ApiServerBackend implements Backend {
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
   /** When the view was produced, by this process's clock. */
-  #saidMs: number;
+  #viewAtMs: number;
   readonly #directory: string;
   readonly #captures: boolean;
 
@@ -105,7 +105,7 @@ export class ApiServerBackend implements Backend {
     this.#channel = channel;
     this.#readers = readers;
     this.#nowMs = nowMs;
-    this.#saidMs = nowMs();
+    this.#viewAtMs = nowMs();
     this.#deadlines = new Deadlines(nowMs);
     this.view = {
       name,
@@ -131,13 +131,13 @@ export class ApiServerBackend implements Backend {
     // Replace the readers first, so that the waiters released below read the new database.
     if (view.generation !== this.view.generation) this.#readers.renew();
     this.view = { name: this.view.name, ...view };
-    this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
+    this.#viewAtMs = this.#nowMs() - (machineNowMs - atMs);
     this.#gate.update(catchingUp);
     for (const { index, done } of this.#indexWaiters) if (index <= push.appliedIndex) done(true);
   }
 
   viewAgeMs(): number {
-    return this.#nowMs() - this.#saidMs;
+    return this.#nowMs() - this.#viewAtMs;
   }
 
   propose: Backend['propose'] = (proposal, done) => {
@@ -145,8 +145,8 @@ export class ApiServerBackend implements Backend {
       done(tooLarge);
       return;
     }
-    this.#whileNodeRuns<ProposeReply>(late('unknown'), done, (answered) => {
-      this.#channel.call(propose, proposal, (answer) => answered(replyOf(answer)));
+    this.#whileNodeRuns<ProposeReply>(late('unknown'), done, (onReply) => {
+      this.#channel.call(propose, proposal, (response) => onReply(replyOf(response)));
     });
   };
 
@@ -157,14 +157,14 @@ export class ApiServerBackend implements Backend {
     }
     // Only a commit can have changed anything by then.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
-    this.#whileNodeRuns<TransactionReply>(late(applied), done, (answered) => {
-      this.#channel.call(transact, step, (answer) => answered(replyOf(answer)));
+    this.#whileNodeRuns<TransactionReply>(late(applied), done, (onReply) => {
+      this.#channel.call(transact, step, (response) => onReply(replyOf(response)));
     });
   };
 
   readIndex: Backend['readIndex'] = (kind, deadlineMs, done) => {
-    this.#within<ReadIndexReply>(deadlineMs, late('no'), done, (answered) => {
-      this.#channel.call(readIndex, { kind }, (answer) => answered(replyOf(answer)));
+    this.#within<ReadIndexReply>(deadlineMs, late('no'), done, (onReply) => {
+      this.#channel.call(readIndex, { kind }, (response) => onReply(replyOf(response)));
     });
   };
 
@@ -178,8 +178,8 @@ export class ApiServerBackend implements Backend {
       this.#indexWaiters.delete(waiter);
       done(applied);
     };
-    this.#within<boolean>(deadlineMs, false, over, (answered) => {
-      waiter = { index, done: answered };
+    this.#within<boolean>(deadlineMs, false, over, (onReply) => {
+      waiter = { index, done: onReply };
       this.#indexWaiters.add(waiter);
     });
   };
@@ -228,11 +228,11 @@ export class ApiServerBackend implements Backend {
     }
     // Only the leader determines whether a `request` is read-only.
     const applied = request.kind === 'query' ? 'no' : 'unknown';
-    this.#within<ForwardedReply>(timeoutMs, late(applied), done, (answered) => {
-      this.#channel.call(forward, { deadlineMs: timeoutMs, request: encoded }, (answer) => {
-        const reply = replyOf(answer);
-        if (reply.kind === 'refused') answered(reply);
-        else answered(forwardedFrom(reply.bytes));
+    this.#within<ForwardedReply>(timeoutMs, late(applied), done, (onReply) => {
+      this.#channel.call(forward, { deadlineMs: timeoutMs, request: encoded }, (response) => {
+        const reply = replyOf(response);
+        if (reply.kind === 'refused') onReply(reply);
+        else onReply(forwardedFrom(reply.bytes));
       });
     });
   };
@@ -312,7 +312,7 @@ export class ApiServerBackend implements Backend {
   #whileNodeRuns<Reply>(
     otherwise: Reply,
     done: (reply: Reply) => void,
-    start: (answered: (reply: Reply) => void) => void,
+    start: (onReply: (reply: Reply) => void) => void,
   ): void {
     let open = true;
     const finish = (reply: Reply): void => {
@@ -335,7 +335,7 @@ export class ApiServerBackend implements Backend {
     ms: number,
     otherwise: Reply,
     done: (reply: Reply) => void,
-    start: (answered: (reply: Reply) => void) => void,
+    start: (onReply: (reply: Reply) => void) => void,
   ): void {
     let open = true;
     const deadline = this.#deadlines.after(ms, () => {
@@ -362,8 +362,8 @@ const forwardedFrom = (bytes: Buffer): ForwardedReply => {
   }
 };
 
-const replyOf = <Reply>(answer: Answer<Reply>): Reply | BackendRefusal =>
-  answer.kind === 'reply' ? answer.reply : gone;
+const replyOf = <Reply>(response: Answer<Reply>): Reply | BackendRefusal =>
+  response.kind === 'reply' ? response.reply : gone;
 
 const tooLarge = refused(
   'body_too_large',

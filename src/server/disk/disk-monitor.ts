@@ -15,7 +15,7 @@ import {
   DiskWatch,
   handOverEveryMs,
   levelOf,
-  lookEveryMs,
+  pollEveryMs,
   type Quota,
   ReserveFile,
   reserveBytesOf,
@@ -29,7 +29,7 @@ export interface DiskMonitorOptions {
   readonly log: Logger;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
-  readonly quota: Pick<Quota, 'look' | 'closed'>;
+  readonly quota: Pick<Quota, 'poll' | 'closed'>;
   /** The Raft log grows in steps of this size. */
   readonly segmentBytes: number;
   /** Size of the database's free pages. Undefined, or rejected, without a writer. */
@@ -42,7 +42,7 @@ export interface DiskMonitorOptions {
   readonly giveUpLeadership: () => void;
 }
 
-const words: Readonly<Record<DiskState['level'], string>> = {
+const levelMessages: Readonly<Record<DiskState['level'], string>> = {
   ample: 'the disk has free space again: writes are accepted',
   low: 'the disk is nearly full: new writes are refused, unless the free pages of the database make up for it',
   critical: 'the disk is full to a critical level: this node appends nothing and does not lead',
@@ -79,7 +79,7 @@ export class DiskMonitor {
   #timer: NodeJS.Timeout | undefined;
   #filler: NodeJS.Immediate | undefined;
   /** Polls since the last attempt to transfer leadership. */
-  #looksSinceHandOver = 0;
+  #pollsSinceHandOver = 0;
 
   /** Measures free space, but takes no action before `start`. */
   constructor(options: DiskMonitorOptions) {
@@ -122,7 +122,7 @@ export class DiskMonitor {
     const { level } = this.#watch.state;
     if (this.#isLogFull || level === 'critical') return refused('disk_full', tooLittle);
     if (this.#fullVoters !== '') return refused('disk_full', noQuorum(this.#fullVoters));
-    if (level === 'low' && !frees && !this.#hasRoomWithin()) {
+    if (level === 'low' && !frees && !this.#hasReusableSpace()) {
       return refused('disk_full', `${tooLittle}; DELETE and DROP are still accepted`);
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.closed;
@@ -132,7 +132,9 @@ export class DiskMonitor {
   /** The log ran out of space, or has space again. Reads continue meanwhile. */
   logIsFull(full: boolean): void {
     this.#isLogFull = full;
-    const what = full ? 'the disk is full: writes wait, new ones are refused' : 'the disk has free space';
+    const what = full
+      ? 'the disk is full: writes wait, new ones are refused'
+      : 'the disk has free space';
     this.#options.log.warn(what);
     if (full) this.#handOver();
   }
@@ -146,21 +148,20 @@ export class DiskMonitor {
 
   start(): void {
     this.#act();
-    void this.#options.quota.look();
-    this.#timer = setInterval(() => this.look(), lookEveryMs);
+    void this.#options.quota.poll();
+    this.#timer = setInterval(() => this.poll(), pollEveryMs);
   }
 
-  look(): void {
-    void this.#options.quota.look();
-    if (this.#tried(() => this.#watch.look(), 'free disk space cannot be determined'))
-      this.#act();
+  poll(): void {
+    void this.#options.quota.poll();
+    if (this.#tried(() => this.#watch.poll(), 'free disk space cannot be determined')) this.#act();
     void this.#countReusable();
     const isCritical = this.#watch.state.level === 'critical';
     if (isCritical) this.#releaseWhenNothingIsLeft();
-    this.#lookAtLog(isCritical);
+    this.#checkLog(isCritical);
     if (!isCritical && !this.holdsUp) return;
-    this.#looksSinceHandOver += 1;
-    if (this.#looksSinceHandOver * lookEveryMs >= handOverEveryMs) this.#handOver();
+    this.#pollsSinceHandOver += 1;
+    if (this.#pollsSinceHandOver * pollEveryMs >= handOverEveryMs) this.#handOver();
   }
 
   stop(): void {
@@ -174,8 +175,8 @@ export class DiskMonitor {
     const { level, freeBytes, totalBytes } = this.#watch.state;
     const { log, raftLog } = this.#options;
     if (level === 'ample') {
-      if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, words.ample);
-    } else log.error({ freeBytes, totalBytes, space: level }, words[level]);
+      if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, levelMessages.ample);
+    } else log.error({ freeBytes, totalBytes, space: level }, levelMessages[level]);
     this.#alarm();
     raftLog.hold(level === 'critical');
     if (level === 'critical') this.#handOver();
@@ -189,7 +190,7 @@ export class DiskMonitor {
       alarms.clear('disk_full');
       return;
     }
-    const what = level === 'ample' ? noQuorum(this.#fullVoters) : words[level];
+    const what = level === 'ample' ? noQuorum(this.#fullVoters) : levelMessages[level];
     alarms.raise('disk_full', `${what}; see "A disk is full" in docs/DISASTERS.md`);
   }
 
@@ -197,10 +198,10 @@ export class DiskMonitor {
    * Deleting rows does not shrink the file, so free pages count as space. The logs cannot use them,
    * however, and at the critical level all nodes would stop together, permanently.
    */
-  #hasRoomWithin(): boolean {
+  #hasReusableSpace(): boolean {
     const { freeBytes, totalBytes } = this.#watch.state;
-    const behindLogs = freeBytes - segmentsAhead * this.#options.segmentBytes;
-    if (levelOf({ freeBytes: behindLogs, totalBytes }, 'critical') === 'critical') return false;
+    const afterLogs = freeBytes - segmentsAhead * this.#options.segmentBytes;
+    if (levelOf({ freeBytes: afterLogs, totalBytes }, 'critical') === 'critical') return false;
     return levelOf({ freeBytes: freeBytes + this.#reusableBytes, totalBytes }, 'low') === 'ample';
   }
 
@@ -213,11 +214,11 @@ export class DiskMonitor {
     }
   }
 
-  #lookAtLog(held: boolean): void {
+  #checkLog(held: boolean): void {
     const { alarms } = this.#options;
     const before = this.isStalled;
-    this.#stall.look(held);
-    this.#frozen.look(false);
+    this.#stall.poll(held);
+    this.#frozen.poll(false);
     this.#probe();
     if (!this.isStalled) {
       alarms.clear('log_stalled');
@@ -236,7 +237,7 @@ export class DiskMonitor {
   }
 
   #handOver(): void {
-    this.#looksSinceHandOver = 0;
+    this.#pollsSinceHandOver = 0;
     this.#options.giveUpLeadership();
   }
 
@@ -288,7 +289,6 @@ export const freeReserveForStart = (files: FileSystem, directory: string): boole
   return new ReserveFile(files, directory).release();
 };
 
-
 /**
  * Detects an append that stays pending for seconds, because the disk hangs or a quota is exhausted.
  * Nothing fails in that case and heartbeats need no disk, so a leader would otherwise keep leading
@@ -298,7 +298,7 @@ export class LogStall {
   readonly #waitsFor: () => number | undefined;
   #oldest: number | undefined;
   /** Consecutive polls that saw the same append. Unlike elapsed time, a pause counts only once. */
-  #looks = 0;
+  #polls = 0;
 
   /** `waitsFor`: the number of the oldest append that is not durable, undefined when all are. */
   constructor(waitsFor: () => number | undefined) {
@@ -306,28 +306,27 @@ export class LogStall {
   }
 
   get isStalled(): boolean {
-    return this.#looks > stalledChecks;
+    return this.#polls > stalledChecks;
   }
 
   /** @param held the log is suspended on purpose, which is not a stall */
-  look(held: boolean): void {
+  poll(held: boolean): void {
     const oldest = held ? undefined : this.#waitsFor();
-    this.#looks = oldest === undefined ? 0 : oldest === this.#oldest ? this.#looks + 1 : 1;
+    this.#polls = oldest === undefined ? 0 : oldest === this.#oldest ? this.#polls + 1 : 1;
     this.#oldest = oldest;
   }
 }
-
 
 /** Total size of the files directly in a directory. */
 const bytesIn = (directory: string, files: FileSystem): number =>
   files.list(directory).reduce((sum, name) => sum + fileBytes(join(directory, name), files), 0);
 
 /** Returns no values if the files cannot be read, as during snapshot installation. */
-export const looked = (
-  look: () => Readonly<Record<string, number>>,
+export const tryMeasure = (
+  poll: () => Readonly<Record<string, number>>,
 ): Readonly<Record<string, number>> => {
   try {
-    return look();
+    return poll();
   } catch {
     return {};
   }
@@ -339,14 +338,14 @@ export const diskSamples = (
   { freeBytes, totalBytes }: FileSystemSpace,
   files: FileSystem,
 ): readonly Sample[] => {
-  const numbers = {
+  const values = {
     stockade_disk_free_bytes: freeBytes,
     stockade_disk_total_bytes: totalBytes,
-    ...looked(() => ({ stockade_log_bytes: bytesIn(join(dataDirectory, 'raft'), files) })),
-    ...looked(() => {
+    ...tryMeasure(() => ({ stockade_log_bytes: bytesIn(join(dataDirectory, 'raft'), files) })),
+    ...tryMeasure(() => {
       const { databaseBytes, logBytes } = databaseSizes(dataDirectory, files);
       return { stockade_database_bytes: databaseBytes, stockade_wal_bytes: logBytes };
     }),
   };
-  return Object.entries(numbers).map(([name, value]) => ({ name, labels: {}, value }));
+  return Object.entries(values).map(([name, value]) => ({ name, labels: {}, value }));
 };

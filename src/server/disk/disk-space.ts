@@ -25,7 +25,7 @@ export const segmentsAhead = 4;
 export const hysteresisShare = 0.05;
 
 /** A node writes far less in this interval than the distance between two levels. */
-export const lookEveryMs = 1000;
+export const pollEveryMs = 1000;
 
 /** An append that is still pending after this many further polls raises an alarm. */
 export const stalledChecks = 5;
@@ -39,7 +39,6 @@ export const reserveShare = 0.01;
 
 /** Small enough not to block the event loop. */
 export const reserveChunkBytes = 1 * mib;
-
 
 /**
  * `ample`: all is well. `low`: no new writes. `critical`: nothing is appended, no leadership.
@@ -82,14 +81,13 @@ export class DiskWatch {
   }
 
   /** Measures again. Returns whether the level changed. */
-  look(): boolean {
+  poll(): boolean {
     const before = this.#state.level;
     const space = this.#files.space(this.#directory);
     this.#state = { ...space, level: levelOf(space, before) };
     return this.#state.level !== before;
   }
 }
-
 
 export const reserveFileName = 'reserve';
 
@@ -164,7 +162,6 @@ export class ReserveFile {
   }
 }
 
-
 export interface QuotaOptions {
   /** 0 disables the quota. */
   readonly bytesMax: number;
@@ -187,7 +184,7 @@ export class Quota {
   }
 
   /** Requests the size from the writer, unless a request is pending. Called once a second. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     const { bytesMax, usedBytes, log } = this.#options;
     if (bytesMax === 0 || this.#isAsking) return;
     this.#isAsking = true;

@@ -34,26 +34,26 @@ export interface NeutralizePlan {
   readonly isMajority: boolean;
 }
 
-const guard = (what: string, hint: string): CodedError =>
+const recoveryRefused = (what: string, hint: string): CodedError =>
   new CodedError('recovery_refused', what, { hint });
 
 const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
   const { directory, writer, stopped } = node;
   const [entry] = await stopped.log.read(logIndex(index), 1);
   if (entry?.index !== index) {
-    throw guard(
+    throw recoveryRefused(
       `entry ${index} is not in the log of ${directory}`,
       'Leave this directory out: the node gets what it lacks from the others.',
     );
   }
   if (entry.kind !== 'command') {
-    throw guard(
+    throw recoveryRefused(
       `entry ${index} is no write: it is a ${entry.kind}, which every writer finishes`,
       'The alarm of the node (stockade status, or its log) names the entry.',
     );
   }
   if (writer.state.appliedIndex >= index) {
-    throw guard(
+    throw recoveryRefused(
       `the database of ${directory} holds entry ${index} already`,
       'Leave this directory out: what was applied cannot be taken back here.',
     );
@@ -73,12 +73,13 @@ export const planNeutralize = async (
 ): Promise<NeutralizePlan> => {
   const found = await Promise.all(nodes.map((node) => find(node, index)));
   const [first] = found;
-  if (first === undefined) throw guard('no data directory was named', 'Name at least one.');
+  if (first === undefined)
+    throw recoveryRefused('no data directory was named', 'Name at least one.');
   const open = found.filter((one) => !one.isNeutral);
   const digests = new Set(open.map(({ digest }) => digest));
   const terms = new Set(found.map(({ entry }) => entry.term));
   if (digests.size > 1 || terms.size > 1) {
-    throw guard(
+    throw recoveryRefused(
       `entry ${index} is not the same in ${found.map(({ node }) => node.directory).join(' and ')}`,
       'It is committed on one of them at most: start the nodes, let them agree, stop them again.',
     );
@@ -108,13 +109,15 @@ export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promi
   }
 };
 
-
 const nothing = recordedError('an operator neutralized this entry: nothing of it was applied');
 
 const onlyAnError = (of: Pick<Command, 'schemaIndex' | 'user' | 'requestId'>): Buffer =>
   encodeCommand({
-    ...{ schemaIndex: of.schemaIndex, user: of.user, requestId: of.requestId },
-    ...{ transaction: false, changesSchema: false },
+    schemaIndex: of.schemaIndex,
+    user: of.user,
+    requestId: of.requestId,
+    transaction: false,
+    changesSchema: false,
     texts: [nothing],
     statements: [{ text: 0, positional: [], named: [] }],
   });

@@ -35,7 +35,7 @@ export interface EpochPlan {
   readonly isDone: boolean;
 }
 
-const guard = (what: string, hint: string): CodedError =>
+const recoveryRefused = (what: string, hint: string): CodedError =>
   new CodedError('recovery_refused', what, { hint });
 
 /** The cluster record without the lost members, whose stores and keys can never return. */
@@ -75,17 +75,18 @@ export const planEpoch = (
 ): EpochPlan => {
   const { record, lastIndex, lastTerm } = node;
   const known = record.members.map(({ name }) => name);
-  const strangers = survivors.filter(({ name }) => !known.includes(name));
-  if (strangers.length > 0) {
-    throw guard(
-      `${strangers.map(({ name }) => name).join(' and ')} is no member of this cluster`,
+  const nonMembers = survivors.filter(({ name }) => !known.includes(name));
+  if (nonMembers.length > 0) {
+    throw recoveryRefused(
+      `${nonMembers.map(({ name }) => name).join(' and ')} is no member of this cluster`,
       `The members are ${known.join(', ')}. A new machine joins when the cluster is back.`,
     );
   }
   const voters = survivors.filter(({ voter }) => voter).map(({ name }) => name);
-  if (voters.length === 0) throw guard('there is no voter', 'Name those that are to vote.');
+  if (voters.length === 0)
+    throw recoveryRefused('there is no voter', 'Name those that are to vote.');
   if (!survivors.some(({ name }) => name === self)) {
-    throw guard(
+    throw recoveryRefused(
       `${self}, whose directory this is, is not among those who are left`,
       'Run this on the survivors only; the others join again with an empty directory.',
     );
@@ -103,7 +104,7 @@ export const planEpoch = (
   const isDone = same && epochOf(lastTerm) > 0 && context.equals(encodeClusterRecord(record));
   const itsTerm = isDone ? lastTerm : recoveryTermAfter(lastTerm);
   if (itsTerm === undefined) {
-    throw guard(
+    throw recoveryRefused(
       'the log ends with a recovery after which no leader was elected',
       'Start the survivors of that one first.',
     );

@@ -39,7 +39,8 @@ export const survivorsFrom = (path: string, text: string): readonly Survivor[] =
   } catch {
     throw invalid(path, 'it is not JSON');
   }
-  if (!Array.isArray(value) || value.length === 0) throw invalid(path, 'it must be a non-empty list of nodes');
+  if (!Array.isArray(value) || value.length === 0)
+    throw invalid(path, 'it must be a non-empty list of nodes');
   const survivors = value.map((item: unknown) => survivorFrom(path, item));
   if (new Set(survivors.map(({ name }) => name)).size < survivors.length) {
     throw invalid(path, 'it names a node twice');

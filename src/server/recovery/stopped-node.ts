@@ -37,7 +37,7 @@ export interface StoppedLog {
   close(): Promise<void>;
 }
 
-const noRoom = (directory: string): CodedError =>
+const noSpace = (directory: string): CodedError =>
   new CodedError('disk_full', `the disk has no space for writing to ${directory}`, {
     hint: 'Free some space, then run the same command again. Its partial work is discarded.',
   });
@@ -57,7 +57,7 @@ export const openStoppedLog = async (directory: string): Promise<StoppedLog> => 
     {
       onDurable: () => settle?.resolve(),
       onDiskFull: (full) => {
-        if (full) fail(noRoom(directory));
+        if (full) fail(noSpace(directory));
       },
       onFailed: fail,
     },
@@ -155,7 +155,11 @@ const openLocked = async (
     }
     const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
     return {
-      ...{ directory, identity, writer, stopped, lastTerm },
+      directory,
+      identity,
+      writer,
+      stopped,
+      lastTerm,
       ...newestConfiguration(writer.state, recovered.configurationEntries),
       lastIndex: recovered.lastIndex,
       close: async () => {

@@ -5,7 +5,7 @@ import type { BackendRefusal } from '#protocol/backend.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
 /** The user and request that a job belongs to. */
-export interface Asker {
+export interface Requester {
   readonly user: string;
   readonly requestId: string;
   /** The SQL texts, if the job is a read. */
@@ -27,7 +27,7 @@ export interface ReaderCall<Request, Reply> {
   readonly reportOf?: (reply: Reply) => Report;
 }
 
-export interface Job extends Asker {
+export interface Job extends Requester {
   /** Empty unless the job is a read. */
   readonly texts: readonly string[];
   readonly deadlineMs: number;
@@ -37,7 +37,7 @@ export interface Job extends Asker {
   since: number;
   /** Time spent waiting for a WAL reset. */
   heldMs: number;
-  readonly send: (channel: Channel, answered: (report: Report) => void) => void;
+  readonly send: (channel: Channel, onReply: (report: Report) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set on completion or refusal. Later replies are dropped. */
   over: boolean;
@@ -45,7 +45,7 @@ export interface Job extends Asker {
 
 /** A job whose deadline counts from `since`; `done` is called once, however often it is sent. */
 export const jobOf = <Request, Reply>(
-  { user, requestId, texts = [] }: Asker,
+  { user, requestId, texts = [] }: Requester,
   { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
   since: number,
   { method, request, reportOf }: ReaderCall<Request, Reply>,
@@ -66,11 +66,11 @@ export const jobOf = <Request, Reply>(
     heldMs: 0,
     over: false,
     fail: finish,
-    send: (channel, answered) => {
-      channel.call(method, request, (answer) => {
-        if (answer.kind === 'gone') return;
-        answered(reportOf?.(answer.reply) ?? { intact: true });
-        finish(answer.reply);
+    send: (channel, onReply) => {
+      channel.call(method, request, (response) => {
+        if (response.kind === 'gone') return;
+        onReply(reportOf?.(response.reply) ?? { intact: true });
+        finish(response.reply);
       });
     },
   };
@@ -144,7 +144,10 @@ export const tooManyWait = refusal('queue_full', 'too many reads wait for a read
  * Rejects the newest job of the longest queue in favour of `user`. Returns false if no queue is
  * longer than this user's would be.
  */
-export const makeRoom = (queues: ReadonlyMap<string, Job[]>, user: string): boolean => {
+export const evictFromLongestQueue = (
+  queues: ReadonlyMap<string, Job[]>,
+  user: string,
+): boolean => {
   let most: Job[] = [];
   for (const queue of queues.values()) if (queue.length > most.length) most = queue;
   if (most.length <= (queues.get(user)?.length ?? 0) + 1) return false;

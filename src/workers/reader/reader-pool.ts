@@ -14,15 +14,15 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { Holding } from '#workers/writer/wal-watch.ts';
 import { HeldReads } from './held-reads.ts';
 import {
-  type Asker,
   authorizeRunMsFor,
+  evictFromLongestQueue,
   failOverdue,
   type Job,
   jobOf,
-  makeRoom,
   type PooledReader,
   pooled,
   type ReaderCall,
+  type Requester,
   refusal,
   tooManyWait,
   waitingMax,
@@ -81,7 +81,7 @@ export class ReaderPool {
 
   /** Authorizes SQL texts; `done` is called once. */
   authorize(
-    asker: Asker,
+    requester: Requester,
     request: AuthorizeRequest,
     deadlineMs: number,
     done: (reply: AuthorizeReply | BackendRefusal) => void,
@@ -90,12 +90,12 @@ export class ReaderPool {
       deadlineMs,
       runMs: authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]),
     };
-    this.#submit(asker, bounds, { method: authorizeTexts, request }, done);
+    this.#submit(requester, bounds, { method: authorizeTexts, request }, done);
   }
 
   /** Reads captured changes, null when there are none; `done` is called once. */
   changes(
-    asker: Asker,
+    requester: Requester,
     wanted: ChangesWanted,
     deadlineMs: number,
     done: (reply: { readonly found: ChangesFound | null } | BackendRefusal) => void,
@@ -103,18 +103,18 @@ export class ReaderPool {
     const bounds = { deadlineMs, runMs: deadlineMs };
     const found = (reply: ChangesFound | null | BackendRefusal): void =>
       done(reply !== null && 'kind' in reply ? reply : { found: reply });
-    this.#submit(asker, bounds, { method: readChanges, request: wanted }, found);
+    this.#submit(requester, bounds, { method: readChanges, request: wanted }, found);
   }
 
   /** Runs a read; `done` is called once. */
   read(
-    asker: Asker,
+    requester: Requester,
     request: ReaderRead,
     deadlineMs: number,
     done: (reply: ReaderRows | BackendRefusal) => void,
   ): void {
     const bounds = { deadlineMs, runMs: deadlineMs };
-    this.#submit(asker, bounds, { method: runRead, request, reportOf: (rows) => rows }, done);
+    this.#submit(requester, bounds, { method: runRead, request, reportOf: (rows) => rows }, done);
   }
 
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
@@ -191,19 +191,19 @@ export class ReaderPool {
   }
 
   #submit<Request, Reply>(
-    asker: Asker,
+    requester: Requester,
     bounds: Pick<Job, 'deadlineMs' | 'runMs'>,
     call: ReaderCall<Request, Reply>,
     done: (reply: Reply | BackendRefusal) => void,
   ): void {
-    const { user } = asker;
+    const { user } = requester;
     const isFull = this.#waiting >= waitingMax;
-    if (this.#closed || (isFull && !makeRoom(this.#queues, user))) {
+    if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user))) {
       done(tooManyWait);
       return;
     }
     if (isFull) this.#waiting -= 1;
-    const job = jobOf(asker, bounds, this.#options.now(), call, done);
+    const job = jobOf(requester, bounds, this.#options.now(), call, done);
     const reader = this.#waiting === 0 ? this.#scheduler.readerFor(user, job.since) : undefined;
     if (reader !== undefined) {
       this.#send(reader, job, job.since);

@@ -75,10 +75,10 @@ export const startReaderProcess = (
   channel.hear(readerFailed, (said) => {
     reason = said;
   });
-  channel.call(startReader, start, (answer) => {
-    if (answer.kind === 'gone') return;
+  channel.call(startReader, start, (response) => {
+    if (response.kind === 'gone') return;
     clearTimeout(timer);
-    if (answer.reply.error !== '') end(() => events.onFailed(answer.reply.error));
+    if (response.reply.error !== '') end(() => events.onFailed(response.reply.error));
     else events.onReady();
   });
   return { pid: child.pid, channel, kill: () => end(() => undefined) };

@@ -14,7 +14,7 @@ import { startThread } from '#io/start-thread.ts';
 export interface CheckpointThreadStart {
   readonly paths: DatabasePaths;
   /** Receives the error of each failed round. */
-  readonly answers: MessagePort;
+  readonly failurePort: MessagePort;
   /** A counter in shared memory. */
   readonly roundsDone: Int32Array;
 }
@@ -25,17 +25,17 @@ const settleMsMax = 60_000;
 /** For one generation of the database. */
 export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpointer => {
   const roundsDone = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  const { port1: failures, port2: answers } = new MessageChannel();
+  const { port1: failures, port2: failurePort } = new MessageChannel();
   let thread: Worker | undefined;
   let begun = 0;
   const isRunning = (): boolean => Atomics.load(roundsDone, 0) !== begun;
   const start = (): Worker => {
-    const workerData: CheckpointThreadStart = { paths, answers, roundsDone };
+    const workerData: CheckpointThreadStart = { paths, failurePort, roundsDone };
     const program = new URL('./checkpoint-thread.ts', import.meta.url);
     const started = startThread(program, {
-      name: 'write-back',
+      name: 'checkpoint',
       workerData,
-      transferList: [answers],
+      transferList: [failurePort],
     });
     // No error handler, on purpose: the writer must exit, as closing the thread's file drops its
     // locks.

@@ -7,7 +7,7 @@ import { checkpointRound } from '#db/storage/checkpoint.ts';
 import { isDiskFull, type OpenFile, systemErrorText, systemFiles } from '#io/file-system.ts';
 import type { CheckpointThreadStart } from './background-checkpoint.ts';
 
-const { paths, answers, roundsDone } = workerData as CheckpointThreadStart;
+const { paths, failurePort, roundsDone } = workerData as CheckpointThreadStart;
 
 /** Stays open: closing any descriptor of the database drops SQLite's POSIX locks on it. */
 let database: OpenFile | undefined;
@@ -26,7 +26,8 @@ const round = (): SqlError | undefined => {
 
 parentPort?.on('message', () => {
   const failure = round();
-  if (failure !== undefined) answers.postMessage({ code: failure.code, message: failure.message });
+  if (failure !== undefined)
+    failurePort.postMessage({ code: failure.code, message: failure.message });
   Atomics.add(roundsDone, 0, 1);
   Atomics.notify(roundsDone, 0);
 });

@@ -38,7 +38,7 @@ export const longReadMs = gapMsMax;
 const endEveryMs = 500;
 
 /** At full speed the WAL grows by a few MiB between polls. */
-const lookEveryMs = 50;
+const pollEveryMs = 50;
 
 /** Size of the current WAL. Throws file system errors. */
 export const walBytesIn = (dataDirectory: string, files: FileSystem): number =>
@@ -79,11 +79,11 @@ export class WalWatch {
 
   /** Polls until the process exits. */
   start(): void {
-    setInterval(() => this.look(), lookEveryMs).unref();
+    setInterval(() => this.poll(), pollEveryMs).unref();
   }
 
   /** Reads the file size only while slow reads are running or waiting. */
-  look(): void {
+  poll(): void {
     const hasSlow = this.#readers.hasSlow();
     if (!hasSlow && this.#gap === undefined && !this.#isPinned) return;
     const [bytes, now] = [this.#size(), this.#nowMs()];

@@ -50,14 +50,14 @@ let writer: Writer | undefined;
 let appliedIndex = 0;
 
 const nowMs = (): number => systemEffects.clock.monotonicMs();
-const numbers = new WriterMetrics(nowMs);
-const processNumbers = new ProcessMetrics('writer', systemEffects.files, nowMs);
+const metrics = new WriterMetrics(nowMs);
+const processMetrics = new ProcessMetrics('writer', systemEffects.files, nowMs);
 
 const maintain = (): void => {
   // Send replies first, so that no client waits for the checkpoint.
   channel.flush();
   guarded(() => {
-    if (writer !== undefined) numbers.maintain(writer);
+    if (writer !== undefined) metrics.maintain(writer);
   });
 };
 // Reads that blocked a checkpoint may finish while no writes arrive.
@@ -181,7 +181,7 @@ const serve = <Request, Reply>(
 };
 
 const commit = (work: () => AppliedBatch): AppliedBatch => {
-  const batch = numbers.commit(appliedIndex, work);
+  const batch = metrics.commit(appliedIndex, work);
   appliedIndex = batch.appliedIndex;
   return batch;
 };
@@ -197,7 +197,7 @@ serve(
 
 serve(executeBatch, (open, batch) => {
   guardFromNowOn();
-  return numbers.execute(() => open.execute(batch));
+  return metrics.execute(() => open.execute(batch));
 });
 
 // On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
@@ -221,9 +221,9 @@ serve(reapDirectory, (open) => open.reap());
 channel.serve(writerSamples, (_request, reply) => {
   const maintained = writer === undefined ? [] : maintainedSamples(writer.maintained());
   reply([
-    ...numbers.samples(),
+    ...metrics.samples(),
     ...capturedSamples(writer?.captured),
-    ...processNumbers.samples(),
+    ...processMetrics.samples(),
     ...maintained,
   ]);
 });

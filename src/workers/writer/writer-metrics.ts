@@ -59,7 +59,6 @@ export class WriterMetrics {
   }
 }
 
-
 /** Unix time of the last run, by kind. The leader schedules maintenance from it. */
 export const maintainedMetric = 'stockade_maintenance_last_timestamp_seconds';
 

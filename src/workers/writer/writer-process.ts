@@ -1,12 +1,23 @@
 // The node's handle on one writer process. writer-supervisor.ts replaces it when it exits.
+
 import { fileURLToPath } from 'node:url';
-import type { Reaped } from '#db/writer/writer.ts';
+import type {
+  AppliedBatch,
+  CommittedEntry,
+  Executed,
+  HeldBegin,
+  HeldFinish,
+  HeldStep,
+  Reaped,
+  Refused,
+  RequestResult,
+  StepResult,
+  WriteBatch,
+} from '#db/writer/writer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import type { ApplyingWriter } from '#replication/apply-feed.ts';
-import type { ExecutingWriter } from '#replication/writer-client.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import {
@@ -35,6 +46,23 @@ import {
 
 /** The state of the database when the writer opened it. */
 export type OpenWriter = Extract<WriterStarted, { readonly kind: 'open' }>;
+
+/** The leader's calls of `Writer`, made asynchronous. `done` is not called if the process dies. */
+export interface ExecutingWriter {
+  execute(batch: WriteBatch, done: (results: readonly RequestResult[]) => void): void;
+  beginHeld(begin: HeldBegin): void;
+  stepHeld(step: HeldStep, done: (result: StepResult) => void): void;
+  finishHeld(finish: HeldFinish, done: (result: Executed | Refused) => void): void;
+  rollback(): void;
+  /** Kills the process; its supervisor replaces it at once. */
+  abandon(): void;
+}
+
+/** What the feed needs of a writer. `done` is not called if the process dies. */
+export interface ApplyingWriter {
+  apply(entries: readonly CommittedEntry[], done: (batch: AppliedBatch) => void): void;
+  commit(done: (batch: AppliedBatch) => void): void;
+}
 
 export interface WriterProcessEvents {
   /**
@@ -127,8 +155,8 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     request: Request,
     done: (reply: Reply) => void,
   ): void {
-    this.#channel.call(method, request, (answer) => {
-      if (answer.kind === 'reply') done(answer.reply);
+    this.#channel.call(method, request, (response) => {
+      if (response.kind === 'reply') done(response.reply);
     });
   }
 

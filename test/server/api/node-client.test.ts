@@ -75,9 +75,18 @@ test('a forwarded read whose time is over leaves no doubt of what was applied; a
   const alive = setInterval(() => undefined, 1000);
   context.after(() => clearInterval(alive));
   const request = {
-    ...{ user: 'admin', requestId: 'r', clientAddress: '127.0.0.1', render: 0 },
-    ...{ transaction: false, texts: [], statements: [], idempotencyKey: '', transactionId: '' },
-    ...{ timeoutMs: 1, linearizableTimeoutMs: 0, dbTimeoutMs: 0 },
+    user: 'admin',
+    requestId: 'r',
+    clientAddress: '127.0.0.1',
+    render: 0,
+    transaction: false,
+    texts: [],
+    statements: [],
+    idempotencyKey: '',
+    transactionId: '',
+    timeoutMs: 1,
+    linearizableTimeoutMs: 0,
+    dbTimeoutMs: 0,
   } as const;
   const forward = (kind: ForwardKind): Promise<ForwardedReply> =>
     new Promise((resolve) => backend.forward({ ...request, kind, level: 'weak' }, resolve));

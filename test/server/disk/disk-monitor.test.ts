@@ -45,7 +45,7 @@ test('a level begins at the smaller of a share and a number of bytes, and ends a
   assert.equal(at(2 * gib, 1000 * gib, 'critical'), 'ample');
 });
 
-/** Real files on a disk of 200 GiB with as much room as `space` says. */
+/** Real files on a disk of 200 GiB with as much space as `space` says. */
 const diskOf = (space: { freeBytes: number }): FileSystem => ({
   ...systemFiles,
   space: () => ({ ...space, totalBytes: 200 * gib }),
@@ -73,7 +73,7 @@ test('the reserve is made in chunks, resumed where it stopped, and given back on
     while (second.fillChunk(space)) chunks += 1;
     assert.equal(chunks, 63);
     assert.equal(second.bytes, 64 * mib);
-    // Zeros that take no room would be no reserve.
+    // Zeros that take no space would be no reserve.
     assert.ok(statSync(join(directory, reserveFileName)).blocks * 512 >= 64 * mib);
     assert.equal(second.fillChunk(space), false);
     assert.equal(second.release(), true);
@@ -81,7 +81,7 @@ test('the reserve is made in chunks, resumed where it stopped, and given back on
     assert.equal(second.bytes, 0);
   }));
 
-test('a start frees the reserve only when there is no room for one', () =>
+test('a start frees the reserve only when there is no space for one', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const files = diskOf(space);
@@ -95,7 +95,7 @@ test('a start frees the reserve only when there is no room for one', () =>
     assert.equal(freeReserveForStart(files, directory), false);
   }));
 
-/** A guard whose log is on the disk, unless the test says otherwise. */
+/** A monitor whose log is on the disk, unless the test says otherwise. */
 const guardOf = (
   options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
 ): DiskMonitor => {
@@ -114,12 +114,12 @@ const guardOf = (
   });
 };
 
-test('a guard holds the log and gives up leadership while critical, frees the reserve at the end, and takes all back', () =>
+test('a monitor holds the log and gives up leadership while critical, frees the reserve at the end, and takes all back', () =>
   inDirectory(async (directory) => {
     const space = { freeBytes: 100 * gib };
     const held: boolean[] = [];
     let handOvers = 0;
-    const guard = guardOf({
+    const monitor = guardOf({
       files: diskOf(space),
       directory,
       raftLog: { hold: (value) => held.push(value) },
@@ -127,36 +127,36 @@ test('a guard holds the log and gives up leadership while critical, frees the re
         handOvers += 1;
       },
     });
-    guard.start();
+    monitor.start();
     try {
       await eventually('the reserve is whole', () =>
-        Promise.resolve(guard.reserveBytes === 64 * mib),
+        Promise.resolve(monitor.reserveBytes === 64 * mib),
       );
       space.freeBytes = gib - 1;
-      guard.look();
-      assert.equal(guard.state.level, 'low');
+      monitor.poll();
+      assert.equal(monitor.state.level, 'low');
       assert.deepEqual(held, [false, false]);
       space.freeBytes = 200 * mib;
-      guard.look();
-      assert.equal(guard.state.level, 'critical');
+      monitor.poll();
+      assert.equal(monitor.state.level, 'critical');
       assert.equal(held.at(-1), true);
       assert.equal(handOvers, 1);
-      assert.equal(guard.reserveBytes, 64 * mib);
-      // Nobody took over: it is tried again, but not at every look.
-      for (let looks = 0; looks < 10; looks++) guard.look();
+      assert.equal(monitor.reserveBytes, 64 * mib);
+      // Nobody took over: it is tried again, but not at every poll.
+      for (let looks = 0; looks < 10; looks++) monitor.poll();
       assert.equal(handOvers, 3);
       space.freeBytes = 10 * mib;
-      guard.look();
-      assert.equal(guard.reserveBytes, 0);
+      monitor.poll();
+      assert.equal(monitor.reserveBytes, 0);
       space.freeBytes = 10 * gib;
-      guard.look();
-      assert.equal(guard.state.level, 'ample');
+      monitor.poll();
+      assert.equal(monitor.state.level, 'ample');
       assert.equal(held.at(-1), false);
       await eventually('the reserve is made again', () =>
-        Promise.resolve(guard.reserveBytes === 64 * mib),
+        Promise.resolve(monitor.reserveBytes === 64 * mib),
       );
     } finally {
-      guard.stop();
+      monitor.stop();
     }
   }));
 
@@ -166,7 +166,7 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
     const alarms = new Alarms(log, () => 0);
     let waitsFor: number | undefined = 1;
     let handOvers = 0;
-    const guard = guardOf({
+    const monitor = guardOf({
       files: diskOf({ freeBytes: 100 * gib }),
       directory,
       alarms,
@@ -175,51 +175,51 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
         handOvers += 1;
       },
     });
-    const look = (times: number): void => {
-      for (let looks = 0; looks < times; looks++) guard.look();
+    const poll = (times: number): void => {
+      for (let looks = 0; looks < times; looks++) monitor.poll();
     };
-    for (; waitsFor < 20; waitsFor++) guard.look();
-    assert.equal(guard.isStalled, false, 'a slow disk gets on');
-    look(5);
-    assert.equal(guard.isStalled, false);
-    assert.equal(guard.closed(false), undefined);
-    look(1);
-    assert.equal(guard.isStalled, true);
+    for (; waitsFor < 20; waitsFor++) monitor.poll();
+    assert.equal(monitor.isStalled, false, 'a slow disk gets on');
+    poll(5);
+    assert.equal(monitor.isStalled, false);
+    assert.equal(monitor.closed(false), undefined);
+    poll(1);
+    assert.equal(monitor.isStalled, true);
     assert.match(alarms.standing[0]?.message ?? '', /The disk does not respond/);
-    assert.equal(guard.closed(true)?.code, 'not_ready');
+    assert.equal(monitor.closed(true)?.code, 'not_ready');
     assert.equal(handOvers, 1);
-    look(10);
-    assert.equal(handOvers, 3, 'nobody took over: it is tried again, but not at every look');
+    poll(10);
+    assert.equal(handOvers, 3, 'nobody took over: it is tried again, but not at every poll');
     waitsFor = undefined;
-    look(1);
-    assert.equal(guard.isStalled, false);
+    poll(1);
+    assert.equal(monitor.isStalled, false);
     assert.deepEqual(alarms.standing, []);
-    assert.equal(guard.closed(false), undefined);
-    guard.stop();
+    assert.equal(monitor.closed(false), undefined);
+    monitor.stop();
   }));
 
-test('a log that is refused room on a disk with room (a quota) gives up leadership at once', () =>
+test('a log that is refused space on a disk with space (a quota) gives up leadership at once', () =>
   inDirectory((directory) => {
     let handOvers = 0;
-    const guard = guardOf({
+    const monitor = guardOf({
       files: diskOf({ freeBytes: 100 * gib }),
       directory,
       giveUpLeadership: () => {
         handOvers += 1;
       },
     });
-    guard.logIsFull(true);
+    monitor.logIsFull(true);
     assert.equal(handOvers, 1);
-    assert.equal(guard.holdsUp, true);
-    assert.equal(guard.closed(true)?.code, 'disk_full');
-    for (let looks = 0; looks < 5; looks++) guard.look();
+    assert.equal(monitor.holdsUp, true);
+    assert.equal(monitor.closed(true)?.code, 'disk_full');
+    for (let looks = 0; looks < 5; looks++) monitor.poll();
     assert.equal(handOvers, 2);
-    guard.logIsFull(false);
-    assert.equal(guard.closed(false), undefined);
-    guard.stop();
+    monitor.logIsFull(false);
+    assert.equal(monitor.closed(false), undefined);
+    monitor.stop();
   }));
 
-test('a disk that cannot be looked at leaves the last level standing', () =>
+test('a disk that cannot be inspected leaves the last level standing', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 500 * mib };
     const disk = diskOf(space);
@@ -231,68 +231,68 @@ test('a disk that cannot be looked at leaves the last level standing', () =>
         return disk.space(path);
       },
     };
-    const guard = guardOf({ files, directory });
+    const monitor = guardOf({ files, directory });
     fails = true;
-    guard.look();
-    assert.equal(guard.state.level, 'low');
-    guard.stop();
+    monitor.poll();
+    assert.equal(monitor.state.level, 'low');
+    monitor.stop();
   }));
 
-test('a frozen file system is an alarm and a hand-over, although no append waits', () =>
+test('a frozen file system is an alarm and a leadership transfer, although no append waits', () =>
   inDirectory((directory) => {
     const probes: (() => void)[] = [];
     const done: string[] = [];
-    const guard = guardOf({
+    const monitor = guardOf({
       files: diskOf({ freeBytes: 100 * gib }),
       directory,
       whenWritable: (thaw) => probes.push(thaw),
       alarms: { raise: (name) => done.push(name), clear: () => undefined },
       giveUpLeadership: () => done.push('hand over'),
     });
-    for (let looks = 0; looks < 7; looks++) guard.look();
-    assert.deepEqual([probes.length, guard.appends], [1, false]);
+    for (let looks = 0; looks < 7; looks++) monitor.poll();
+    assert.deepEqual([probes.length, monitor.appends], [1, false]);
     assert.deepEqual(done, ['log_stalled', 'hand over']);
     probes[0]?.();
-    guard.look();
-    assert.equal(guard.appends, true);
+    monitor.poll();
+    assert.equal(monitor.appends, true);
   }));
 
-test('a disk that is short of room is an alarm, and one that takes no appends makes not ready', () =>
+test('a disk that is short of space is an alarm, and one that takes no appends makes not ready', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const alarms = new Alarms(createLogger('silent', 'json', { node: 'n', part: 'node' }), () => 0);
-    const guard = guardOf({ files: diskOf(space), directory, alarms });
+    const monitor = guardOf({ files: diskOf(space), directory, alarms });
     const at = (freeBytes: number) => {
       space.freeBytes = freeBytes;
-      guard.look();
-      return `${alarms.standing.map(({ name }) => name).join()} ${guard.appends}`;
+      monitor.poll();
+      return `${alarms.standing.map(({ name }) => name).join()} ${monitor.appends}`;
     };
     const seen = [500 * mib, 100 * mib, 100 * gib].map(at);
-    guard.stop();
+    monitor.stop();
     assert.deepEqual(seen, ['disk_full true', 'disk_full false', ' true']);
   }));
 
-test('free pages count on a low disk only while the logs have real room above critical', () =>
+test('free pages count on a low disk only while the logs have real space above critical', () =>
   inDirectory(async (directory) => {
     const space = { freeBytes: gib - mib };
     let reusable = 0;
-    const guard = guardOf({
+    const monitor = guardOf({
       files: diskOf(space),
       directory,
       reusableBytes: () => Promise.resolve(reusable),
     });
     const takesWrites = async (): Promise<boolean> => {
-      guard.look();
+      monitor.poll();
       await new Promise((resolve) => setImmediate(resolve));
-      return guard.closed(false) === undefined;
+      return monitor.closed(false) === undefined;
     };
     assert.equal(await takesWrites(), false);
     reusable = 50 * gib;
     assert.equal(await takesWrites(), true);
     space.freeBytes = 300 * mib;
     assert.equal(await takesWrites(), false);
-    assert.equal(guard.closed(true), undefined);
-    guard.votersAreFull(['n2', 'n3']);
-    assert.match(guard.closed(true)?.message ?? '', /n2, n3 are full/);
-    guard.stop();
+    assert.equal(monitor.closed(true), undefined);
+    monitor.votersAreFull(['n2', 'n3']);
+    assert.match(monitor.closed(true)?.message ?? '', /n2, n3 are full/);
+    monitor.stop();
   }));

@@ -1,4 +1,4 @@
-// A client whose request an operator has neutralized heard no answer, and sends it again.
+// A client whose request an operator has neutralized heard no reply, and sends it again.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { logIndex, term } from '#raft/types.ts';

@@ -50,7 +50,10 @@ const first = entry(
   'configuration',
   configurationCodec.encode({
     membership: membershipFrom({
-      ...{ voters: [...names], votersOutgoing: [], learners: [], learnersNext: [] },
+      voters: [...names],
+      votersOutgoing: [],
+      learners: [],
+      learnersNext: [],
       autoLeave: false,
     }),
     context: encodeClusterRecord({ ...noClusterRecord, members: names.map(member) }),
@@ -59,8 +62,13 @@ const first = entry(
 
 const write = (index: number, text: string, itsTerm = 1): Entry => {
   const command = encodeCommand({
-    ...{ texts: [text], statements: [{ text: 0, positional: [], named: [] }] },
-    ...{ transaction: false, schemaIndex: 0, changesSchema: false, user: 'u', requestId: 'r' },
+    texts: [text],
+    statements: [{ text: 0, positional: [], named: [] }],
+    transaction: false,
+    schemaIndex: 0,
+    changesSchema: false,
+    user: 'u',
+    requestId: 'r',
   });
   const data = encodeProposal({ timeMs: 5000 + index, seed: Buffer.alloc(16, index), command });
   return entry(index, 'command', data, itsTerm);
@@ -198,7 +206,7 @@ test('a rewrite that was cut between its two renames is finished by the next run
   });
 });
 
-test('a new epoch ends each log with the same members, keeps the order of the logs, and buries the rest', async (t) => {
+test('a new epoch ends each log with the same members, keeps the order of the logs, and fences the rest', async (t) => {
   const short = await directoryOf(t, 'n1', [first, write(2, 'SELECT 1')]);
   const long = await directoryOf(t, 'n3', [first, write(2, 'SELECT 1'), write(3, 'SELECT 2')]);
   const survivors = [
@@ -278,7 +286,7 @@ test('a new epoch lifts what keeps its voters away: denials of their names and o
   });
 });
 
-test('a new epoch without voters, without this node or with a stranger is refused', async (t) => {
+test('a new epoch without voters, without this node or with a non-member is refused', async (t) => {
   const directory = await directoryOf(t, 'n1', [first]);
   await within([directory], ([node]) => {
     assert.ok(node !== undefined);

@@ -60,7 +60,9 @@ const ask = (
     });
     const render = renderBits.wanted | renderBits.rows;
     const request = {
-      ...{ render, rowsMax: 1000, bytesMax: 1_000_000 },
+      render,
+      rowsMax: 1000,
+      bytesMax: 1_000_000,
       get command() {
         sent += 1;
         return command;
@@ -167,14 +169,14 @@ test('what waits behind a slow read is answered by another reader before the slo
   assert.equal(rowsOf(await slow), 'killed');
 });
 
-test('the answer to a quick read does not wait for an endless one that came with it', async (t) => {
+test('the reply to a quick read does not wait for an endless one that came with it', async (t) => {
   const pool = openPool(t, 1);
   await ask(pool, 'ada', 'SELECT 1');
   const together = [ask(pool, 'ada', 'SELECT 1'), ask(pool, 'eve', endless, 4000)];
   assert.deepEqual((await Promise.all(together)).map(rowsOf), [one, 'timeout']);
 });
 
-test('a text that was quick and is endless now keeps back no answer of another user', async (t) => {
+test('a text that was quick and is endless now keeps back no reply of another user', async (t) => {
   const pool = openPool(t, 1);
   const counts =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
@@ -187,7 +189,7 @@ test('a text that was quick and is endless now keeps back no answer of another u
   assert.equal(rowsOf(await hostile), 'killed');
 });
 
-test('while slow reads are held, their user reads by key and has writes judged; held ones can be ended', async (t) => {
+test('while slow reads are held, their user reads by key and has writes authorized; held ones can be ended', async (t) => {
   const pool = openPool(t, 1);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';

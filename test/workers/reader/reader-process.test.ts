@@ -68,7 +68,7 @@ test('what a query cannot hold in memory goes into a directory of the server alo
       try {
         return [readlinkSync(join(descriptors, name))];
       } catch {
-        // Closed between the two looks.
+        // Closed between the two polls.
         return [];
       }
     });

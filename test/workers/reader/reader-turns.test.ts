@@ -13,7 +13,7 @@ const long: Method<undefined, undefined> = { kind: 3, request: emptyCodec, reply
 /** More than the kernel holds for a connection. */
 const largeBytes = 32 * 1024 * 1024;
 
-test('what may take long begins when a large answer before it has left, and nothing passes it', async (t) => {
+test('what may take long begins when a large reply before it has left, and nothing passes it', async (t) => {
   const server = createServer();
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');

@@ -1,4 +1,4 @@
-// Much of the write-ahead log is written back by a thread, while the writer goes on.
+// Much of the write-ahead log is checkpointed by a thread, while the writer goes on.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { renameSync, statSync } from 'node:fs';
@@ -51,7 +51,7 @@ const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
   };
 };
 
-test('a large WAL is written back beside writes, and the writer does what is left', (t) => {
+test('a large WAL is checkpointed beside writes, and the writer does what is left', (t) => {
   const { directory, paths, writer, maintain, seen } = opened(t);
   executed(writer, [large]);
   assert.equal(maintain(), false);
@@ -91,7 +91,7 @@ test('writes that are quicker than the thread wait behind its third round', (t) 
   assert.deepEqual(done, [false, false, false, true]);
 });
 
-test('what a reader has held up is not written back by the writer, however long that took', (t) => {
+test('what a reader has held up is not checkpointed by the writer, however long that took', (t) => {
   const { paths, writer, maintain, seen } = opened(t);
   const reader = new Database(paths.database, { readonly: true });
   t.after(() => reader.close());
@@ -136,7 +136,7 @@ test('rounds leave the writer its locks, and a writer that closes waits for one'
   assert.ok(statSync(paths.database).size > 16 * mib);
 });
 
-test('behind a round the writer waits for quick reads, as it does without one', (t) => {
+test('after a round the writer waits for quick reads, as it does without one', (t) => {
   const { paths, writer, maintain, seen } = opened(t);
   const reader = new Database(paths.database, { readonly: true });
   t.after(() => reader.close());

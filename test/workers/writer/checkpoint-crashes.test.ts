@@ -1,4 +1,4 @@
-// The writer is killed, and the power cut, while its thread writes back what a reader has held up.
+// The writer is killed, and the power cut, while its thread checkpoints what a reader has held up.
 // The next writer ends with the content of one that nobody disturbed.
 //
 //   STOCKADE_CHECKPOINT_CRASHES=200    how many of each (4)
@@ -17,7 +17,7 @@ import { WriterProcess } from '#workers/writer/writer-process.ts';
 
 const crashes = Number(process.env['STOCKADE_CHECKPOINT_CRASHES'] ?? 4);
 
-/** So many entries are more than the writer would write back by itself. */
+/** So many entries are more than the writer would checkpoint by itself. */
 const backlog = 40;
 
 /** Each writes 100 KB again, and counts how often that row was written. */
@@ -92,7 +92,7 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
   }
 });
 
-test('a cut of power in the middle of a round, or behind it, loses nothing that was durable', (t) => {
+test('a power failure in the middle of a round, or behind it, loses nothing that was durable', (t) => {
   const [directory, expected, draw] = [temporaryDirectory(t), undisturbed(t), drawer(5)];
   let settle = (): void => undefined;
   const checkpointer: WriterOptions['checkpointer'] = (paths) => {
@@ -127,7 +127,7 @@ test('a cut of power in the middle of a round, or behind it, loses nothing that 
     const written = filesOf(directory).database;
     assert.ok(!written.equals(before.database));
     assertStarts({ ...before, database: survivor(before.database, written, draw) }, durable);
-    // Behind a round that has reached its end this begins the log again, over what it had.
+    // After a round that has reached its end this begins the log again, over what it had.
     write(1 + draw(5));
     const writeAheadLog = survivor(before.writeAheadLog, filesOf(directory).writeAheadLog, draw);
     assertStarts({ database: written, writeAheadLog }, durable);

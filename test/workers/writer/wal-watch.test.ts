@@ -33,18 +33,18 @@ const watched = () => {
     },
   };
   const watch = new WalWatch(size, readers, () => nowMs);
-  /** Whether slow reads wait behind a look, so much later, at a log of this size. */
-  const look = (laterMs: number, seen: number | Error): boolean => {
+  /** Whether slow reads wait after a poll, so much later, at a log of this size. */
+  const poll = (laterMs: number, seen: number | Error): boolean => {
     nowMs += laterMs;
     bytes = seen;
-    watch.look();
+    watch.poll();
     return state.holding !== 'none';
   };
-  return { state, look };
+  return { state, poll };
 };
 
 test('a read is ended each half second in which there are more than 256 MiB, and in no other', () => {
-  const { state, look } = watched();
+  const { state, poll } = watched();
   for (const [seen, expected] of [
     [0, 0],
     [256 * mib, 0],
@@ -53,31 +53,31 @@ test('a read is ended each half second in which there are more than 256 MiB, and
     [new Error('the directory is being replaced'), 2],
     [32 * mib, 2],
   ] as const) {
-    look(450, seen);
-    look(50, seen);
+    poll(450, seen);
+    poll(50, seen);
     assert.equal(state.ended, expected);
   }
 });
 
 test('slow reads wait from 16 MiB on until the log has begun again, again and again', () => {
-  const { look } = watched();
+  const { poll } = watched();
   for (let round = 0; round < 3; round++) {
-    const held = [15, 16, 20, 4].map((size) => look(50, size * mib));
+    const held = [15, 16, 20, 4].map((size) => poll(50, size * mib));
     assert.deepEqual(held, [false, true, true, false]);
   }
 });
 
-test('behind a gap that does not help others wait a second, then not for four', () => {
-  const { look } = watched();
-  assert.equal(look(50, 16 * mib), true);
-  assert.equal(look(999, 20 * mib), true);
-  assert.equal(look(1, 20 * mib), false);
-  assert.equal(look(3999, 100 * mib), false);
-  assert.equal(look(1, 100 * mib), true);
+test('after a gap that does not help others wait a second, then not for four', () => {
+  const { poll } = watched();
+  assert.equal(poll(50, 16 * mib), true);
+  assert.equal(poll(999, 20 * mib), true);
+  assert.equal(poll(1, 20 * mib), false);
+  assert.equal(poll(3999, 100 * mib), false);
+  assert.equal(poll(1, 100 * mib), true);
 });
 
 test('while a long read holds the log only long ones wait, and a gap follows when it is over', () => {
-  const { state, look } = watched();
+  const { state, poll } = watched();
   const holdings = [
     [15, 5000],
     [16, 5000],
@@ -88,7 +88,7 @@ test('while a long read holds the log only long ones wait, and a gap follows whe
     [4, 1000],
   ].map(([size = 0, oldestMs = 0]) => {
     state.oldestMs = oldestMs;
-    look(50, size * mib);
+    poll(50, size * mib);
     return state.holding;
   });
   const waiting = ['long-texts', 'long-texts', 'slow-texts'];
@@ -120,21 +120,21 @@ test('a long read waits as long as it takes itself, ten seconds at most, and a s
 
 test('from 128 MiB on reads wait by their users, not only by their texts', () => {
   const holdings = [127, 128].map((size) => {
-    const { state, look } = watched();
-    look(50, size * mib);
+    const { state, poll } = watched();
+    poll(50, size * mib);
     return state.holding;
   });
   assert.deepEqual(holdings, ['slow-texts', 'slow-users']);
 });
 
 test('a large file to which nothing is written holds up reads once, and not for long', () => {
-  const { state, look } = watched();
-  assert.equal(look(50, 40 * mib), true);
+  const { state, poll } = watched();
+  assert.equal(poll(50, 40 * mib), true);
   state.slow = false;
-  assert.equal(look(250, 40 * mib), true);
-  assert.equal(look(50, 40 * mib), false);
+  assert.equal(poll(250, 40 * mib), true);
+  assert.equal(poll(50, 40 * mib), false);
   state.slow = true;
-  assert.equal(look(60_000, 40 * mib), false);
+  assert.equal(poll(60_000, 40 * mib), false);
 });
 
 test('the size is that of the current database, and 0 before there is a log', (t) => {

@@ -1,7 +1,7 @@
 # One node of a cluster. Copy to /etc/stockade/node.yaml, owner root, group stockade, mode 0640.
 # `stockade init` and `stockade join` write such a file; `stockade check --config FILE` reads it
 # without starting anything. Unknown keys are errors. Relative paths are relative to this file.
-# Lines that begin with "# " and a key show a default. All keys: docs/CONFIGURATION.md.
+# Lines that begin with "# " and a key show a default. All keys: docs/reference/configuration.md.
 
 node:
   # The name is permanent and must match the node's certificate.

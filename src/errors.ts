@@ -1,4 +1,4 @@
-// The catalogue of error codes, mirrored in docs/ERRORS.md. Codes are part of the API and are never
+// The catalogue of error codes, mirrored in docs/reference/errors.md. Codes are part of the API and are never
 // reused. HTTP statuses and exit codes are mapped elsewhere.
 
 /** Every error code and what it means. */

@@ -1,4 +1,4 @@
-// The authority directory (docs/formats/authority-folder.md) stores the certificate and key of each
+// The authority directory (docs/internals/formats/authority-directory.md) stores the certificate and key of each
 // CA generation, and records which generations issue and are trusted. It should be kept off the
 // servers.
 

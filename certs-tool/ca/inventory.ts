@@ -1,5 +1,5 @@
 // The inventory of issued and revoked certificates: two append-only JSON Lines files in the
-// authority directory (docs/formats/authority-folder.md).
+// authority directory (docs/internals/formats/authority-directory.md).
 
 import { join } from 'node:path';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';

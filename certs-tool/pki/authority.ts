@@ -56,7 +56,7 @@ export interface AuthorityRequest {
   /** Default 1825, at most 3650. */
   readonly validDays?: number;
   readonly now?: Date;
-  /** If set, the returned key is encrypted (docs/formats/sealed-key.md). */
+  /** If set, the returned key is encrypted (docs/internals/formats/sealed-key.md). */
   readonly passphrase?: string;
   readonly randomBytes?: RandomBytes;
 }

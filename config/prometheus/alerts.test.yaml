@@ -49,7 +49,7 @@ tests:
           - exp_labels: { severity: page }
             exp_annotations:
               summary: The cluster has no leader and cannot accept writes
-              action: "See `stockade nodes` on any node; docs/DISASTERS.md, when the quorum is lost."
+              action: "See `stockade nodes` on any node; docs/guides/recovery.md, when the quorum is lost."
       - eval_time: 5m
         alertname: StockadeNoLeader
         exp_alerts: []
@@ -76,7 +76,7 @@ tests:
           - exp_labels: { severity: page, instance: n2, alarm: differs }
             exp_annotations:
               summary: n2 raises an alarm
-              action: "`stockade status` names it, docs/DISASTERS.md what to do."
+              action: "`stockade status` names it, docs/guides/recovery.md what to do."
       - eval_time: 7m
         alertname: StockadeFollowerLags
         exp_alerts:
@@ -134,7 +134,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:
               summary: n1 leads, and the receiver of changes is over 10,000 entries behind
-              action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/CDC.md."
+              action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/guides/change-capture.md."
       - eval_time: 5m
         alertname: StockadeChangesNotCaptured
         exp_alerts: []
@@ -154,4 +154,4 @@ tests:
           - exp_labels: { severity: ticket, instance: n2 }
             exp_annotations:
               summary: The stream of changes of n2 has a gap
-              action: Consumers of this node receive a `GAP` and must read the tables again; docs/CDC.md has the reasons.
+              action: Consumers of this node receive a `GAP` and must read the tables again; docs/guides/change-capture.md has the reasons.

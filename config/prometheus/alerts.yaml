@@ -9,7 +9,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The cluster has no leader and cannot accept writes
-          action: "See `stockade nodes` on any node; docs/DISASTERS.md, when the quorum is lost."
+          action: "See `stockade nodes` on any node; docs/guides/recovery.md, when the quorum is lost."
       - alert: StockadeNodeDown
         expr: up{job="stockade"} == 0
         for: 1m
@@ -29,7 +29,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} raises an alarm"
-          action: "`stockade status` names it, docs/DISASTERS.md what to do."
+          action: "`stockade status` names it, docs/guides/recovery.md what to do."
       - alert: StockadeDiskLow
         expr: stockade_disk_free_bytes < 2 * 1024 * 1024 * 1024
         for: 5m
@@ -123,7 +123,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} leads, and the receiver of changes is over 10,000 entries behind"
-          action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/CDC.md."
+          action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/guides/change-capture.md."
       - alert: StockadeChangesNotCaptured
         expr: stockade_raft_applied_index - stockade_changes_stored_index > 1000
         for: 5m
@@ -136,4 +136,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The stream of changes of {{ $labels.instance }} has a gap
-          action: Consumers of this node receive a `GAP` and must read the tables again; docs/CDC.md has the reasons.
+          action: Consumers of this node receive a `GAP` and must read the tables again; docs/guides/change-capture.md has the reasons.

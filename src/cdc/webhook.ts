@@ -190,7 +190,10 @@ export class Webhook {
     this.#advanceMark(state.highWater);
     if (state.problem === '') alarms.clear('cdc_failed');
     else if (state.failuresInRow >= failuresBeforeAlarm) {
-      alarms.raise('cdc_failed', `changes cannot be posted: ${state.problem}; see docs/CDC.md`);
+      alarms.raise(
+        'cdc_failed',
+        `changes cannot be posted: ${state.problem}; see docs/guides/change-capture.md`,
+      );
     }
   }
 

@@ -51,7 +51,7 @@ const verify = async (input: CommandInput): Promise<number> => {
       'audit_damaged',
       `the node detected modified files: ${changed.join(', ')}`,
       {
-        hint: 'Their lines are no longer part of the chain; see docs/formats/audit-log.md.',
+        hint: 'Their lines are no longer part of the chain; see docs/internals/formats/audit-log.md.',
       },
     );
   }
@@ -62,7 +62,7 @@ const verify = async (input: CommandInput): Promise<number> => {
       'audit_damaged',
       `${missing} are missing, and were not removed by rotation`,
       {
-        hint: 'The remaining lines are intact; see docs/formats/audit-log.md.',
+        hint: 'The remaining lines are intact; see docs/internals/formats/audit-log.md.',
       },
     );
   }

@@ -17,7 +17,7 @@ export const cdcSettings: readonly Setting[] = [
     kind: 'flag',
     standard: 'false',
     meaning:
-      'Capture what writes change (docs/CDC.md): GET /db/changes. Each entry is then applied in a transaction of its own.',
+      'Capture what writes change (docs/guides/change-capture.md): GET /db/changes. Each entry is then applied in a transaction of its own.',
   },
   {
     key: 'cdc.retentionBytes',

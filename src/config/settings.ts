@@ -1,5 +1,5 @@
 // The table of settings. Configuration keys, flags, environment variables, the help text and
-// docs/CONFIGURATION.md are all derived from it.
+// docs/reference/configuration.md are all derived from it.
 import { queueStandard } from '#http/queue/write-queue.ts';
 import {
   resultBytesMax,
@@ -197,7 +197,7 @@ export const settings: readonly Setting[] = [
   ),
   path(
     'cluster.discovery.config',
-    'JSON file (mode 0600) with discovery options; see docs/FORMING.md.',
+    'JSON file (mode 0600) with discovery options; see docs/guides/discovery.md.',
     '',
   ),
   {
@@ -351,7 +351,7 @@ export const settings: readonly Setting[] = [
   ...cdcSettings,
   path(
     'backup.auto.store',
-    'JSON file (mode 0600) that describes the store for scheduled backups; see docs/BACKUPS.md.',
+    'JSON file (mode 0600) that describes the store for scheduled backups; see docs/guides/backups.md.',
     '',
   ),
   {

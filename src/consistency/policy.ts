@@ -97,7 +97,7 @@ export class Policy {
     } else {
       alarms.raise(
         alarmOf[what],
-        `${names} and ${self} differ up to entry ${index}, and there is no majority, so no node is quarantined; see "Replicas differ" in docs/DISASTERS.md`,
+        `${names} and ${self} differ up to entry ${index}, and there is no majority, so no node is quarantined; see "Replicas differ" in docs/guides/recovery.md`,
       );
     }
   }

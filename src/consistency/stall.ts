@@ -109,7 +109,7 @@ export class Stall {
       first === undefined || more.length > 0
         ? `one of the entries ${first ?? from} to ${more.at(-1) ?? through}`
         : `entry ${first}`;
-    return `${which} is committed and is not applied: this node votes and logs, but serves no requests until it is; if it never ends, see "An entry that never ends" in docs/DISASTERS.md`;
+    return `${which} is committed and is not applied: this node votes and logs, but serves no requests until it is; if it never ends, see "An entry that never ends" in docs/guides/recovery.md`;
   }
 
   async #compare(leader: string, from: number, through: number): Promise<void> {

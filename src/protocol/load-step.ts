@@ -1,4 +1,4 @@
-// The log entries that replicate a database file; see docs/formats/load.md.
+// The log entries that replicate a database file; see docs/internals/formats/load.md.
 import { LoadStepSchema } from './generated/load_pb.js';
 import { decodeProto, encodeProto } from './protobuf.ts';
 import { malformedMessage, tagOf, wireType } from './wire.ts';

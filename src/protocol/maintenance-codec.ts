@@ -1,5 +1,5 @@
 // Replicated maintenance commands. Their format number distinguishes them from commands (1) and
-// load steps (3) in the log. See docs/formats/command.md.
+// load steps (3) in the log. See docs/internals/formats/command.md.
 import { tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
 /** `vacuum` reclaims free pages. `optimize` updates the query planner's statistics. */

@@ -1,6 +1,6 @@
 // The sequencer decides what the writer does. On the leader a write is executed first, in an open
 // SQLite transaction, and proposed only when it has finished. COMMIT follows Raft's commit. A write
-// that never ends therefore never enters the log. See "A write" in docs/ARCHITECTURE.md.
+// that never ends therefore never enters the log. See "A write" in docs/internals/architecture.md.
 //
 //   following -> executing -> replicating -> following
 //       |            ^

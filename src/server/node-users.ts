@@ -1,4 +1,4 @@
-// Decides which users a node enforces, and passes them to its API servers (docs/USERS.md).
+// Decides which users a node enforces, and passes them to its API servers (docs/guides/users.md).
 //
 // A node follows its auth file until the cluster record holds users. From then on it follows the
 // committed record and keeps the file as a copy. The record is part of the log and of every

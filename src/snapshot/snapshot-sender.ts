@@ -169,7 +169,7 @@ export class SnapshotSender {
     }, pauseMs);
     this.#retries.set(to, { pauseMs, timer });
     if (pauseMs < alarmFromPauseMs) return;
-    const advice = 'see "A follower gets no snapshot" in docs/DISASTERS.md';
+    const advice = 'see "A follower gets no snapshot" in docs/guides/recovery.md';
     this.#options.alarms.raise('snapshot_failed', `${to} cannot catch up: ${reason}; ${advice}`);
     clearTimeout(this.#alarm?.timer);
     this.#alarm = { to, timer: setTimeout(() => this.#clearAlarm(), alarmLastsMs).unref() };

@@ -1,4 +1,4 @@
-// Every SQL function of SQLite, classified. The authorizer and docs/SQL-REFERENCE.md follow this
+// Every SQL function of SQLite, classified. The authorizer and docs/reference/sql.md follow this
 // table. A function that is not listed is refused, and a test fails if SQLite has one.
 import { lookupIn, type Rule } from './statement-rules.ts';
 

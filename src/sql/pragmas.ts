@@ -1,4 +1,4 @@
-// Every PRAGMA of SQLite, classified. The authorizer, the writer and docs/SQL-REFERENCE.md all
+// Every PRAGMA of SQLite, classified. The authorizer, the writer and docs/reference/sql.md all
 // follow this table. SQLite runs many pragmas while it prepares them, so a PRAGMA is classified by
 // its name before any connection sees it.
 

@@ -1,5 +1,5 @@
 // Every kind of statement and every virtual table module of SQLite, classified. The authorizer and
-// docs/SQL-REFERENCE.md follow these tables.
+// docs/reference/sql.md follow these tables.
 import type { Treatment } from './pragmas.ts';
 
 /**

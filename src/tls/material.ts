@@ -113,7 +113,7 @@ const requireDates = (certificate: X509Certificate, what: string, nowMs: number)
   if (nowMs > certificate.validToDate.getTime()) {
     throw invalid(
       `${what} expired on ${certificate.validTo}`,
-      'Renew it with `stockade-certs renew` on the machine with the CA keys ("Renewing" in docs/CERTIFICATES.md). Renewal does not affect data or membership.',
+      'Renew it with `stockade-certs renew` on the machine with the CA keys ("Renewing" in docs/guides/certificates.md). Renewal does not affect data or membership.',
     );
   }
   if (nowMs < certificate.validFromDate.getTime()) {

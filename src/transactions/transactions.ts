@@ -1,6 +1,6 @@
 // Interactive transactions on the leader. One is open at a time and holds the writer; the others
 // wait in the write queue. This module names them, binds them to their user and expires them.
-// See docs/TRANSACTIONS.md.
+// See docs/guides/transactions.md.
 
 import { createHash } from 'node:crypto';
 import { invariant, unreachable } from '#invariant.ts';

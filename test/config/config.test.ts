@@ -104,8 +104,11 @@ test('a file that is no YAML, has a key twice or a list is refused', () => {
   }
 });
 
-test('docs/CONFIGURATION.md lists every setting with its default', () => {
-  const page = readFileSync(new URL('../../docs/CONFIGURATION.md', import.meta.url), 'utf8');
+test('docs/reference/configuration.md lists every setting with its default', () => {
+  const page = readFileSync(
+    new URL('../../docs/reference/configuration.md', import.meta.url),
+    'utf8',
+  );
   for (const { key, standard } of settings) {
     const line = page.split('\n').find((row) => row.startsWith(`| \`${key}\` |`));
     assert.ok(line !== undefined, `${key} is not in the page`);

@@ -22,31 +22,31 @@ const rowsOf = (text: string): readonly (readonly string[])[] =>
     )
     .map(([name = '', ...cells]) => [name.replaceAll('`', ''), ...cells]);
 
-test('docs/ERRORS.md lists every code of src/errors.ts once, with its sentence', () => {
-  const rows = rowsOf(page('ERRORS.md'));
+test('docs/reference/errors.md lists every code of src/errors.ts once, with its sentence', () => {
+  const rows = rowsOf(page('reference/errors.md'));
   assert.deepEqual(
     rows.map(([code, , meaning]) => [code, meaning]),
     Object.entries(errorMeanings),
   );
 });
 
-test('docs/ERRORS.md gives every code a status and says what to do', () => {
-  for (const [code, status, , advice] of rowsOf(page('ERRORS.md'))) {
+test('docs/reference/errors.md gives every code a status and says what to do', () => {
+  for (const [code, status, , advice] of rowsOf(page('reference/errors.md'))) {
     assert.match(status ?? '', /^(?:[45]\d\d|none)$/, code);
     assert.match(advice ?? '', /^.{15,}\.$/, code);
   }
 });
 
-test('docs/LIMITS.md lists every constant of src/limits.ts once, with its value', () => {
-  const listed = rowsOf(page('LIMITS.md')).map(
+test('docs/reference/limits.md lists every constant of src/limits.ts once, with its value', () => {
+  const listed = rowsOf(page('reference/limits.md')).map(
     ([name, value]) => [name, Number(value?.replaceAll(',', ''))] as const,
   );
   assert.equal(new Set(listed.map(([name]) => name)).size, listed.length, 'a name twice');
   assert.deepEqual(Object.fromEntries(listed), { ...limits });
 });
 
-test('docs/LIMITS.md gives the unit that the name of the constant has', () => {
-  for (const [name = '', , unit = ''] of rowsOf(page('LIMITS.md'))) {
+test('docs/reference/limits.md gives the unit that the name of the constant has', () => {
+  for (const [name = '', , unit = ''] of rowsOf(page('reference/limits.md'))) {
     if (/BytesPerMs/.test(name)) assert.equal(unit, 'bytes per ms', name);
     else if (/Bytes/.test(name)) assert.equal(unit, 'bytes', name);
     if (/Ms$/.test(name)) assert.equal(unit, 'ms', name);

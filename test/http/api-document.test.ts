@@ -255,9 +255,9 @@ test('an unusual method is 405', async (context) => {
   assert.equal((await send('QUERY', '/nowhere', { user })).status, 404);
 });
 
-const page = readFileSync(new URL('../../docs/HTTP.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/reference/http.md', import.meta.url), 'utf8');
 
-test('docs/HTTP.md has every route with its methods and permissions', () => {
+test('docs/reference/http.md has every route with its methods and permissions', () => {
   const rows = [...page.matchAll(/^\| `(\/[^`]*)` \| ([A-Z, ]+) \| ([^|]+) \|/gm)];
   const written = rows.map(([, path, methods, permission]) => `${path} ${methods}: ${permission}`);
   const meant = routes.map(({ path, methods, permissions, anonymous }) => {
@@ -268,7 +268,7 @@ test('docs/HTTP.md has every route with its methods and permissions', () => {
   assert.deepEqual(written.sort(), meant.sort());
 });
 
-test('docs/HTTP.md has every parameter that a route knows', () => {
+test('docs/reference/http.md has every parameter that a route knows', () => {
   const section = page.slice(page.indexOf('### Parameters'), page.indexOf('### Levels'));
   const written = new Set(
     [...section.matchAll(/^\| (`[^|]+) \|/gm)].flatMap(([, names = '']) =>

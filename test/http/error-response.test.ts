@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
 import { codedBody, errorResponseFrom, statusOf } from '#http/error-response.ts';
 
-test('the statuses of docs/ERRORS.md are the ones that are sent', () => {
-  const page = readFileSync(new URL('../../docs/ERRORS.md', import.meta.url), 'utf8');
+test('the statuses of docs/reference/errors.md are the ones that are sent', () => {
+  const page = readFileSync(new URL('../../docs/reference/errors.md', import.meta.url), 'utf8');
   const rows = [...page.matchAll(/^\| `([a-z_]+)` \| (\d+|none) \|/gm)];
   assert.equal(rows.length, Object.keys(errorMeanings).length);
   for (const [, code, status] of rows) {

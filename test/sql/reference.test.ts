@@ -1,4 +1,4 @@
-// Generates docs/SQL-REFERENCE.md from the tables in src/sql. Run this file with STOCKADE_UPDATE=1
+// Generates docs/reference/sql.md from the tables in src/sql. Run this file with STOCKADE_UPDATE=1
 // after changing one.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -40,7 +40,7 @@ const pragmaTable = table(
 const page = `<!-- Generated from src/sql by test/sql/reference.test.ts. Do not edit. -->
 # SQL reference
 
-How Stockade treats each statement, pragma, function and virtual table of SQLite. [SQL.md](SQL.md) summarizes the differences.
+How Stockade treats each statement, pragma, function and virtual table of SQLite. See also the summary of [differences from SQLite](sqlite-differences.md).
 
 - **replicated**: can change the database, with the same result on every node.
 - **request-scoped**: applies until the request ends.
@@ -67,8 +67,8 @@ ${tableOf(functionRules)}
 ${tableOf(moduleRules)}
 `;
 
-test('docs/SQL-REFERENCE.md is up to date', () => {
-  const file = new URL('../../docs/SQL-REFERENCE.md', import.meta.url);
+test('docs/reference/sql.md is up to date', () => {
+  const file = new URL('../../docs/reference/sql.md', import.meta.url);
   if (process.env['STOCKADE_UPDATE'] === '1') writeFileSync(file, page);
   assert.equal(readFileSync(file, 'utf8'), page);
 });

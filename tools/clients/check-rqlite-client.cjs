@@ -1,5 +1,5 @@
 // Runs rqlite-client (npm) unmodified. The argument is a follower's URL with credentials. Also
-// checks the limitations listed in docs/RQLITE.md.
+// checks the limitations listed in docs/reference/rqlite.md.
 const assert = require('node:assert/strict');
 const { Client, QueryError } = require('rqlite-client');
 

@@ -1,4 +1,4 @@
-// The catalog of a backup store: object names, manifests and retention (docs/formats/backup.md).
+// The catalog of a backup store: object names, manifests and retention (docs/internals/formats/backup.md).
 // A backup consists of a database file and a manifest. The manifest is written last and deleted
 // first, so its presence marks a complete backup. Names include the cluster ID, which lets clusters
 // share a store.
@@ -56,7 +56,7 @@ export interface Manifest {
   readonly term: number;
   /** Milliseconds since the Unix epoch. */
   readonly takenMs: number;
-  /** Content hash of the database (docs/formats/database.md), in hexadecimal. */
+  /** Content hash of the database (docs/internals/formats/database.md), in hexadecimal. */
   readonly content: string;
   readonly rows: number;
   /** Size before compression. */

@@ -1,4 +1,4 @@
-// Reads a store file (docs/BACKUPS.md) and opens the store that it describes. The file must be
+// Reads a store file (docs/guides/backups.md) and opens the store that it describes. The file must be
 // private because it can contain credentials.
 import { dirname, resolve } from 'node:path';
 import { CodedError } from '#errors.ts';

@@ -17,7 +17,7 @@ export const storeOption: CommandOption = {
   kind: 'text',
   value: 'FILE',
   defaultValue: '',
-  description: 'configuration file of the backup store (docs/BACKUPS.md)',
+  description: 'configuration file of the backup store (docs/guides/backups.md)',
 };
 
 const heads = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;

@@ -60,7 +60,7 @@ export const openUserStore = async (input: CommandInput): Promise<UserStore> => 
   }
   if (!isReplicated) return fileStore(path);
   throw new CodedError('unreachable', 'the users are replicated, and this node is not running', {
-    hint: 'Start it, or run the command on another voter. Without a quorum, see "Regaining access" in docs/USERS.md.',
+    hint: 'Start it, or run the command on another voter. Without a quorum, see "Regaining access" in docs/guides/users.md.',
   });
 };
 

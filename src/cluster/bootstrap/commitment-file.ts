@@ -1,6 +1,6 @@
 // `<data>/bootstrap-commitment.json` binds this node to one initial configuration. It is synced
 // before the commitment is sent and removed once the cluster exists. Format:
-// docs/formats/bootstrap-commitment.md.
+// docs/internals/formats/bootstrap-commitment.md.
 import { join } from 'node:path';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';

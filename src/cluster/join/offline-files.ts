@@ -1,4 +1,4 @@
-// The request and response files of an offline join (docs/formats/offline-join.md). They may have
+// The request and response files of an offline join (docs/internals/formats/offline-join.md). They may have
 // been modified in transit. This module checks only their structure; callers verify the content.
 import { CodedError } from '#errors.ts';
 

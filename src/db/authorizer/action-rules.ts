@@ -139,7 +139,7 @@ export class Reach {
     if (this.#parsed.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
     const rule = functionRuleOf(name);
     if (rule === undefined || rule.treatment === 'refused') {
-      return refusal(`the function ${name}() is not available`, 'see docs/SQL-REFERENCE.md');
+      return refusal(`the function ${name}() is not available`, 'see docs/reference/sql.md');
     }
     if (rule.treatment !== 'read') return undefined;
     if (this.#parsed.access !== 'read') {

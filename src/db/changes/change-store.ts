@@ -1,5 +1,5 @@
 // Stores change events in a separate database of bounded size, dropping the oldest first. Only the
-// writer writes to it. See docs/formats/changes.md.
+// writer writes to it. See docs/internals/formats/changes.md.
 import { join } from 'node:path';
 import {
   type Engine,

@@ -25,7 +25,7 @@ export interface UploadOptions {
   readonly random: Random;
 }
 
-/** How the input is loaded; see docs/formats/load.md. */
+/** How the input is loaded; see docs/internals/formats/load.md. */
 export type UploadPlan =
   | { readonly kind: 'request'; readonly text: string }
   /** `bytes`: how much data the build has to go through. */

@@ -51,7 +51,7 @@ const makeFile = (path: string, files: FileSystem): void => {
 
 const foreign = (path: string, what: string): CodedError =>
   new CodedError('data_directory_foreign', `${path} ${what}`, {
-    hint: 'check that this is the data directory; if so, see "A damaged database" in docs/DISASTERS.md',
+    hint: 'check that this is the data directory; if so, see "A damaged database" in docs/guides/recovery.md',
   });
 
 /** The generation in use. @throws CodedError `data_directory_foreign` when CURRENT names none */

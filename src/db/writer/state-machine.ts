@@ -1,5 +1,5 @@
 // Applies log entries to one database file, several in one SQLite transaction. The same log gives
-// the same database, wherever transactions end and restarts happen (docs/SQL.md).
+// the same database, wherever transactions end and restarts happen (docs/reference/sqlite-differences.md).
 
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import type { Engine } from '#db/sqlite/connection.ts';

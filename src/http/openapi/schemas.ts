@@ -28,7 +28,7 @@ const exactly = (required: readonly string[], properties: Json): Json => ({
 export const schemas: Json = {
   error: exactly(['error', 'code', 'requestId'], {
     error: { ...string, description: 'What happened, and what to do.' },
-    code: { ...string, description: 'Never changes its meaning; see docs/ERRORS.md.' },
+    code: { ...string, description: 'Never changes its meaning; see docs/reference/errors.md.' },
     requestId: string,
     applied: { enum: ['no', 'yes', 'unknown'], description: 'Whether the write was applied.' },
     sequence_number: { ...integer, description: 'Identifies a write that is still queued.' },
@@ -129,7 +129,7 @@ export const schemas: Json = {
   }),
   report: {
     type: 'object',
-    description: 'docs/HTTP.md has the keys.',
+    description: 'docs/reference/http.md has the keys.',
     required: ['leader'],
     properties: { leader: string, term: count, running: boolean, content_error: string },
   },

@@ -1,6 +1,6 @@
 // Loads a database file or SQL text, on whichever node received it. Short text becomes one ordinary
 // write. Everything else becomes a database file, which is replicated in chunks and then replaces
-// the database. See docs/formats/load.md.
+// the database. See docs/internals/formats/load.md.
 
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';

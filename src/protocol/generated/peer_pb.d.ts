@@ -188,7 +188,7 @@ export declare const ReplySchema: GenMessage<Reply>;
  */
 export declare type SnapshotOffer = Message<"stockade.peer.v1.SnapshotOffer"> & {
   /**
-   * 1: a database file, compressed with zstd (docs/formats/image.md).
+   * 1: a database file, compressed with zstd (docs/internals/formats/snapshot.md).
    *
    * @generated from field: uint32 format_version = 1;
    */

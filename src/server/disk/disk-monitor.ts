@@ -191,7 +191,7 @@ export class DiskMonitor {
       return;
     }
     const what = level === 'ample' ? noQuorum(this.#fullVoters) : levelMessages[level];
-    alarms.raise('disk_full', `${what}; see "A disk is full" in docs/DISASTERS.md`);
+    alarms.raise('disk_full', `${what}; see "A disk is full" in docs/guides/recovery.md`);
   }
 
   /**

@@ -149,7 +149,7 @@ const openLocked = async (
         'log_damaged',
         `log and database of ${directory} are not of one moment`,
         {
-          hint: 'Start the node once, as a snapshot may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/DISASTERS.md.',
+          hint: 'Start the node once, as a snapshot may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/guides/recovery.md.',
         },
       );
     }

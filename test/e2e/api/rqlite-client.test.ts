@@ -1,5 +1,5 @@
 // Runs rqlite-js unmodified against a follower, over HTTPS with Basic authentication.
-// docs/RQLITE.md lists what each client supports.
+// docs/reference/rqlite.md lists what each client supports.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { Agent } from 'node:https';

@@ -1,4 +1,4 @@
-// Replacing lost voters as in docs/OPERATIONS.md, and automatic removal of silent members.
+// Replacing lost voters as in docs/guides/operations.md, and automatic removal of silent members.
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

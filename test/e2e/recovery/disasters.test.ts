@@ -1,4 +1,4 @@
-// The lost-quorum procedure of docs/DISASTERS.md. Its other procedures are covered by
+// The lost-quorum procedure of docs/guides/recovery.md. Its other procedures are covered by
 // poison.test.ts, voters-lost.test.ts and backup-and-restore.test.ts.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';

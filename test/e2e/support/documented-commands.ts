@@ -1,10 +1,10 @@
-// Extracts commands from docs/DISASTERS.md, so that tests run exactly what is documented.
+// Extracts commands from docs/guides/recovery.md, so that tests run exactly what is documented.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const text = readFileSync(
-  join(import.meta.dirname, '..', '..', '..', 'docs', 'DISASTERS.md'),
+  join(import.meta.dirname, '..', '..', '..', 'docs', 'guides/recovery.md'),
   'utf8',
 );
 

@@ -1,5 +1,5 @@
 // Runs gorqlite unmodified. The argument is a follower's URL with credentials. Also checks the
-// limitations listed in docs/RQLITE.md.
+// limitations listed in docs/reference/rqlite.md.
 package main
 
 import (

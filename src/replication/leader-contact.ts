@@ -37,6 +37,9 @@ export class LeaderContact {
   /** Not replaced until reached, so that a node that always lags a little still makes progress. */
   #awaited: Mark = this.#newest;
   #reachedMs = never;
+  /** The term of the leader that this node caught up with after its start. */
+  #returnTerm = 0;
+  #appliedTerm = 0;
   #leadership: Mark & { readonly term: number } = { term: 0, index: 0, atMs: never };
 
   constructor(options: LeaderContactOptions) {
@@ -57,6 +60,7 @@ export class LeaderContact {
     const { leader, term } = this.#options.raft.softState;
     for (const message of messages) {
       if (message.from !== leader || message.term !== term) continue;
+      if (this.#reachedMs === never) this.#returnTerm = term;
       if (message.kind === 'append') this.#mark(message.commitIndex);
       if (message.kind === 'heartbeat') this.#mark(message.leaderCommitIndex);
     }
@@ -87,8 +91,15 @@ export class LeaderContact {
     };
   }
 
+  /** Records the term of the last entry that the database holds. */
+  applied(term: number): void {
+    this.#appliedTerm = Math.max(term, this.#appliedTerm);
+  }
+
   /** A leader has reported its commit index, and this node has not caught up since it started. */
   get isReturning(): boolean {
+    // A new leader's commit index is too low until an entry of its term commits (dissertation 6.4).
+    if (this.#appliedTerm < this.#returnTerm) return true;
     return this.#newest.atMs !== never && this.#reachedMs === never;
   }
 

@@ -305,6 +305,7 @@ export class RaftNode {
         const appliedIndex = logIndex(writer.started.appliedIndex);
         this.checker.started(appliedIndex, writer.started.outcomeChain);
         feed.attach(writer, appliedIndex);
+        this.contact.applied(writer.started.appliedTerm);
         this.compactor.forgetDoubted(feed.settledIndex);
         writes.writer.observeTime(writer.started.timeMs);
         this.#maybeReady();
@@ -386,6 +387,7 @@ export class RaftNode {
     this.#schemaIndex = batch.schemaIndex;
     this.raft.applied(logIndex(batch.appliedIndex));
     this.compactor.applied(entries);
+    this.contact.applied(batch.appliedTerm);
     this.#maybeReady();
     // API servers learn the new state before the outcomes: a client then reads its own write.
     this.#pushView();

@@ -127,6 +127,7 @@ test('a leader that is too old to tell its commit index is heard, and makes no d
 
 test('a node is returning until it has once applied what a leader told of', () => {
   const { contact, run } = follower();
+  contact.applied(2);
   const isReturningAt = (appliedIndex: number): boolean => {
     run(100, appliedIndex);
     return contact.isReturning;
@@ -138,4 +139,17 @@ test('a node is returning until it has once applied what a leader told of', () =
   assert.deepEqual([isReturningAt(899), isReturningAt(900)], [true, false]);
   contact.heard([beat(5000)]);
   assert.equal(isReturningAt(900), false, 'to lag later is another matter');
+});
+
+test('the outdated commit index of a new leader does not make a returning node ready', () => {
+  const { raft, contact, run } = follower();
+  contact.applied(1);
+  contact.heard([beat(5)]);
+  run(100, 5);
+  assert.equal(contact.isReturning, true, 'entry 6 may be a revocation that was committed');
+  contact.applied(2);
+  assert.equal(contact.isReturning, false);
+  raft.softState = { role: 'follower', term: term(3), leader: n3 };
+  contact.heard([{ ...beat(7, n3), term: term(3) }]);
+  assert.equal(contact.isReturning, false, 'a later election changes nothing');
 });

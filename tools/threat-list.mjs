@@ -118,7 +118,7 @@ export const threats = [
   t(
     'PEER-03',
     'a read replica acts as leader or raises the term',
-    'dropped unless a voter confirms its promotion; SECURITY.md has the exception for an isolated node',
+    'dropped unless a voter or the operator confirms its promotion, even at an isolated node',
   ),
   t(
     'PEER-04',

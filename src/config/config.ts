@@ -10,6 +10,7 @@ import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
 import { isLoopbackAddress } from '#identity/loopback.ts';
+import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { unreachable } from '#invariant.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import {
@@ -107,6 +108,9 @@ export interface NodeConfig {
   readonly insecure: {
     /** Permissions that the user `*` may hold besides health. */
     readonly anonymous: readonly Permission[];
+    readonly cdcEndpoint: boolean;
+    /** Nodes that count as voters while no known voter is reachable. */
+    readonly trustedVoters: readonly NodeName[];
   };
 }
 
@@ -217,7 +221,11 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       doubleQuotedStrings: text('compat.doubleQuotedStrings') === 'true',
       plaintextPasswords: text('compat.plaintextPasswords') === 'true',
     },
-    insecure: { anonymous: anonymousFrom(text('insecure.anonymous'), address('http.listen')) },
+    insecure: {
+      anonymous: anonymousFrom(text('insecure.anonymous'), address('http.listen')),
+      cdcEndpoint: text('insecure.cdcEndpoint') === 'true',
+      trustedVoters: (text('insecure.trustedVoters').match(/[^,\s]+/g) ?? []).map(nodeNameFrom),
+    },
   };
 };
 

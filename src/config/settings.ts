@@ -427,6 +427,10 @@ export const settings: readonly Setting[] = [
     'insecure.anonymous',
     'Comma-separated permissions that the user `*` may hold besides `ready`. Loopback only.',
   ),
+  text(
+    'insecure.trustedVoters',
+    'Comma-separated names of nodes to accept as voters while no known voter is reachable. Set it for one start of a node that was down while its voters were replaced.',
+  ),
 ];
 
 /** `http.clientCa` is `STOCKADE_HTTP_CLIENT_CA` in the environment. */

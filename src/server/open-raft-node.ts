@@ -64,6 +64,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         members,
         engines,
         introductions,
+        trustedVoters: config.insecure.trustedVoters,
         transport: () => transport,
         log: throttled,
         monotonicMs: () => effects.clock.monotonicMs(),

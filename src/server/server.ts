@@ -261,6 +261,11 @@ const warnOfWeakSettings = (config: NodeConfig, log: Logger): void => {
     const { anonymous } = config.insecure;
     log.warn({ anonymous }, 'insecure.anonymous is set: requests without a user may do this');
   }
+  const { cdcEndpoint, trustedVoters } = config.insecure;
+  if (cdcEndpoint) log.warn('insecure.cdcEndpoint is on: changed rows may be sent without TLS');
+  if (trustedVoters.length > 0) {
+    log.warn({ trustedVoters }, 'insecure.trustedVoters is set: unset it once this node is ready');
+  }
 };
 
 /** A failure is harmless: the registration expires by itself. */
@@ -278,6 +283,8 @@ const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): 
     ...(insecure.anonymous.length > 0
       ? [`insecure.anonymous ${insecure.anonymous.join(',')}`]
       : []),
+    ...(insecure.cdcEndpoint ? ['insecure.cdcEndpoint'] : []),
+    ...insecure.trustedVoters.map((name) => `insecure.trustedVoters ${name}`),
   ];
   opened.record([{ event: 'start', detail: [`version ${version}`, ...weakened].join('; ') }]);
   return opened;

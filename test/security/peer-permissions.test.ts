@@ -89,7 +89,7 @@ const isExpected = (peer: Peer, item: string): boolean =>
     : peer === replica && replicaMaySend.includes(item);
 
 /** Node n1, a follower without a leader. `seen` lists what passed the gate. */
-const openTarget = async (t: TestContext) => {
+const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
   const record = encodeClusterRecord({
     ...noClusterRecord,
     members: [self.record, voter.record, { ...replica.record, readReplica: true }],
@@ -111,6 +111,7 @@ const openTarget = async (t: TestContext) => {
     ...shared,
     engines,
     introductions,
+    trustedVoters: trusted.map(({ name }) => name),
     raft: { softState: { role: 'follower', term: ownTerm, leader: undefined }, lastTerm: ownTerm },
     log: new ThrottledLog({ warn: () => undefined }, () => 0),
     onAddressChanged: () => seen.push('address'),
@@ -331,8 +332,18 @@ for (const peer of [replica, outsider]) {
     assert.equal(await exchange(peer, { storeId: storeIdOf('other') }), false, 'another disk');
   });
 
-  test(`PEER-03 without confirmation ${peer.name} can lead only a node that has long reached no voter`, async (t) => {
-    const { gate, dial, clock, introductions } = await openTarget(t);
+  test(`PEER-03 ${peer.name} gains nothing at a node that reaches no voter`, async (t) => {
+    const { gate, clock } = await openTarget(t, [peerNamed('x8')]);
+    clock.ms += 100 * isolatedAfterMs;
+    for (const { kind } of Object.values(messagesFrom(peer))) {
+      assert.equal(gate.allowsMessage(peer, kind, ownTerm), isExpected(peer, kind), kind);
+      assert.equal(gate.allowsMessage(peer, kind, 9), false, kind);
+    }
+    assert.equal(gate.allowsMessage(peer, 'snapshotOffer', 9), false);
+  });
+
+  test(`PEER-03 named by the operator, ${peer.name} can lead a node that has long reached no voter`, async (t) => {
+    const { gate, dial, clock, introductions } = await openTarget(t, [peer, removed]);
     await dial(peer, listing(peer));
     assert.deepEqual(introductions.known, []);
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);

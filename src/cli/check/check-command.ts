@@ -130,7 +130,7 @@ const postureOf = (
   config: NodeConfig,
   users: ReadonlyMap<string, FileUser> | undefined,
 ): readonly PostureRow[] => {
-  const { http, peer, join, compat } = config;
+  const { http, peer, join, compat, insecure } = config;
   const anonymous = [...(users?.get(anonymousName)?.permissions ?? [])];
   return [
     strict(
@@ -167,5 +167,12 @@ const postureOf = (
           detail: `http.allowOrigins: ${http.allowOrigins.join(', ')}`,
         },
     flag('compat.statusCodes', compat.statusCodes, '401 for every denied request'),
+    flag('compat.plaintextPasswords', compat.plaintextPasswords, 'allowed in the auth file'),
+    flag('insecure.cdcEndpoint', insecure.cdcEndpoint, 'changed rows may be sent without TLS'),
+    flag(
+      'insecure.trustedVoters',
+      insecure.trustedVoters.length > 0,
+      `may lead without confirmation: ${insecure.trustedVoters.join(', ')}`,
+    ),
   ];
 };

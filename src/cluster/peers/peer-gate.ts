@@ -39,6 +39,8 @@ export interface PeerGateOptions {
   readonly raft: Pick<Raft, 'softState' | 'lastTerm'>;
   readonly members: Members;
   readonly engines: Engines;
+  /** `insecure.trustedVoters`: the peers that may lead this node while it reaches no known voter. */
+  readonly trustedVoters: readonly NodeName[];
   readonly introductions: Pick<Introductions, 'refresh'>;
   /** Undefined until the peer port is open. */
   readonly transport: () => Pick<Transport, 'isUp' | 'silentMs'> | undefined;
@@ -159,7 +161,7 @@ export class PeerGate implements PeerPolicy {
 
   /** See `framesWhileIsolated`. */
   #mayLeadUnverified({ name }: PeerKey): boolean {
-    const { raft, members, monotonicMs, log } = this.#options;
+    const { raft, members, monotonicMs, log, trustedVoters } = this.#options;
     const { role, leader } = raft.softState;
     // A node that replays the log passes through records from before its leader joined.
     if (leader === nodeId(name) || members.all.length === 0) return true;
@@ -170,14 +172,14 @@ export class PeerGate implements PeerPolicy {
       members.otherVoters.every(
         (voter) => !transport.isUp(voter) && transport.silentMs(voter) >= isolatedAfterMs,
       );
-    if (isIsolated) {
-      log.warn(
-        'isolated',
-        { peer: name },
-        'no known voter is reachable; trusting a peer that claims to be a voter',
-      );
-    }
-    return isIsolated;
+    if (!isIsolated) return false;
+    if (trustedVoters.includes(name)) return true;
+    log.warn(
+      'isolated',
+      { peer: name },
+      'no known voter is reachable to confirm that this peer is a voter; if "stockade nodes" on another member lists it as one, restart this node once with --insecure.trustedVoters NAME',
+    );
+    return false;
   }
 
   #raiseTermAlarm(peer: PeerKey, term: number): void {

@@ -81,9 +81,10 @@ const claims: Rows<'newerTerm' | 'removal' | 'otherMembers'> = {
 export const peerPermissions = { hello, frames, calls, claims } as const;
 
 /**
- * The one exception to the table. All voters that a node knows may have been replaced while it was
- * down (Raft dissertation, 4.1), and a new node knows none. A node that reaches no voter therefore
- * accepts these frames from any connected peer, so that it can find the current leader.
+ * The exceptions to the table. A node with an empty log knows no voter, and accepts these frames
+ * from any connected peer. A node whose known voters were all replaced while it was down (Raft
+ * dissertation, 4.1) accepts them from the peers that the operator names. Isolation alone is not
+ * enough, because an attacker can cause it.
  */
 export const framesWhileIsolated: readonly FrameName[] = [
   'append',

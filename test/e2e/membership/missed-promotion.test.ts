@@ -5,11 +5,11 @@ import { test } from 'node:test';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
-test('PEER-03 a promoted replica is followed once a voter confirms it, or once no known voter is left', async (t) => {
+test('PEER-03 a promoted replica is followed only once a voter or the operator confirms it', async (t) => {
   const cluster = await FormedCluster.prepare();
   t.after(() => cluster.remove());
-  const run = (at: number) =>
-    cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
+  const run = (at: number, ...settings: string[]) =>
+    cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml'), ...settings]);
   const command = (at: number, expected: RegExp, ...args: string[]) =>
     eventually(args.join(' '), async () => {
       const { stdout, stderr } = await stockade([...args, '--data', cluster.data(at)]);
@@ -32,6 +32,8 @@ test('PEER-03 a promoted replica is followed once a voter confirms it, or once n
   await first.stop();
   const last = run(3);
   await last.waitForOutput(/no known voter is reachable/);
-  await last.waitForOutput(/"msg":"serving"/);
+  await last.stop();
+  assert.doesNotMatch(last.stderr, /"leader":"r1"/);
+  await run(3, '--insecure.trustedVoters', 'r1').waitForOutput(/"msg":"serving"/);
   assert.equal((await cluster.status(3)).store.leader.node_id, 'r1');
 });

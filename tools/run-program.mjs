@@ -27,6 +27,8 @@ export const runInPlace = (node, command, parameters) => {
   // A terminal sends Ctrl-C to the whole group, so the child has it already; a supervisor sends
   // SIGTERM or SIGHUP to this process alone. Either way this process outlives the child.
   process.on('SIGINT', () => {});
+  // Without a listener, Node.js would open a debugger port that any local user can reach.
+  process.on('SIGUSR1', () => {});
   for (const signal of ['SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
   child.on('error', (error) => {
     process.stderr.write(`stockade: could not start ${command}: ${error.message}\n`);

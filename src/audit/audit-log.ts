@@ -52,7 +52,7 @@ const headEveryMs = 3_600_000;
 const batchesMax = 20_000;
 
 const changedByOthers =
-  'another program has removed or changed the audit log; run stockade audit verify, and see docs/guides/recovery.md';
+  'another program has removed or changed the audit log; run stockade audit verify, and see docs/guides/monitoring.md';
 
 interface Waiting {
   readonly batch: number;

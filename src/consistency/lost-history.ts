@@ -18,7 +18,7 @@ export interface LostHistoryOptions {
   readonly memory: { missingIndex: number };
 }
 
-const advice = 'see "A data directory was put back from a copy" in docs/guides/recovery.md';
+const advice = 'see "A node was started from an old copy" in docs/guides/recovery.md';
 const undecided = `this node has stopped serving until an operator chooses a history: ${advice}`;
 
 /** Maintains the alarm `history_lost`. */

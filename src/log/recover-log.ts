@@ -40,7 +40,7 @@ export const damaged = (where: string, why: string): CodedError =>
   new CodedError('log_damaged', `The Raft log is damaged at ${where}: ${why}.`, {
     hint:
       'Nothing was changed. While other nodes go on, remove this one there and let it join again ' +
-      'with an empty directory: "A node under its old name" in docs/guides/recovery.md. Never put an older ' +
+      'with an empty directory: "Replacing a node" in docs/guides/recovery.md. Never put an older ' +
       'copy of the directory in its place: the node would vote a second time in terms it has voted in. ' +
       'Keep its authority directory, if it has one. ' +
       'Where no other goes on, keep this directory: "A log or a database cannot be read" there.',

@@ -58,8 +58,8 @@ const pagePlayed = (page: string, workspace: Workspace): string =>
     return `\`\`\`console\n${shown.join('\n')}\n\`\`\``;
   });
 
-test('the output matches the examples in docs/guides/certificates.md', (context) => {
-  const path = join(import.meta.dirname, '..', '..', 'docs', 'guides/certificates.md');
+test('the output matches the examples in docs/reference/stockade-certs.md', (context) => {
+  const path = join(import.meta.dirname, '..', '..', 'docs', 'reference/stockade-certs.md');
   const page = readFileSync(path, 'utf8');
   const again = pagePlayed(page, createWorkspace(context));
   const { STOCKADE_WRITE_SCRIPTS: write } = process.env;

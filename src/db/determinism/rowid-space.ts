@@ -14,7 +14,9 @@ import {
 } from '#db/sqlite/connection.ts';
 import { hasRowids, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { folded, literal, quoted, rowidNames } from '#sql/names.ts';
-import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
+import { createdKind } from '#sql/schema-rules.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { timeTriggerPrefix, timeTriggersOf } from './stored-times.ts';
 
 /**
@@ -206,4 +208,29 @@ export const addCheckTriggers = (engine: Engine, added: readonly SchemaObject[])
     triggerCache.get(engine)?.set(table.name, { sql: table.sql, isShadow: false, triggers });
     if (triggers.size > 0) engine.execute([...triggers.values()].map(asTemporary).join(';\n'));
   }
+};
+
+const statementStart = /^(?:SELECT|VALUES|WITH|INSERT|REPLACE|UPDATE|DELETE)$/;
+
+/**
+ * The SQL to run for a statement. A user's TEMP trigger may fire before the check trigger and keep
+ * the row, for example by RAISE(IGNORE), so the check is added to its WHEN clause.
+ */
+export const withRowidCheck = (parsed: ParsedStatement): string => {
+  const { text, tokens } = parsed;
+  if (createdKind(parsed) !== 'TRIGGER') return text;
+  const words = tokens.map((token) => keywordOf(text, token));
+  const on = words.indexOf('ON');
+  if (words[on - 2] !== 'AFTER' || words[on - 1] !== 'INSERT') return text;
+  const isInTemp = tokens[on - 4]?.kind === 'dot' && nameOf(text, tokens[on - 5]) === 'temp';
+  if (words[1] === 'TRIGGER' && !isInTemp) return text;
+  // BEGIN can also be a name.
+  const begin = tokens.find(
+    (_token, at) => at > on && words[at] === 'BEGIN' && statementStart.test(words[at + 1] ?? ''),
+  );
+  if (begin === undefined) return text;
+  const when = tokens.find(({ start }, at) => words[at] === 'WHEN' && start < begin.start);
+  const condition = when === undefined ? '1' : text.slice(when.end, begin.start);
+  return `${text.slice(0, (when ?? begin).start)} WHEN CASE WHEN last_insert_rowid() >= ${rowidEnd}
+    THEN RAISE(ABORT, '${message}') ELSE (${condition}) END ${text.slice(begin.start)}`;
 };

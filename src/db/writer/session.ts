@@ -243,6 +243,9 @@ export class Session {
     const level =
       changesRows && this.#isAutocommit && this.#mayDeferKeys ? this.#open() : undefined;
     this.#schemaTouched ||= touchesSchema(parsed);
+    // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
+    const mayChangeNothing = parsed.verb === 'CREATE' || parsed.verb === 'DROP';
+    const version = mayChangeNothing ? runner.schemaVersion() : undefined;
     let outcome = runner.run(unit, render);
     if (!this.#transactions.open) return outcome;
     if (level !== undefined && this.#violatesKeys()) {
@@ -251,7 +254,7 @@ export class Session {
       outcome = runner.report(render, foreignKeyError);
     } else if (outcome.code !== '') runner.undone(this.#schemaTouched);
     else if (touchesSchema(parsed)) {
-      this.#schemaChanged = true;
+      this.#schemaChanged ||= !mayChangeNothing || runner.schemaVersion() !== version;
       if (affectsAuthorization(parsed)) this.#prefix.push(parsed);
     }
     if (level !== undefined) this.#releaseUnused();
@@ -338,7 +341,9 @@ export class Session {
     this.#rollBackTo(level);
     this.#levels = [...levels];
     // Pragmas are not transactional.
-    this.#prefix = this.#prefix.filter((parsed, at) => at < prefixLength || isRequestPragma(parsed));
+    this.#prefix = this.#prefix.filter(
+      (parsed, at) => at < prefixLength || isRequestPragma(parsed),
+    );
   }
 
   #open(name?: string): Level {

@@ -11,6 +11,7 @@ import {
   rowidsExhausted,
   syncCheckTriggers,
   watchCheckTriggers,
+  withRowidCheck,
 } from '#db/determinism/rowid-space.ts';
 import { dropTimeTriggers, storesTime } from '#db/determinism/stored-times.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
@@ -103,7 +104,9 @@ export class StatementRunner {
 
   constructor({ engine, transactions, functions, bounds, nowMs }: RunnerParts) {
     this.texts = new TextCache(engine, (parsed) =>
-      parsed.access === 'read' ? withVisibleSchema(parsed) + parsed.trailing : parsed.text,
+      parsed.access === 'read'
+        ? withVisibleSchema(parsed) + parsed.trailing
+        : withRowidCheck(parsed),
     );
     this.#engine = engine;
     this.#transactions = transactions;
@@ -168,6 +171,11 @@ export class StatementRunner {
     this.texts.forgetPrepared();
   }
 
+  /** Changes with the main schema. Its value differs between replicas. */
+  schemaVersion(): SqlValue {
+    return runInternal(() => this.#engine.value('PRAGMA main.schema_version'));
+  }
+
   dependsOnKeys(parsed: ParsedStatement): boolean {
     return this.keys.affect(parsed, this.#pragmas.has('legacy_alter_table'));
   }
@@ -205,6 +213,9 @@ export class StatementRunner {
     const engine = this.#engine;
     this.#forgetStatements();
     syncCheckTriggers(engine);
+    // Preparing RETURNING can grow the hash table of TEMP triggers, which reorders them. Do that
+    // now on every node, because only the leader runs a user's EXPLAIN.
+    engine.prepare('DELETE FROM temp._stockade_counters RETURNING 1');
     this.#virtual = engine.value(virtualTables) === 1;
     this.#crowding = this.#virtual ? watchCrowding(engine) : undefined;
     this.#seesCounters = schemaSeesCounters(engine) || engine.value(temporaryObjects) !== null;

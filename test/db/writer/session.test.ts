@@ -176,3 +176,21 @@ test('only the leader runs reads, and every replica stores their results under t
   assert.equal(db.send(texts, { key: 'k' }), 'repeated');
   assert.deepEqual(db.rows('SELECT version FROM history'), [[1], [1]]);
 });
+
+test('only DDL that changes the main schema makes other requests stale', (t) => {
+  const db = new Replicas(t, pets);
+  for (const [text, changes] of [
+    ['CREATE TEMP TABLE s AS SELECT 1 AS a; CREATE INDEX i ON s(a); DROP TABLE s', false],
+    ['CREATE TABLE IF NOT EXISTS pet(a); DROP TABLE IF EXISTS absent', false],
+    ['CREATE TRIGGER g AFTER INSERT ON pet BEGIN SELECT 1; END', true],
+    ['DROP TRIGGER g', true],
+    ['CREATE VIEW v AS SELECT 1; CREATE TEMP TABLE s(a)', true],
+    ['DROP VIEW v', true],
+    ['CREATE VIRTUAL TABLE f USING fts5(a)', true],
+    ['DROP TABLE f', true],
+  ] as const) {
+    assert.doesNotMatch(db.send([text]), /error/);
+    const { schemaIndex, appliedIndex } = db.leader.state;
+    assert.equal(schemaIndex === appliedIndex, changes, text);
+  }
+});

@@ -34,8 +34,12 @@ export const authorizeDeadlineMs = 10_000;
 /** The same for a request that may write: it can be a whole migration or dump. */
 export const authorizeWriteDeadlineMs = 60_000;
 
-/** Attempts of a request while the schema keeps changing, before it fails with 409. */
-export const schemaAttemptsMax = 4;
+/**
+ * While the schema keeps changing, a request is repeated at least this often and for this long (or
+ * its `timeout`) before it fails with 409. Of concurrent schema changes, one succeeds per round.
+ */
+export const schemaAttemptsMin = 4;
+export const schemaRetryMs = 30_000;
 
 /** How long a write may wait for the writer, and then for its commit. */
 export const proposeDeadlineMs = 30_000;

@@ -26,6 +26,8 @@ export interface Parameters {
   readonly linearizableTimeoutMs: number;
   /** For calls to other nodes and waits; at least 0. */
   readonly timeoutMs: number;
+  /** How long a follower waits for the leader's response to a write. */
+  readonly forwardedWriteMs: number;
   /** The time limit of the statements; undefined for the server's default. */
   readonly dbTimeoutMs: number | undefined;
   readonly queue: boolean;
@@ -57,6 +59,11 @@ const timeoutMsMax = 110_000;
  * The maximum of `db.statementDeadlineMs`. Clamped because the value is forwarded to the leader.
  */
 const dbTimeoutMsMax = 3_600_000;
+/**
+ * The leader enforces the limits of a write, and the connection to a silent leader is closed within
+ * seconds. Giving up earlier would only make the outcome of a long migration unknown.
+ */
+const forwardedWriteMsMax = 2 * dbTimeoutMsMax;
 
 /** What an empty query string means. */
 export const parametersDefault: Parameters = Object.freeze({
@@ -75,6 +82,7 @@ export const parametersDefault: Parameters = Object.freeze({
   freshnessStrict: false,
   linearizableTimeoutMs: linearizableTimeoutMsDefault,
   timeoutMs: timeoutMsDefault,
+  forwardedWriteMs: forwardedWriteMsMax,
   dbTimeoutMs: undefined,
   queue: false,
   wait: false,
@@ -144,6 +152,7 @@ const readParameters = (query: string): Parameters | string => {
     freshnessStrict: values.has('freshness_strict'),
     linearizableTimeoutMs: waitMs('linearizable_timeout', linearizableTimeoutMsDefault),
     timeoutMs: waitMs('timeout', timeoutMsDefault),
+    forwardedWriteMs: Math.min(durationMs('timeout', forwardedWriteMsMax), forwardedWriteMsMax),
     dbTimeoutMs: dbTimeoutMs === 0 ? undefined : dbTimeoutMs,
     queue: values.has('queue'),
     wait: values.has('wait'),

@@ -213,7 +213,7 @@ test('rows are withheld if the schema changed after authorization', async (conte
   // The node is slow to say so, but the readers see a newer schema at every read.
   const { schemaIndex } = backend.view;
   backend.readsInSchema = (index) => index + 1;
-  const response = await send('POST', '/db/query', sent);
+  const response = await send('POST', '/db/query?timeout=0', sent);
   assert.equal(response.status, 409);
   assert.match(response.text, /"code":"schema_changed"/);
   assert.equal((await send('POST', '/db/query', { ...sent, user: 'admin' })).status, 200);

@@ -123,6 +123,7 @@ export class DataClient {
           freshnessStrict: false,
           linearizableTimeoutMs: parameters.linearizableTimeoutMs,
           timeoutMs: parameters.timeoutMs,
+          forwardedWriteMs: parameters.forwardedWriteMs,
           dbTimeoutMs: undefined,
           redirect: false,
           forwarded: false,

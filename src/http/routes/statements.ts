@@ -77,6 +77,7 @@ export const runStatements = (
     freshnessStrict: parameters.freshnessStrict,
     linearizableTimeoutMs: parameters.linearizableTimeoutMs,
     timeoutMs: parameters.timeoutMs,
+    forwardedWriteMs: parameters.forwardedWriteMs,
     dbTimeoutMs: parameters.dbTimeoutMs,
     redirect: parameters.redirect,
     forwarded: false,

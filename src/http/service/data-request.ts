@@ -33,6 +33,8 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   readonly linearizableTimeoutMs: number;
   /** The time limit for finding the leader and forwarding to it. */
   readonly timeoutMs: number;
+  /** Replaces `timeoutMs` while the leader has a request that may write. */
+  readonly forwardedWriteMs?: number;
   /** `db_timeout`: lowers the deadline of a read, or the CPU time limit of a write. */
   readonly dbTimeoutMs: number | undefined;
   /** On a follower, redirect to the leader instead of forwarding. */
@@ -42,7 +44,11 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   /** The interactive transaction that the request continues, if any. */
   readonly transactionId?: string;
   /** The client's connection; absent for a forwarded request. */
-  readonly client?: { readonly readable: boolean };
+  readonly client?: {
+    readonly readable: boolean;
+    readonly timeout?: number | undefined;
+    setTimeout?(ms: number): unknown;
+  };
   /** Set by `RunningRequests.begin`. */
   running?: Running;
 }

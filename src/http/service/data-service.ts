@@ -3,9 +3,17 @@
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend, ForwardedReply } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
-import { leaderWaitMs, lockedRetryMs, schemaAttemptsMax } from '#http/limits.ts';
+import { leaderWaitMs, lockedRetryMs } from '#http/limits.ts';
 import { type RequestAuthorization, RequestAuthorizer } from './authorize.ts';
-import { type DataDone, type DataReply, type DataRequest, failedReply, type OnFault, resultsReply, catchForRequest } from './data-request.ts';
+import {
+  catchForRequest,
+  type DataDone,
+  type DataReply,
+  type DataRequest,
+  failedReply,
+  type OnFault,
+  resultsReply,
+} from './data-request.ts';
 import { LeaderWait } from './leader-wait.ts';
 import { proposeLoadStep } from './load.ts';
 import { type ReadDone, ReadRunner } from './read-runner.ts';
@@ -108,18 +116,18 @@ export class DataService {
   }
 
   /** Serves level `none` locally. A `/db/request` that may write goes to the leader instead. */
-  #readLocally(request: DataRequest, done: DataDone, attempts = schemaAttemptsMax): void {
+  #readLocally(request: DataRequest, done: DataDone): void {
     const authorized = (decision: RequestAuthorization): void => {
       if (decision.kind === 'refused') {
         done({ kind: 'error', response: decision.response });
         return;
       }
       const onlyReads = decision.access === 'read' && !decision.faulty;
-      const again = (): void => this.#readLocally(request, done, attempts - 1);
+      const again = (): void => this.#readLocally(request, done);
       if (request.kind === 'query' || onlyReads) {
         this.#reads.local(
           asAllowed(request, decision),
-          this.#ifSchemaUnchanged(request, decision, done, attempts, again),
+          this.#ifSchemaUnchanged(request, decision, done, again),
         );
       } else this.#atLeader(request, this.#startTiming(), done);
     };
@@ -140,7 +148,6 @@ export class DataService {
     request: DataRequest,
     decision: Extract<RequestAuthorization, { kind: 'authorized' }>,
     done: DataDone,
-    attempts: number,
     again: () => void,
   ): ReadDone {
     if (request.tables === undefined && decision.texts === request.texts) return done;
@@ -150,7 +157,7 @@ export class DataService {
         return;
       }
       this.#authorizer.advance(schemaIndex);
-      if (attempts > 1) again();
+      if (this.#running.retriesStale(request)) again();
       else done({ kind: 'error', response: errorResponse('schema_changed', keptChanging, 'no') });
     };
   }
@@ -227,12 +234,7 @@ export class DataService {
   }
 
   /** `retry` takes replies after which the request may be sent again. */
-  #asLeader(
-    request: DataRequest,
-    done: DataDone,
-    retry: DataDone,
-    readAttempts = schemaAttemptsMax,
-  ): void {
+  #asLeader(request: DataRequest, done: DataDone, retry: DataDone): void {
     if (request.kind === 'execute' || request.kind === 'load') {
       this.#writes.run(request, retry);
       return;
@@ -254,10 +256,10 @@ export class DataService {
         done({ kind: 'error', response: decision.response });
         return;
       }
-      const again = (): void => this.#asLeader(request, done, retry, readAttempts - 1);
+      const again = (): void => this.#asLeader(request, done, retry);
       const onlyReads = decision.access === 'read' && !decision.faulty;
       if (request.kind === 'query' || onlyReads) {
-        const read = this.#ifSchemaUnchanged(request, decision, retry, readAttempts, again);
+        const read = this.#ifSchemaUnchanged(request, decision, retry, again);
         this.#reads.asLeader(asAllowed(request, decision), read);
       } else this.#writes.run(request, retry);
     };
@@ -269,7 +271,8 @@ export class DataService {
     const { kind, user, requestId, clientAddress, render, transaction, texts, statements } =
       request;
     const level = request.level === 'auto' ? this.#autoLevel() : request.level;
-    const timeoutMs = Math.max(1, Math.ceil(request.timeoutMs - (this.#nowMs() - timing.sinceMs)));
+    const waitMs = (kind === 'query' ? undefined : request.forwardedWriteMs) ?? request.timeoutMs;
+    const timeoutMs = Math.max(1, Math.ceil(waitMs - (this.#nowMs() - timing.sinceMs)));
     const forwarded = { kind, user, requestId, clientAddress, level, render, transaction, texts };
     const bounds = {
       timeoutMs,

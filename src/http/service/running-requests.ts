@@ -3,7 +3,7 @@
 
 import type { RunningQuery } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
-import { runningShownMax } from '#http/limits.ts';
+import { runningShownMax, schemaAttemptsMin, schemaRetryMs } from '#http/limits.ts';
 import { Slab } from '#slab.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 
@@ -37,6 +37,8 @@ export interface Running {
   readonly startedMs: number;
   readonly done: DataDone;
   state: RunningState;
+  /** How often the schema has changed after it was authorized. */
+  staleAttempts: number;
   /** The slot in the table, or -1 once the request has ended. */
   place: number;
   /** The redacted SQL, computed on first use. */
@@ -57,7 +59,14 @@ export class RunningRequests {
   /** Registers a request. The returned function ends it and passes on only the first reply. */
   begin(request: DataRequest, done: DataDone): DataDone {
     const startedMs = this.#options.nowMs();
-    const running: Running = { request, startedMs, done, state: 'waiting', place: -1 };
+    const running: Running = {
+      request,
+      startedMs,
+      done,
+      state: 'waiting',
+      staleAttempts: 0,
+      place: -1,
+    };
     running.place = this.#running.put(running);
     request.running = running;
     return (reply) => this.#end(running, reply);
@@ -69,6 +78,14 @@ export class RunningRequests {
     if (running === undefined || running.place < 0) return false;
     running.state = state;
     return true;
+  }
+
+  /** Counts an attempt that met a changed schema. Returns whether to make another. */
+  retriesStale({ running, timeoutMs }: DataRequest): boolean {
+    if (running === undefined) return false;
+    running.staleAttempts += 1;
+    const ranMs = this.#options.nowMs() - running.startedMs;
+    return running.staleAttempts < schemaAttemptsMin || ranMs < Math.min(timeoutMs, schemaRetryMs);
   }
 
   /** Lists the oldest running requests. */
@@ -97,10 +114,12 @@ export class RunningRequests {
     return result;
   }
 
-  /** Cancels reads whose client has disconnected. Writes continue. */
+  /** Cancels reads whose client has disconnected. Writes continue, and stay connected. */
   endAbandoned(): void {
     for (const running of this.#all()) {
       const { request, state, startedMs } = running;
+      // Restarts the idle timer: a user's write limit may be longer than that.
+      if (request.kind !== 'query') request.client?.setTimeout?.(request.client.timeout ?? 0);
       const isAtLeader = state === 'forwarded' && request.kind === 'query';
       if (!(state === 'reading' || isAtLeader) || request.client?.readable !== false) continue;
       if (this.#options.nowMs() - startedMs < halfClosedMs) continue;

@@ -4,7 +4,7 @@
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend } from '#http/backend.ts';
 import { type ErrorResponse, errorResponse, errorResponseFrom } from '#http/error-response.ts';
-import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
+import { proposeDeadlineMs } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
 import { transactionIdleMs, transactionTotalMs } from '#limits.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -67,7 +67,7 @@ export class TransactionRunner {
 
   async #runStatements(request: DataRequest, id: string): Promise<DataReply> {
     const { user, requestId, render } = request;
-    for (let attempt = 1; ; attempt++) {
+    for (;;) {
       const state = await this.#transact(request, { kind: 'inspect', id });
       if (state.kind !== 'state') return replyOf(state);
       const { prefix, revision } = state;
@@ -102,7 +102,8 @@ export class TransactionRunner {
         render,
         ...timeouts,
       });
-      if (reply.kind !== 'schema-changed' || attempt === schemaAttemptsMax) return replyOf(reply);
+      if (reply.kind !== 'schema-changed' || !this.#running.retriesStale(request))
+        return replyOf(reply);
       this.#authorizer.advance(reply.schemaIndex);
     }
   }

@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponse, errorResponseFrom } from '#http/error-response.ts';
-import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
+import { proposeDeadlineMs } from '#http/limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import type { Idempotency } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -56,11 +56,11 @@ export class WriteRunner {
   }
 
   /** Authorizes and proposes a write. */
-  run(request: DataRequest, done: DataDone, attempts: number = schemaAttemptsMax): void {
+  run(request: DataRequest, done: DataDone): void {
     if (!this.#running.enter(request, 'authorizing')) return;
     const authorized = (decision: RequestAuthorization): void => {
       if (decision.kind === 'refused') done({ kind: 'error', response: decision.response });
-      else this.#propose(request, decision, attempts, done);
+      else this.#propose(request, decision, done);
     };
     this.#authorizer.authorize(request, catchForRequest(this.#onFault, request, done, authorized));
   }
@@ -68,7 +68,6 @@ export class WriteRunner {
   #propose(
     request: DataRequest,
     decision: Extract<RequestAuthorization, { kind: 'authorized' }>,
-    attempts: number,
     done: DataDone,
   ): void {
     const { transaction, user, requestId, render, idempotencyKey } = request;
@@ -111,7 +110,7 @@ export class WriteRunner {
       else done(warning === '' ? data : { ...data, warning });
     };
     const proposed = (reply: ProposeReply): void => {
-      this.#proposed(request, reply, attempts - 1, warned, done);
+      this.#proposed(request, reply, warned, done);
     };
     this.#backend.propose(proposal, catchForRequest(this.#onFault, request, done, proposed));
   }
@@ -143,13 +142,7 @@ export class WriteRunner {
   /**
    * `done` gets this attempt's reply; `retried` gets that of the next attempt, if one is needed.
    */
-  #proposed(
-    request: DataRequest,
-    reply: ProposeReply,
-    attempts: number,
-    done: DataDone,
-    retried: DataDone,
-  ): void {
+  #proposed(request: DataRequest, reply: ProposeReply, done: DataDone, retried: DataDone): void {
     if (reply.kind === 'refused') {
       done({ kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) });
       return;
@@ -175,7 +168,7 @@ export class WriteRunner {
       return;
     }
     this.#authorizer.advance(outcome.schemaIndex);
-    if (attempts > 0) this.run(request, retried, attempts);
+    if (this.#running.retriesStale(request)) this.run(request, retried);
     else done({ kind: 'error', response: errorResponse('schema_changed', keptChanging, 'no') });
   }
 }

@@ -306,7 +306,10 @@ test('a schema that never stops changing ends in 409 with nothing applied', asyn
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   backend.schemaMovesOn = true;
   const before = backend.calls.propose;
-  const response = await send('POST', '/db/execute', { user, body: '["INSERT INTO t VALUES(1)"]' });
+  const response = await send('POST', '/db/execute?timeout=0', {
+    user,
+    body: '["INSERT INTO t VALUES(1)"]',
+  });
   assert.equal(response.status, 409);
   const body = jsonOf(response) as { code: string; applied: string };
   assert.deepEqual([body.code, body.applied], ['schema_changed', 'no']);
@@ -395,4 +398,33 @@ test('a quarantined node serves no reads but still forwards', async (context) =>
   }
   const backup = await follower.send('GET', '/db/backup?noleader', { user });
   assert.equal(codeOf(backup.text), 'replica_differs');
+});
+
+test('concurrent schema changes all succeed', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  const { propose } = backend;
+  // Each round waits for all unfinished requests, so all but one of them are stale.
+  const round: Parameters<typeof propose>[] = [];
+  let unfinished = 6;
+  backend.propose = (...call) => {
+    if (round.push(call) < unfinished) return;
+    unfinished -= 1;
+    for (const waiting of round.splice(0)) propose(...waiting);
+  };
+  const responses = await Promise.all(
+    Array.from({ length: unfinished }, (_, at) =>
+      send('POST', '/db/execute', { user, body: `["CREATE TABLE t${at}(a)"]` }),
+    ),
+  );
+  for (const { text } of responses) assert.equal(text, '{"results":[{}]}');
+});
+
+test('a follower waits for a write as long as the leader may take, unless timeout is set', async (context) => {
+  const { follower } = await pair(context);
+  const forward = context.mock.method(follower.backend, 'forward');
+  for (const path of ['/db/execute', '/db/request', '/db/execute?timeout=5m', '/db/query']) {
+    await follower.send('POST', path, { user, body: '["SELECT 1"]' });
+  }
+  const minutes = forward.mock.calls.map((call) => Math.ceil(call.arguments[0].timeoutMs / 60_000));
+  assert.deepEqual(minutes, [120, 120, 5, 1]);
 });

@@ -36,7 +36,7 @@ import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { spawnReader } from '#workers/reader/reader-process.ts';
-import { WalWatch, walBytesIn } from '#workers/writer/wal-watch.ts';
+import { WalWatch, walBytesIn, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 import { ApiServerBackend } from './node-client.ts';
 import {
   type ApiServerStart,
@@ -106,7 +106,8 @@ const openApiServer = async (
     log,
   });
   readers.warm(firstReader);
-  new WalWatch(() => walBytesIn(start.dataDirectory, systemEffects.files), readers, nowMs).start();
+  const walBytes = withoutLargestCommit(() => walBytesIn(start.dataDirectory, systemEffects.files));
+  new WalWatch(walBytes, readers, nowMs).start();
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
   channel.hear(pushView, (view) => backend.update(view, machineMs()));
   const ends = (): readonly CertificateExpiry[] => httpsExpiries(material.current());

@@ -40,9 +40,43 @@ const endEveryMs = 500;
 /** At full speed the WAL grows by a few MiB between polls. */
 const pollEveryMs = 50;
 
-/** Size of the current WAL. Throws file system errors. */
-export const walBytesIn = (dataDirectory: string, files: FileSystem): number =>
-  fileBytes(currentDatabaseFiles(dataDirectory, files).writeAheadLog, files);
+/** Growth between two polls that only a single large transaction explains. */
+const largeCommitBytes = 64 * mib;
+
+/**
+ * Bytes of committed pages in the current WAL, from the header of its index (section 2.1 of
+ * sqlite.org/walformat.html). Not for a process that has the database open: closing the file would
+ * drop its locks. Throws file system errors.
+ */
+export const walBytesIn = (dataDirectory: string, files: FileSystem): number => {
+  const path = `${currentDatabaseFiles(dataDirectory, files).database}-shm`;
+  if (fileBytes(path, files) === 0) return 0;
+  const header = new ArrayBuffer(20);
+  const file = files.open(path, 'read');
+  try {
+    file.read(Buffer.from(header), 0);
+  } finally {
+    file.close();
+  }
+  const [pageBytes = 0] = new Uint16Array(header, 14, 1);
+  const [frames = 0] = new Uint32Array(header, 16, 1);
+  return frames * (pageBytes === 1 ? 65_536 : pageBytes);
+};
+
+/**
+ * Subtracts the largest transaction from a polled WAL size. It needs its space whatever readers do,
+ * so it is no reason to delay or kill them.
+ */
+export const withoutLargestCommit = (walBytes: () => number): (() => number) => {
+  let [previous, largest] = [0, 0];
+  return () => {
+    const bytes = walBytes();
+    if (bytes < previous) [previous, largest] = [0, 0];
+    if (bytes - previous > Math.max(largest, largeCommitBytes)) largest = bytes - previous;
+    previous = bytes;
+    return bytes - largest;
+  };
+};
 
 /** Which reads wait: those whose texts were recently long or slow, or all of slow users. */
 export type Holding = 'none' | 'long-texts' | 'slow-texts' | 'slow-users';

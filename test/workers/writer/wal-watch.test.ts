@@ -6,10 +6,11 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemEffects } from '#io/effects.ts';
+import { Replicas } from '#test/db/writer/support.ts';
 import { HeldReads } from '#workers/reader/held-reads.ts';
 import { jobOf } from '#workers/reader/reader-jobs.ts';
 import { hashContent } from '#workers/reader/reader-rpc.ts';
-import { WalWatch, walBytesIn } from '#workers/writer/wal-watch.ts';
+import { WalWatch, walBytesIn, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 
 const mib = 2 ** 20;
 
@@ -144,4 +145,23 @@ test('the size is that of the current database, and 0 before there is a log', (t
   assert.ok(walBytesIn(directory, systemEffects.files) > 0);
   writer.close();
   assert.equal(walBytesIn(directory, systemEffects.files), 0);
+});
+
+test('pages count only once they are committed', (t) => {
+  const db = new Replicas(t, 'CREATE TABLE t(a)');
+  const size = (): number => walBytesIn(db.directory, systemEffects.files);
+  const before = size();
+  db.execute([[`INSERT INTO t VALUES (zeroblob(${80 * mib}))`]]);
+  assert.equal(size(), before);
+  db.leader.commit();
+  assert.equal(Math.floor(size() / mib), 80);
+});
+
+test('one large transaction does not count against readers, but further growth does', () => {
+  const sizes = [2, 502, 510, 810, 1, 40];
+  const size = withoutLargestCommit(() => (sizes.shift() ?? 0) * mib);
+  assert.deepEqual(
+    Array.from({ length: 6 }, () => size() / mib),
+    [2, 2, 10, 310, 1, 40],
+  );
 });

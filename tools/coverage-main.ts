@@ -1,5 +1,5 @@
 // Reports the branches of src/raft and src/log that neither tests nor simulator seeds reach. Exits
-// with 1 unless they match the justified exceptions in docs/internals/consensus.md exactly.
+// with 1 unless they match the justified exceptions in coverage-exceptions.md exactly.
 //
 //   npm run coverage [-- --seeds N] [--no-tests]
 //
@@ -54,7 +54,7 @@ const textsFrom = (directory: string): ReadonlyMap<string, CoveredText> => {
 
 /** The documented exceptions: file, first line of the range, and reason. */
 const exceptions = (): ReadonlySet<string> => {
-  const page = readFileSync(join(root, 'docs', 'internals/consensus.md'), 'utf8');
+  const page = readFileSync(join(root, 'tools', 'coverage-exceptions.md'), 'utf8');
   const rows = page.matchAll(/^\| (src\/\S+\.ts) \| `+(.+?)`+ \| [^|]+ \|$/gm);
   return new Set(
     [...rows].map(([, file, line]) => `${file}: ${(line ?? '').replaceAll('\\|', '|')}`),

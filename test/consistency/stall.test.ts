@@ -60,5 +60,5 @@ test('the alarm blames no entry if the disk is failing', () => {
   for (let ms = 0; ms <= stallMs; ms += tickMs) pass(tickMs);
   const message = alarms.standing[0]?.message ?? '';
   assert.match(message, /SQLITE_IOERR_WRITE.*check its disk, no entry is to blame/);
-  assert.doesNotMatch(message, /entry 7|DISASTERS/);
+  assert.doesNotMatch(message, /entry 7|recovery\.md/);
 });

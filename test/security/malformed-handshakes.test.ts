@@ -1,6 +1,5 @@
 // Mutated ClientHellos and misordered TLS records. OpenSSL does the parsing, so these tests show
-// that each costs one connection, none is accepted and the port keeps working. For tlsfuzzer, see
-// docs/security.
+// that each costs one connection, none is accepted and the port keeps working.
 import assert from 'node:assert/strict';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';

@@ -1,11 +1,12 @@
 // Takes screenshots of the web console on a real cluster.
 import { Browser, type Login } from './browser.ts';
 
-/** A query that shows every type of value. */
-const statements = `CREATE TABLE IF NOT EXISTS book (id INTEGER PRIMARY KEY, title TEXT, price REAL, cover BLOB);
-INSERT INTO book(title, price, cover) VALUES ('The Sea', 12.0, x'89504e470d0a'), ('Stoner', 9.5, NULL);
-SELECT *, 9223372036854775807 - id AS large FROM book;
-SELECT nonsense FROM book;`;
+const statements = `CREATE TABLE book (id INTEGER PRIMARY KEY, title TEXT, author TEXT, year INTEGER);
+INSERT INTO book (title, author, year) VALUES
+  ('Middlemarch', 'George Eliot', 1871),
+  ('Emma', 'Jane Austen', 1815),
+  ('Moby-Dick', 'Herman Melville', 1851);
+SELECT * FROM book ORDER BY year;`;
 
 /** A picture: its name, and a PNG. */
 export interface Shot {
@@ -25,7 +26,7 @@ export const consoleShots = async (url: string, login: Login): Promise<readonly 
     await browser.value('document.getElementById("editor").focus()');
     await browser.type(statements);
     await browser.pressEnter(true);
-    await browser.until("document.querySelector('#results .fault') !== null");
+    await browser.until("document.querySelector('#results table') !== null");
     const query = { name: 'console', png: await browser.picture() };
     await browser.show(400, 900, true);
     const narrow = { name: 'console-narrow', png: await browser.picture() };

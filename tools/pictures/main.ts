@@ -162,7 +162,7 @@ const boardPictures = async (nodes: Nodes): Promise<void> => {
 };
 
 /** The screenshots used in the documentation. */
-const shownShots: ReadonlySet<string> = new Set(['console', 'console-cluster']);
+const shownShots: ReadonlySet<string> = new Set(['console']);
 
 const consolePictures = async (nodes: Nodes): Promise<void> => {
   const password = readFileSync(join(nodes.directoryOf(0), 'admin.password'), 'utf8').trim();

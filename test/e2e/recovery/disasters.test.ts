@@ -13,7 +13,7 @@ process.umask(0o077);
 
 const epochTerms = 2 ** 32;
 
-test('DISASTERS: recovery from a lost quorum, with recover and with peers.json', async (t) => {
+test('recovery from a lost quorum, with recover and with peers.json', async (t) => {
   const runs = [
     'remove-name',
     'admit-again',

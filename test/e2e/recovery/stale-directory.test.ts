@@ -38,7 +38,7 @@ test('a node with a rolled-back directory is not ready, and both it and the lead
   assert.match(output, /^ALARM +history_lost: this node acknowledged entries up to \d+ and has/m);
   const ready = await stockade(['ready', '--data', directory]);
   assert.equal(ready.code, 4);
-  assert.match(ready.stderr, /history_lost: .*docs\/DISASTERS\.md$/m);
+  assert.match(ready.stderr, /history_lost: .*docs\/guides\/recovery\.md$/m);
   const leader = Number(before.leader.node_id.slice(1)) - 1;
   const reported = await stockade(['status', '--data', cluster.data(leader)]);
   assert.match(reported.stdout, /^ALARM +history_lost: n3 acknowledged/m);

@@ -1,0 +1,74 @@
+// Links in the manual, and references to it from anywhere in the repository, lead somewhere.
+import assert from 'node:assert/strict';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { test } from 'node:test';
+
+const root = join(import.meta.dirname, '..', '..');
+const read = (path: string): string => readFileSync(join(root, path), 'utf8');
+
+const filesIn = (directory: string): readonly string[] =>
+  readdirSync(join(root, directory), { withFileTypes: true }).flatMap((entry) => {
+    const path = join(directory, entry.name);
+    if (entry.isDirectory()) return entry.name === 'node_modules' ? [] : filesIn(path);
+    return entry.isFile() ? [path] : [];
+  });
+
+const files = [
+  ...readdirSync(root).filter((name) => name.endsWith('.md')),
+  ...['.ci', 'certs-tool', 'config', 'docs', 'src', 'test', 'tools'].flatMap(filesIn),
+];
+
+const proseOf = (page: string): string => read(page).replace(/^```[\s\S]*?^```/gm, '');
+
+/** The anchor that GitHub gives a heading. */
+const anchorOf = (heading: string): string =>
+  heading
+    .toLowerCase()
+    .replace(/[^\w -]/g, '')
+    .replaceAll(' ', '-');
+
+const resolves = (path: string, anchor: string | undefined): boolean => {
+  if (!existsSync(join(root, path))) return false;
+  if (anchor === undefined || !path.endsWith('.md')) return true;
+  const headings = [...proseOf(path).matchAll(/^#+ (.+)$/gm)];
+  return headings.some(([, heading = '']) => anchorOf(heading) === anchorOf(anchor));
+};
+
+test('every relative link leads to an existing file and heading', () => {
+  const links = files
+    .filter((file) => file.endsWith('.md'))
+    .flatMap((file) =>
+      [...proseOf(file).matchAll(/\]\(([^\s:#)]*)(?:#([^)]+))?\)/g)].map(([, target, anchor]) => ({
+        file,
+        path: target ? join(dirname(file), target) : file,
+        anchor,
+      })),
+    );
+  assert.ok(links.length > 100);
+  assert.deepEqual(
+    links.filter(({ path, anchor }) => !resolves(path, anchor)),
+    [],
+  );
+});
+
+test('every cited page of the manual exists, and has the quoted heading', () => {
+  const citation = /(?:"([^"\n]+)" in )?(?<![\w/.-])(docs\/[\w./-]*\w)/g;
+  const citations = files.flatMap((file) =>
+    [...read(file).matchAll(citation)].map(([, heading, path = '']) => ({ file, path, heading })),
+  );
+  assert.ok(citations.length > 50);
+  assert.deepEqual(
+    citations.filter(({ path, heading }) => !resolves(path, heading)),
+    [],
+  );
+});
+
+test('the index lists every guide and reference page', () => {
+  const index = read('docs/README.md');
+  const pages = ['docs/guides', 'docs/reference'].flatMap(filesIn);
+  assert.deepEqual(
+    pages.filter((page) => !index.includes(`(${page.slice('docs/'.length)})`)),
+    [],
+  );
+});

@@ -1,5 +1,5 @@
-// The catalogue of error codes, mirrored in docs/reference/errors.md. Codes are part of the API and are never
-// reused. HTTP statuses and exit codes are mapped elsewhere.
+// The catalogue of error codes, mirrored in docs/reference/errors.md. Codes are part of the API and
+// are never reused. HTTP statuses and exit codes are mapped elsewhere.
 
 /** Every error code and what it means. */
 export const errorMeanings = {

@@ -1,6 +1,6 @@
-// The authority directory (docs/internals/formats/authority-directory.md) stores the certificate and key of each
-// CA generation, and records which generations issue and are trusted. It should be kept off the
-// servers.
+// The authority directory (docs/internals/formats/authority-directory.md) stores the certificate
+// and key of each CA generation, and records which generations issue and are trusted. It should be
+// kept off the servers.
 
 import { join } from 'node:path';
 import { SafetyCheckError } from '#certs-tool/messages.ts';

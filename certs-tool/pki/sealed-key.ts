@@ -1,5 +1,5 @@
-// Encrypts private keys with scrypt and AES-256-GCM (docs/internals/formats/sealed-key.md). Encrypted PKCS#8
-// is not used because node:crypto derives its key with only 2,048 rounds.
+// Encrypts private keys with scrypt and AES-256-GCM (docs/internals/formats/sealed-key.md).
+// Encrypted PKCS#8 is not used because node:crypto derives its key with only 2,048 rounds.
 import {
   createCipheriv,
   createDecipheriv,

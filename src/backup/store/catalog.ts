@@ -1,7 +1,7 @@
-// The catalog of a backup store: object names, manifests and retention (docs/internals/formats/backup.md).
-// A backup consists of a database file and a manifest. The manifest is written last and deleted
-// first, so its presence marks a complete backup. Names include the cluster ID, which lets clusters
-// share a store.
+// The catalog of a backup store: object names, manifests and retention
+// (docs/internals/formats/backup.md). A backup consists of a database file and a manifest. The
+// manifest is written last and deleted first, so its presence marks a complete backup. Names
+// include the cluster ID, which lets clusters share a store.
 import { CodedError } from '#errors.ts';
 import type { BackupStore, StoredObject } from './backup-store.ts';
 

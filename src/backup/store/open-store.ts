@@ -1,5 +1,5 @@
-// Reads a store file (docs/guides/backups.md) and opens the store that it describes. The file must be
-// private because it can contain credentials.
+// Reads a store file (docs/guides/backups.md) and opens the store that it describes. The file must
+// be private because it can contain credentials.
 import { dirname, resolve } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';

@@ -1,5 +1,6 @@
-// The request and response files of an offline join (docs/internals/formats/offline-join.md). They may have
-// been modified in transit. This module checks only their structure; callers verify the content.
+// The request and response files of an offline join (docs/internals/formats/offline-join.md). They
+// may have been modified in transit. This module checks only their structure; callers verify the
+// content.
 import { CodedError } from '#errors.ts';
 
 const formatVersion = 1;

@@ -1,5 +1,6 @@
 // Hashes the logical content of a database, independently of its page layout. The encoding is
-// specified in docs/internals/formats/database.md and is versioned, because replicas compare the digests.
+// specified in docs/internals/formats/database.md and is versioned, because replicas compare the
+// digests.
 
 import { createHash, type Hash } from 'node:crypto';
 import { type Engine, noBindings, type SqlValue, sqlErrorFrom } from '#db/sqlite/connection.ts';

@@ -1,5 +1,5 @@
 // Applies log entries to one database file, several in one SQLite transaction. The same log gives
-// the same database, wherever transactions end and restarts happen (docs/reference/sqlite-differences.md).
+// the same database, wherever transactions end and restarts happen (docs/internals/write-path.md).
 
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import type { Engine } from '#db/sqlite/connection.ts';

@@ -116,6 +116,8 @@ export const statusOf = (node: RaftNode): Record<string, unknown> => {
     },
     ...auditOf(node.audit?.state, config),
     build: { version },
+    // rqlite's clients expect this part.
+    runtime: { version: process.version },
     extensions: { names: [] },
   };
 };

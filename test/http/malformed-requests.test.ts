@@ -92,3 +92,16 @@ test('no body causes an internal error', async (context) => {
     }
   }
 });
+
+test('an error closes the connection of pyrqlite, which would send its next write twice', async (t) => {
+  const apiServer = await openTestApiServer(t);
+  const connectionAfter = async (sql: string, encoding: string) => {
+    const headers = { ...json, 'Accept-Encoding': encoding, Connection: 'keep-alive' };
+    const body = JSON.stringify([sql]);
+    return (await apiServer.send('POST', '/db/execute', { user, headers, body })).headers
+      .connection;
+  };
+  assert.equal(await connectionAfter('DETACH a', 'identity'), 'close');
+  assert.equal(await connectionAfter('DETACH a', 'gzip'), 'keep-alive');
+  assert.equal(await connectionAfter('CREATE TABLE t(a)', 'identity'), 'keep-alive');
+});

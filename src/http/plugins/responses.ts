@@ -30,7 +30,7 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
     addCommonHeaders(reply);
     recordCompletion(reply);
     const hasUnwantedBody = !raw.complete && (reply.statusCode >= 400 || isBodyless(method));
-    if (hasUnwantedBody) reply.header('connection', 'close');
+    if (hasUnwantedBody || leavesErrorUnread(reply)) reply.header('connection', 'close');
     if (!Buffer.isBuffer(body) || reply.raw.destroyed) {
       done(null, body);
       return;
@@ -49,6 +49,16 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
     } else done(null, body);
   });
 };
+
+/**
+ * pyrqlite does not read the body of an error. On the same connection it would then send its next
+ * request, fail to read the response, and send it again, so that a write is applied twice. These
+ * are the default headers of Python's http.client, which it uses.
+ */
+const leavesErrorUnread = ({ statusCode, request }: FastifyReply): boolean =>
+  statusCode >= 400 &&
+  request.headers['accept-encoding'] === 'identity' &&
+  request.headers['user-agent'] === undefined;
 
 /** Encrypting a large response in one call would delay every other response. */
 function* slicesOf(body: Buffer): Generator<Buffer> {

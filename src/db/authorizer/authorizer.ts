@@ -154,7 +154,9 @@ export class Authorizer {
     if (typeof next !== 'string') this.#state = next;
     // Overriding the cluster's setting affects tables that the user's rules may not include.
     const overrides = name === 'foreign_keys' && isPragmaOn(argument) !== this.#foreignKeys;
-    const writes = overrides ? [table] : [];
+    // Turning this off makes SQLite forget the violations so far, so that they can be committed.
+    const forgets = name === 'defer_foreign_keys' && !isPragmaOn(argument);
+    const writes = overrides || forgets ? ['pragma_foreign_keys'] : [];
     return { ...nothing, access: 'write', writes, frees: true, ofRequest: true };
   }
 

@@ -67,3 +67,11 @@ test("overriding the cluster's foreign_keys is subject to table rules", () => {
   const found = lastOf(['PRAGMA foreign_keys = ON']);
   assert.deepEqual(found.kind === 'allowed' && found.writes, ['pragma_foreign_keys']);
 });
+
+test('discarding deferred violations is subject to table rules, and deferring is not', () => {
+  const writes = ['ON', 'OFF'].map((value) => {
+    const found = lastOf([`PRAGMA defer_foreign_keys = ${value}`]);
+    return found.kind === 'allowed' && found.writes;
+  });
+  assert.deepEqual(writes, [[], ['pragma_foreign_keys']]);
+});

@@ -2,7 +2,7 @@
 // The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred
 // foreign keys, and pragmas are reset at the end. Leader and followers run the same code.
 import type { SqlError } from '#db/sqlite/connection.ts';
-import { errorText, shortened } from '#db/sqlite/results.ts';
+import { errorText, shortened, writeText } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
@@ -66,6 +66,29 @@ const notRun = 'not run: a change of the schema before it in this request has fa
 const isRequestPragma = (parsed: ParsedStatement | undefined): boolean =>
   parsed?.access === 'connection' && parsed.pragma !== undefined;
 
+/** The counters that the statements of one text have left. */
+type Counters = Pick<StatementOutcome, 'lastInsertId' | 'rowsAffected'>;
+
+const noCounters: Counters = { lastInsertId: 0n, rowsAffected: 0 };
+
+const countersAfter = (before: Counters, { parsed, at }: Unit, outcome: Counters): Counters => {
+  if (at === 0 || parsed?.verb === 'ROLLBACK') return outcome;
+  if (parsed?.access !== 'write') return before;
+  const lastInsertId = outcome.lastInsertId === 0n ? before.lastInsertId : outcome.lastInsertId;
+  return { lastInsertId, rowsAffected: outcome.rowsAffected };
+};
+
+/** As in rqlite, a text such as `BEGIN; INSERT ...; COMMIT` reports the counters of its writes. */
+const resultOf = (
+  unit: Unit,
+  outcome: StatementOutcome,
+  counters: Counters,
+  render: number,
+): string =>
+  outcome.code === '' && unit.parsed?.access === 'connection'
+    ? writeText(render, counters.lastInsertId, counters.rowsAffected, 0)
+    : outcome.text;
+
 /** One entry's connection state. Every method may throw MachineError. */
 export class Session {
   /** The outcome of each statement. */
@@ -118,6 +141,7 @@ export class Session {
     if (command.transaction) this.#markRestore(mode === 'atomic' ? this.#outer : undefined);
     const texts: string[] = [];
     let failure: string | undefined;
+    let counters = noCounters;
     for (let at = 0, unit = units[0]; unit !== undefined; unit = units[at]) {
       const merged = this.#runMerged(plan, at, render, texts);
       at += Math.max(1, merged);
@@ -125,7 +149,10 @@ export class Session {
       const hadLevels = this.#levels.length > 0;
       const outcome = this.#runUnit(unit, render);
       this.chain.record(outcome.code, outcome.rowsAffected, outcome.lastInsertId);
-      if (render !== 0 && (outcome.code !== '' || unit.last)) texts.push(outcome.text);
+      counters = countersAfter(counters, unit, outcome);
+      if (render !== 0 && (outcome.code !== '' || unit.last)) {
+        texts.push(resultOf(unit, outcome, counters, render));
+      }
       if (outcome.code === '') continue;
       failure = shortened(outcome.message ?? '', 1);
       const isLost = !this.#transactions.open;

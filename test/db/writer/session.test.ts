@@ -1,8 +1,8 @@
 // A request behaves like a short-lived SQLite connection.
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
 import { outcomeOf, resultsText } from '../support.ts';
 import { pets, Replicas, rebuildOwner } from './support.ts';
+import { test } from 'node:test';
 
 const [off, on] = ['PRAGMA foreign_keys=OFF', 'PRAGMA foreign_keys=ON'];
 const note = 'INSERT INTO history VALUES (1)';
@@ -160,7 +160,7 @@ test('defer_foreign_keys lasts until the end of the transaction', (t) => {
   const first = `BEGIN; PRAGMA defer_foreign_keys=ON; ${orphan}; INSERT INTO owner(id) VALUES (9); COMMIT`;
   assert.equal(
     db.send([first, 'BEGIN', 'INSERT INTO pet VALUES (NULL, 8)', 'COMMIT']),
-    '[{},{},{"error":"FOREIGN KEY constraint failed"},{}]',
+    '[{"last_insert_id":9,"rows_affected":1},{},{"error":"FOREIGN KEY constraint failed"},{}]',
   );
 });
 
@@ -193,4 +193,17 @@ test('only DDL that changes the main schema makes other requests stale', (t) => 
     const { schemaIndex, appliedIndex } = db.leader.state;
     assert.equal(schemaIndex === appliedIndex, changes, text);
   }
+});
+
+test('a text that commits reports the counters of its own writes', (t) => {
+  const db = new Replicas(t, pets);
+  assert.equal(
+    db.send([
+      'BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES (1), (2); COMMIT',
+      'BEGIN; COMMIT',
+      'SAVEPOINT s; INSERT INTO t VALUES (3); DELETE FROM t WHERE a < 3; RELEASE s',
+      'BEGIN; INSERT INTO t VALUES (4); ROLLBACK',
+    ]),
+    '[{"last_insert_id":2,"rows_affected":2},{},{"last_insert_id":3,"rows_affected":2},{}]',
+  );
 });

@@ -130,7 +130,7 @@ test('a dump runs as one transaction', async (t) => {
   assert.equal(failed.text, '{"results":[{"error":"UNIQUE constraint failed: big.id"}]}');
   assert.equal(await ask(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
   const done = await load(apiServer, dump(''));
-  assert.equal(done.text, '{"results":[{}]}');
+  assert.equal(done.text, '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
   assert.equal(await ask(apiServer, 'SELECT count(*), max(id) FROM big'), '[[2000,1999]]');
   await load(apiServer, 'INSERT INTO big(v) VALUES(1)');
   assert.equal(await ask(apiServer, 'SELECT max(id) FROM big'), '[[70001]]');

@@ -132,6 +132,15 @@ const scripts: Readonly<Record<string, readonly string[]>> = {
     "INSERT INTO t SELECT name, user_version FROM pragma_table_info('u'), pragma_user_version",
     'SELECT * FROM t',
   ],
+  'NOT NULL declared over rows that hold NULL': [
+    `CREATE TABLE t(a TEXT); CREATE INDEX i ON t(a); INSERT INTO t VALUES ${'(NULL), '.repeat(150)} (1)`,
+    `PRAGMA writable_schema = ON;
+      UPDATE sqlite_master SET sql = replace(sql, 'TEXT', 'TEXT NOT NULL') WHERE name = 't';
+      PRAGMA writable_schema = RESET`,
+    '!INSERT INTO t VALUES(NULL)',
+    'SELECT * FROM t ORDER BY rowid',
+    'DELETE FROM t WHERE rowid < 50; UPDATE t SET a = 2',
+  ],
   'a column edited in sqlite_schema': [
     "CREATE TABLE t(id INTEGER PRIMARY KEY, a bytea default null UNIQUE); INSERT INTO t VALUES(1, 'x')",
     `PRAGMA writable_schema = ON;
@@ -181,7 +190,6 @@ test('SQL-27 an edit of sqlite_schema that could damage a table or hide code cha
     ['t', 'BLOB', 'BLOB SELECT'],
     ['t', 'BLOB', 'DEFAULT (random())'],
     ['t', 'SET NULL', 'SET DEFAULT'],
-    ['t', 'b REF', 'b NOT NULL REF'],
     ['t', 'DEFAULT 5', 'DEFAULT 6'],
     ['t', 'TABLE t', 'TABLE u'],
     ['t', '5)', '5); DROP TABLE t'],
@@ -206,4 +214,11 @@ test('an FTS4 table has the rowid limit and reports its content table', (t) => {
   );
   const found = authorization(reader, 'SELECT a FROM g');
   assert.deepEqual(found.kind === 'allowed' && found.reads, ['g', 'secret']);
+});
+
+test('NOT NULL is not declared over NULLs that an index depends on', (t) => {
+  const { send } = opened(t);
+  send(`CREATE TABLE t(a TEXT UNIQUE); INSERT INTO t VALUES (NULL), (NULL)`);
+  const edit = "UPDATE sqlite_schema SET sql = replace(sql, 'TEXT', 'TEXT NOT NULL')";
+  assert.match(send(edit), /non-unique entry/);
 });

@@ -13,7 +13,7 @@ import {
   tablesAmong,
 } from '#db/sqlite/schema-objects.ts';
 import { CodedError } from '#errors.ts';
-import { folded, quoted } from '#sql/names.ts';
+import { folded, literal, quoted } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
 
@@ -36,6 +36,18 @@ const unfit = (why: string): CodedError =>
     hint: 'Make a backup as a database file, or name the tables to dump.',
   });
 
+/** A NOT NULL column that holds NULL, as an edit of sqlite_schema can leave it. */
+const columnWithNull = (engine: Engine, table: string): SqlValue | undefined => {
+  const cases = engine
+    .prepare('SELECT name FROM temp.pragma_table_xinfo(?) WHERE "notnull"')
+    .all({ anonymous: [table] }, false)
+    // SQLite would optimize IS NULL away.
+    .map(([name]) => `WHEN typeof(${quoted(String(name))}) THEN ${literal(String(name))}`);
+  if (cases.length === 0) return undefined;
+  const column = `CASE 'null' ${cases.join(' ')} END`;
+  return engine.value(`SELECT ${column} FROM ${quoted(table)} WHERE ${column} NOTNULL LIMIT 1`);
+};
+
 /** Refuses a table whose dump would not load. */
 const requireFit = (engine: Engine, { name, virtual }: Table): void => {
   if (virtual?.isDerived === true) return;
@@ -43,6 +55,10 @@ const requireFit = (engine: Engine, { name, virtual }: Table): void => {
   const { computed } = columnsOf(engine, name);
   if (computed.length > 0 && !canRead(engine, name, computed)) {
     throw unfit(`the table ${name} has a row for which a generated column fails`);
+  }
+  const column = columnWithNull(engine, name);
+  if (typeof column === 'string') {
+    throw unfit(`the table ${name} has NULL in its NOT NULL column ${column}`);
   }
 };
 

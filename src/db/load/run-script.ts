@@ -8,7 +8,7 @@ import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/co
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { folded, literal, quoted } from '#sql/names.ts';
 import { parseUserText } from '#sql/statement-text.ts';
-import { keywordOf, nameOf } from '#sql/tokenizer.ts';
+import { keywordOf } from '#sql/tokenizer.ts';
 import { actionOf, type VirtualRow } from './plan-script.ts';
 import { leadingTokens, type ScriptStatement, scriptError } from './read-script.ts';
 
@@ -34,11 +34,6 @@ export interface ScriptResult {
 
 const allowedVerb =
   /^(?:INSERT|REPLACE|UPDATE|DELETE|SELECT|VALUES|WITH|CREATE|ALTER|DROP|ANALYZE|REINDEX|SAVEPOINT|RELEASE|ROLLBACK)$/;
-
-const executedPragma =
-  /^(?:foreign_keys|defer_foreign_keys|recursive_triggers|legacy_alter_table|user_version|application_id)$/;
-const ignoredPragma =
-  /^(?:journal_mode|synchronous|cache_size|page_size|temp_store|encoding|auto_vacuum|foreign_key_check|optimize)$/;
 
 /** Creates sqlite_sequence, which no statement may do directly. */
 export const createCounters = (engine: Engine): void =>
@@ -227,9 +222,8 @@ const mustRun = (text: string, verb: string, line: number): boolean => {
   // Every loaded database is vacuumed.
   if (verb === 'VACUUM' && tokens.length <= 2 && keywordOf(text, tokens[1]) !== 'INTO')
     return false;
-  const pragma = verb === 'PRAGMA' ? nameOf(text, tokens[tokens[2]?.kind === 'dot' ? 3 : 1]) : '';
-  if (executedPragma.test(pragma)) return true;
-  if (ignoredPragma.test(pragma)) return false;
-  const start = text.slice(0, Math.min(40, tokens[pragma === '' ? 0 : 1]?.end ?? 0));
+  const pragma = verb === 'PRAGMA' ? parseUserText(text).statements[0]?.pragma : undefined;
+  if (pragma !== undefined) return ['replicated', 'request'].includes(pragma.treatment);
+  const start = text.slice(0, Math.min(40, tokens[verb === 'PRAGMA' ? 1 : 0]?.end ?? 0));
   throw scriptError(line, `a load cannot run this statement: ${start}`, 'statement_refused');
 };

@@ -99,6 +99,35 @@ export const hasSoundPages = (path: string): boolean => {
   }
 };
 
+const isStoredNull = (finding: string): boolean => finding.startsWith('NULL value in ');
+
+const ofFullText = /^(?:malformed inverted index |unable to validate the inverted index |fts5: )/;
+
+/** SQLite stops the check of a single table after this many findings. */
+const tableFindingsMax = 100;
+
+/**
+ * Returns `ok` or the first finding of integrity_check. NULL in a NOT NULL column does not count:
+ * migrations that edit sqlite_schema leave such rows, and SQLite works with them.
+ *
+ * @throws SQLite's error if the file is unreadable or an expression fails
+ */
+export const checkTable = (engine: Engine, name: string): string => {
+  const findings = engine
+    .prepare(`PRAGMA main.integrity_check(${literal(name)})`)
+    .all(noBindings, false)
+    .map(([finding]) => String(finding));
+  const first = findings.find((finding) => !isStoredNull(finding));
+  if (first !== undefined || findings.length < tableFindingsMax) return first ?? 'ok';
+  // The NULLs may hide damage. Only the check of the whole database accepts a higher limit.
+  const whole = engine.prepare('PRAGMA main.integrity_check(2147483647)');
+  for (const [value] of whole.iterate(noBindings, false)) {
+    const finding = String(value);
+    if (!isStoredNull(finding) && !ofFullText.test(finding)) return finding;
+  }
+  return 'ok';
+};
+
 /** The result of checking a table against its indexes and constraints. */
 export interface CheckedTable {
   readonly name: string;
@@ -114,10 +143,9 @@ export interface CheckedTable {
  * @throws SQLite's error if the file is unreadable
  */
 export const checkTables = (engine: Engine): readonly CheckedTable[] => {
-  const check = engine.prepare('SELECT * FROM temp.pragma_integrity_check(?) LIMIT 1');
   const tables = tablesOf(engine).filter(({ virtual }) => virtual?.content === undefined);
   return tables.map(({ name, kind }) => {
-    const find = (): string => String(check.all({ anonymous: [name] }, false)[0]?.[0]);
+    const find = (): string => checkTable(engine, name);
     return { name, found: kind === 'table' ? unlessFailing(find) : find() };
   });
 };

@@ -3,6 +3,7 @@
 // such an edit, so the statement is never run as it is. The writer computes the new definitions,
 // and stores them only if they differ in column types, NOT NULL and literal defaults, and the rows
 // still fit. Such an edit changes neither the file's structure nor what a statement can reach.
+import { checkTable } from '#db/snapshot/find-damage.ts';
 import {
   type Bindings,
   type Engine,
@@ -54,12 +55,9 @@ export const editSchema = (
       UPDATE main.sqlite_schema SET sql = ${literal(after)} WHERE type = 'table' AND name = ${literal(table.name)};
       PRAGMA schema_version = ${version}`);
     engine.readSchemaAgain();
-    const finding = engine.value(`PRAGMA main.integrity_check(${literal(table.name)})`);
+    const finding = checkTable(engine, table.name);
     if (finding !== 'ok') {
-      throw new StatementError(
-        'SQLITE_ERROR',
-        `the rows do not fit the edited table: ${String(finding)}`,
-      );
+      throw new StatementError('SQLITE_ERROR', `the rows do not fit the edited table: ${finding}`);
     }
   }
   return rows.length;

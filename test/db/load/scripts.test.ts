@@ -131,7 +131,7 @@ test('SQL that reaches outside the database or corrupts it is refused, and no ot
     `/* INSERT */ attach '${other}' AS other`,
     `VACUUM INTO '${other}'`,
     `PRAGMA temp_store_directory='${directory}'`,
-    'PRAGMA main.writable_schema=ON',
+    'PRAGMA main.ignore_check_constraints=ON',
     'EXPLAIN PRAGMA foreign_keys=ON',
     `SELECT load_extension('${other}')`,
     `INSERT INTO t VALUES("load_extension"('${other}'))`,
@@ -246,4 +246,32 @@ test('a file loads although a full-text index lags behind its content table', (t
     within(converted(path), (engine) => engine.value('SELECT b FROM c')),
     'x',
   );
+});
+
+test('pragmas are treated as in a request', () => {
+  const path = built(`PRAGMA locking_mode=EXCLUSIVE; PRAGMA busy_timeout=5; CREATE TABLE t(a);
+    PRAGMA main.user_version=3; PRAGMA integrity_check;`);
+  assert.equal(
+    within(path, (engine) => engine.value('PRAGMA user_version')),
+    3,
+  );
+  const edit = 'CREATE TABLE t(a); PRAGMA main.writable_schema=ON; DELETE FROM sqlite_schema;';
+  assert.throws(() => built(edit), /may not be modified/);
+});
+
+test('NULL in a NOT NULL column loads from a file, hides no damage, and is not dumped', () => {
+  const redefined = (columns: string): string => {
+    const path = built(`CREATE TABLE t(a, b);
+      INSERT INTO t VALUES ${'(NULL, NULL), '.repeat(150)} (1, 1);`);
+    within(path, (engine) =>
+      engine.executeUndefended(`PRAGMA writable_schema = ON;
+        UPDATE sqlite_schema SET sql = 'CREATE TABLE t(${columns})'`),
+    );
+    return path;
+  };
+  within(converted(redefined('a NOT NULL, b')), (engine) => {
+    assert.equal(engine.value("SELECT count(*) FROM t WHERE typeof(a) = 'null'"), 150);
+    assert.throws(() => dumpOf(engine), /NULL in its NOT NULL column a/);
+  });
+  assert.throws(() => converted(redefined('a NOT NULL, b TEXT')), /NUMERIC value in t\.b/);
 });

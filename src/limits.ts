@@ -20,8 +20,9 @@ export const helloBytesMax = 4 * kib;
 /** Appended but uncommitted bytes a leader holds before it refuses proposals. */
 export const uncommittedBytesMax = 16 * mib;
 
-/** A reader process that exceeds this has its current read killed. */
+/** Defaults of `db.readMemoryBytes` and `db.readTempBytes`. */
 export const readerResidentBytesMax = 1024 * mib;
+export const readerTempBytesMax = 1024 * mib;
 
 /** Frames and bytes on their way to the writer. */
 export const writerFramesInFlightMax = 64;
@@ -86,10 +87,7 @@ export const keptRowsMax = 1_000_000;
 /** About 200,000 requests of one statement. */
 export const keptBytesMax = 64 * mib;
 
-/**
- * An interactive transaction that keeps no other write waiting may be idle, and open, this long.
- */
-export const transactionIdleMs = 30_000;
+/** Default of `db.transactionTotalMs`, and the shortest time that an idle libSQL stream is kept. */
 export const transactionTotalMs = 120_000;
 /**
  * Committed transactions that are remembered, so that a commit may be sent again: for `keptMs` by

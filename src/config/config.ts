@@ -84,6 +84,10 @@ export interface NodeConfig {
     readonly writeTimeoutMs: number;
     readonly schemaTimeoutMs: number;
     readonly writeMemoryBytes: number;
+    readonly readMemoryBytes: number;
+    readonly readTempBytes: number;
+    readonly transactionIdleMs: number;
+    readonly transactionTotalMs: number;
     readonly transactionBlockMs: number;
     /** 0 disables the slow-request log. */
     readonly slowStatementMs: number;
@@ -200,6 +204,10 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       writeTimeoutMs: whole('db.writeTimeoutMs'),
       schemaTimeoutMs: whole('db.schemaTimeoutMs'),
       writeMemoryBytes: whole('db.writeMemoryBytes'),
+      readMemoryBytes: whole('db.readMemoryBytes'),
+      readTempBytes: whole('db.readTempBytes'),
+      transactionIdleMs: whole('db.transactionIdleMs'),
+      transactionTotalMs: whole('db.transactionTotalMs'),
       transactionBlockMs: whole('db.transactionBlockMs'),
       slowStatementMs: whole('db.slowStatementMs'),
       rowsMax: whole('db.maxRows'),

@@ -2,10 +2,13 @@
 // docs/reference/configuration.md are all derived from it.
 import { queueStandard } from '#http/queue/write-queue.ts';
 import {
+  readerResidentBytesMax,
+  readerTempBytesMax,
   resultBytesMax,
   rowsMax,
   bodyBytesMax as standardBodyBytesMax,
   statementDeadlineMs as standardStatementDeadlineMs,
+  transactionTotalMs,
 } from '#limits.ts';
 import { cdcSettings } from './cdc-config.ts';
 
@@ -315,6 +318,34 @@ export const settings: readonly Setting[] = [
     2 ** 27,
     2 ** 40,
     'Memory of the writer process above which a write is stopped. Every node needs this much to spare.',
+  ),
+  whole(
+    'db.readMemoryBytes',
+    readerResidentBytesMax,
+    2 ** 27,
+    2 ** 33,
+    'Memory of a reader process above which its query is stopped.',
+  ),
+  whole(
+    'db.readTempBytes',
+    readerTempBytesMax,
+    2 ** 26,
+    2 ** 47,
+    'Size of one temporary file that a query writes, for example to sort.',
+  ),
+  whole(
+    'db.transactionIdleMs',
+    30_000,
+    10,
+    1_800_000,
+    'An interactive transaction is rolled back after this long without a request.',
+  ),
+  whole(
+    'db.transactionTotalMs',
+    transactionTotalMs,
+    10,
+    1_800_000,
+    'An interactive transaction is rolled back when it has been open this long.',
   ),
   whole(
     'db.transactionBlockMs',

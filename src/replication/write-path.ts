@@ -13,6 +13,8 @@ export interface WriteSettings {
   readonly writeTimeoutMs: number;
   readonly schemaTimeoutMs: number;
   readonly writeMemoryBytes: number;
+  readonly transactionIdleMs: number;
+  readonly transactionTotalMs: number;
   readonly transactionBlockMs: number;
 }
 

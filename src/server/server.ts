@@ -326,6 +326,8 @@ const apiServerStartOf = (
   queue: config.queue,
   readers: config.db.readers,
   doubleQuotedStrings: config.compat.doubleQuotedStrings,
+  readMemoryBytes: config.db.readMemoryBytes,
+  readTempBytes: config.db.readTempBytes,
   statementDeadlineMs: config.db.statementDeadlineMs,
   slowStatementMs: config.db.slowStatementMs,
   rowsMax: config.db.rowsMax,

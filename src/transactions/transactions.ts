@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
-import { keptMs, transactionIdleMs, transactionTotalMs } from '#limits.ts';
+import { keptMs, transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
@@ -51,8 +51,14 @@ export type TransactionStep = TransactionAction & {
 };
 
 export type TransactionReply =
-  /** `blockMs` is `db.transactionBlockMs`. */
-  | { readonly kind: 'opened'; readonly id: string; readonly blockMs: number }
+  /** With the leader's `db.transaction*` settings. */
+  | {
+      readonly kind: 'opened';
+      readonly id: string;
+      readonly blockMs: number;
+      readonly idleMs: number;
+      readonly totalMs: number;
+    }
   /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
   | { readonly kind: 'state'; readonly revision: number; readonly prefix: readonly string[] }
   /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
@@ -101,14 +107,12 @@ const stepUnderWay = refused(
 );
 const byClient = refused('transaction_ended', 'its client asked for a rollback');
 const userChanged = refused('transaction_ended', 'the permissions of its user changed');
-const idleTooLong = refused('timeout', `it was idle for ${transactionIdleMs} ms`);
-const openTooLong = refused('timeout', `it was open for ${transactionTotalMs} ms`);
 
 export class Transactions {
   /** How many ended on this node, and how. */
   readonly ended = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
   readonly #writes: WritePath;
-  readonly #streams = new IdleStreams();
+  readonly #streams: IdleStreams;
   readonly #random: Pick<Random, 'bytes'>;
   #open: OpenTransaction | undefined;
   /** By id and user, oldest first. */
@@ -117,6 +121,9 @@ export class Transactions {
   constructor(writes: WritePath, random: Pick<Random, 'bytes'>) {
     this.#writes = writes;
     this.#random = random;
+    this.#streams = new IdleStreams(
+      Math.max(transactionTotalMs, writes.settings.transactionTotalMs),
+    );
   }
 
   /** How many are open: 0 or 1. */
@@ -182,7 +189,13 @@ export class Transactions {
         long: false,
       };
       this.#awaitNextStep(this.#open);
-      done({ kind: 'opened', id, blockMs: settings.transactionBlockMs });
+      done({
+        kind: 'opened',
+        id,
+        blockMs: settings.transactionBlockMs,
+        idleMs: settings.transactionIdleMs,
+        totalMs: settings.transactionTotalMs,
+      });
     };
     const request = this.#requestFor(step, id, { foreignKeys });
     sequencer.hold(request, opened, (reason) => this.#lost(`${id} ${user}`, reason));
@@ -221,11 +234,17 @@ export class Transactions {
 
   #awaitNextStep(open: OpenTransaction): void {
     open.busy = false;
-    const leftMs = Math.max(0, open.openedMs + transactionTotalMs - performance.now());
-    const reason = leftMs < transactionIdleMs ? openTooLong : idleTooLong;
+    const { transactionIdleMs: idleMs, transactionTotalMs: totalMs } = this.#writes.settings;
+    const leftMs = Math.max(0, open.openedMs + totalMs - performance.now());
+    const reason = refused(
+      'timeout',
+      leftMs < idleMs
+        ? `it was open for ${totalMs} ms (db.transactionTotalMs)`
+        : `it was idle for ${idleMs} ms (db.transactionIdleMs)`,
+    );
     const expire = (): void => this.#writes.sequencer.rollBackHeld(reason);
     if (leftMs === 0) expire();
-    else open.timer = setTimeout(expire, Math.min(leftMs, transactionIdleMs)).unref();
+    else open.timer = setTimeout(expire, Math.min(leftMs, idleMs)).unref();
   }
 
   #commit(step: StepOf<'commit'>, done: Done): void {

@@ -57,6 +57,8 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
       writeTimeoutMs: 5000,
       schemaTimeoutMs: 60_000,
       writeMemoryBytes: 2 ** 30,
+      transactionIdleMs: 30_000,
+      transactionTotalMs: 120_000,
       transactionBlockMs: 5000,
     },
     // Time is frozen, so that a slow machine causes neither debts nor evictions.

@@ -68,7 +68,8 @@ const messageFrom = (thrown: unknown): string => {
     });
   }
   // A reader writes only temporary files.
-  if (error.code === spillError) return 'the query needs too much temporary space';
+  if (error.code === spillError)
+    return 'the query needs too much temporary space (db.readTempBytes)';
   return error.code.startsWith('SQLITE_READONLY') ? writeInQuery : error.message;
 };
 

@@ -6,7 +6,6 @@ import type { Backend } from '#http/backend.ts';
 import { type ErrorResponse, errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
-import { transactionIdleMs, transactionTotalMs } from '#limits.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -137,8 +136,8 @@ const replyOf = (reply: TransactionReply): DataReply => {
     case 'opened':
       return bodyReply({
         id: reply.id,
-        idle_ms: transactionIdleMs,
-        total_ms: transactionTotalMs,
+        idle_ms: reply.idleMs,
+        total_ms: reply.totalMs,
         block_ms: reply.blockMs,
       });
     case 'state':

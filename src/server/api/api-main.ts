@@ -100,6 +100,8 @@ const openApiServer = async (
   const readers = new ReaderPool({
     directory: start.dataDirectory,
     doubleQuotedStrings: start.doubleQuotedStrings,
+    residentBytesMax: start.readMemoryBytes,
+    tempBytesMax: start.readTempBytes,
     readersMax: start.readers,
     now: nowMs,
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),

@@ -63,6 +63,8 @@ export interface ApiServerStart extends UsersStart {
   readonly queue: QueueSettings;
   readonly readers: number;
   readonly doubleQuotedStrings: boolean;
+  readonly readMemoryBytes: number;
+  readonly readTempBytes: number;
   readonly statementDeadlineMs: number;
   readonly slowStatementMs: number;
   readonly rowsMax: number;

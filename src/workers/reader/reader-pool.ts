@@ -45,6 +45,9 @@ export interface ReaderPoolOptions {
   /** `compat.doubleQuotedStrings`; off unless given. */
   readonly doubleQuotedStrings?: boolean;
   readonly readersMax: number;
+  /** `db.readMemoryBytes` and `db.readTempBytes`; their defaults unless given. */
+  readonly residentBytesMax?: number;
+  readonly tempBytesMax?: number;
   /** A monotonic clock, milliseconds. */
   readonly now: () => number;
   /** Resident memory of a process, or 0 if unknown. */
@@ -280,7 +283,13 @@ export class ReaderPool {
       if (head === undefined || now - reader.headSince <= slowMs) continue;
       this.#scheduler.ran(head.user, now - reader.headSince, now);
       this.#moveThoseBehind(reader);
-      const end = endOf(reader, head, now, this.#options.residentBytes);
+      const end = endOf(
+        reader,
+        head,
+        now,
+        this.#options.residentBytes,
+        this.#options.residentBytesMax,
+      );
       if (end === undefined) continue;
       this.killed += 1;
       if (!moved) head.fail(end);
@@ -322,9 +331,9 @@ export class ReaderPool {
 
   #start(spawned?: Child): PooledReader | undefined {
     if (this.#closed) return undefined;
-    const { directory, log, doubleQuotedStrings = false } = this.#options;
+    const { directory, log, tempBytesMax, doubleQuotedStrings = false } = this.#options;
     const process = startReaderProcess(
-      { directory, doubleQuotedStrings },
+      { directory, doubleQuotedStrings, tempBytesMax },
       {
         onReady: () => {
           reader.ready = true;

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url';
 import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
-import { resultFrameBytesMax } from '#limits.ts';
+import { readerTempBytesMax, resultFrameBytesMax } from '#limits.ts';
 import { type ReaderStart, readerFailed, startReader } from './reader-rpc.ts';
 
 const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
@@ -15,9 +15,10 @@ const startDeadlineMs = 60_000;
 
 /**
  * No core dumps. Address space in KiB, generous because Node reserves several unused GiB. File size
- * in 512-byte blocks: each sort may spill 1 GiB to disk.
+ * in 512-byte blocks.
  */
-const limits = 'ulimit -c 0; ulimit -v 16000000; ulimit -f 2097152';
+const limitsOf = (tempBytesMax: number): string =>
+  `ulimit -c 0; ulimit -v 16000000; ulimit -f ${Math.ceil(tempBytesMax / 512)}`;
 
 /** Each event fires at most once, and none after `kill`. */
 export interface ReaderProcessEvents {
@@ -36,13 +37,13 @@ export interface ReaderProcess {
 }
 
 /** The process is idle until it receives `startReader`. */
-export const spawnReader = (): Child =>
+export const spawnReader = (tempBytesMax = readerTempBytesMax): Child =>
   spawnChild({
     file: program,
     execArguments: ['--max-semi-space-size=4'],
     title: 'stockade-reader',
     takesHandle: false,
-    shellLimits: limits,
+    shellLimits: limitsOf(tempBytesMax),
     inGroup: true,
   });
 
@@ -51,11 +52,18 @@ const runs = ({ process }: Child): boolean =>
 
 /** Starts a reader, reusing `spawned` if that process is still alive. */
 export const startReaderProcess = (
-  start: ReaderStart,
+  {
+    tempBytesMax = readerTempBytesMax,
+    ...start
+  }: ReaderStart & { readonly tempBytesMax?: number | undefined },
   events: ReaderProcessEvents,
   spawned?: Child,
 ): ReaderProcess => {
-  const child = spawned !== undefined && runs(spawned) ? spawned : spawnReader();
+  // `spawned` was started before the settings were known, so it has the default limits.
+  const fits = tempBytesMax === readerTempBytesMax;
+  if (!fits) spawned?.kill();
+  const child =
+    fits && spawned !== undefined && runs(spawned) ? spawned : spawnReader(tempBytesMax);
   let over = false;
   let reason = '';
   const end = (report: () => void): void => {

@@ -159,10 +159,13 @@ const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: nu
   aheadMs <= aheadMsMax &&
   (flights.length === 0 || now - headSince <= slowMs);
 
-const tooLong = refusal('timeout', 'the statement ran longer than it may and was killed');
+const tooLong = refusal(
+  'timeout',
+  'the statement ran longer than it may and was killed; see db.statementDeadlineMs, db_timeout and the deadline of the user',
+);
 const tooLarge = refusal(
   'statement_too_expensive',
-  'the statement took more memory than a query may and was killed; ask for fewer or shorter values',
+  'the statement took more memory than a query may and was killed; ask for fewer or shorter values, or raise db.readMemoryBytes',
 );
 
 /** Why the reader must be killed while it runs `head`, or undefined. */
@@ -171,11 +174,12 @@ export const endOf = (
   head: Job,
   now: number,
   residentBytes: (pid: number) => number,
+  residentBytesMax = readerResidentBytesMax,
 ): BackendRefusal | undefined => {
   const ranMs = now - Math.max(headSince, head.since);
   // One that was ended or moved before its turn holds up this reader for nothing.
   const isUnwanted = head.over || flights[0]?.moved === true;
   const isLate = now - head.since > head.deadlineMs || ranMs > head.runMs;
   if (isUnwanted ? ranMs > unwantedMs : isLate) return tooLong;
-  return residentBytes(process.pid) > readerResidentBytesMax ? tooLarge : undefined;
+  return residentBytes(process.pid) > residentBytesMax ? tooLarge : undefined;
 };

@@ -93,6 +93,6 @@ test('a query that spills more than a file may hold is an error of its own, and 
   assert.match(run('true'), /^\{"columns".*\[\[149999\]\]\}\n\{.*\[\[1\]\]\}\n$/);
   assert.match(
     run('ulimit -f 8192'),
-    /^\{"error":"the query needs too much temporary space"\}\n\{.*\[\[1\]\]\}\n$/,
+    /^\{"error":"the query needs too much temporary space \(db\.readTempBytes\)"\}\n\{.*\[\[1\]\]\}\n$/,
   );
 });

@@ -1,0 +1,50 @@
+// Limits that are settings take effect, and their errors name the setting.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { eventually, whenReady } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+
+let cluster: FormedCluster;
+
+before(async () => {
+  cluster = await FormedCluster.prepare();
+  await cluster
+    .start(['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)])
+    .ended();
+  await cluster
+    .start([
+      'run',
+      `--config=${join(cluster.data(0), 'node.yaml')}`,
+      `--db.readMemoryBytes=${2 ** 28}`,
+      `--db.readTempBytes=${2 ** 26}`,
+      '--db.transactionIdleMs=60000',
+      '--db.transactionTotalMs=50',
+    ])
+    .waitForOutput(/"msg":"serving"/);
+});
+after(() => cluster.remove());
+
+const numbers = (count: number): string =>
+  `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ${count})`;
+
+test('db.readTempBytes', async () => {
+  const sql = `${numbers(1500)}, d AS MATERIALIZED (SELECT randomblob(100000) AS b FROM c)
+    SELECT max(length(b)) FROM d`;
+  assert.match(await cluster.query(0, sql), /db\.readTempBytes/);
+});
+
+test('db.readMemoryBytes', async () => {
+  const sql = `${numbers(-1)} SELECT length(group_concat(iif(x < 300, hex(zeroblob(500000)), NULL))) FROM c`;
+  assert.match(await cluster.query(0, sql), /db\.readMemoryBytes/);
+});
+
+test('db.transactionTotalMs', async () => {
+  const { text } = await whenReady(() => cluster.request(0, '/db/transaction', ''));
+  assert.match(text, /"idle_ms":60000,"total_ms":50,/);
+  const { id } = JSON.parse(text) as { id: string };
+  await eventually('the transaction expires', async () => {
+    const step = await cluster.request(0, `/db/transaction/${id}`, '["SELECT 1"]');
+    return step.text.includes('db.transactionTotalMs');
+  });
+});

@@ -1,8 +1,8 @@
 // A request behaves like a short-lived SQLite connection.
 import assert from 'node:assert/strict';
+import { test } from 'node:test';
 import { outcomeOf, resultsText } from '../support.ts';
 import { pets, Replicas, rebuildOwner } from './support.ts';
-import { test } from 'node:test';
 
 const [off, on] = ['PRAGMA foreign_keys=OFF', 'PRAGMA foreign_keys=ON'];
 const note = 'INSERT INTO history VALUES (1)';

@@ -141,7 +141,7 @@ export class AuditLog {
     else if (this.#fault !== '') {
       this.#fault = '';
       this.#alarms?.clear('audit_failed');
-      this.#log.warn(head, 'the audit log is written again');
+      this.#log.warn(head, 'the audit log is writable again');
     }
     const answered = this.#waiting.filter(({ batch }) => batch <= upTo);
     this.#waiting = this.#waiting.filter(({ batch }) => batch > upTo);

@@ -145,7 +145,7 @@ export const verifyAudit = (
       const fits =
         lines === 0 ? sequence > 1 || read.previous === noHash : read.previous === head.hash;
       if (!fits || (lines > 0 && sequence !== head.sequence + 1)) {
-        return faulty(path, line, `line ${head.sequence + 1} should stand here, ${sequence} does`);
+        return faulty(path, line, `expected line ${head.sequence + 1}, found line ${sequence}`);
       }
       head = read.head;
       lines += 1;

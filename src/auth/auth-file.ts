@@ -148,7 +148,7 @@ const userFrom = (item: JsonNode, rules: AuthFileRules): FileUser => {
   const password = members.get('password');
   const tokens = tokensFrom(members.get('tokens'));
   if (name === anonymousName) {
-    if (tokens.length > 0) refuse(line, 'the user * stands for everybody and has no tokens');
+    if (tokens.length > 0) refuse(line, 'the anonymous user * cannot have tokens');
     requireAnonymous(line, password, permissions, rules);
     return { ...common, credential: { kind: 'none' }, tokens };
   }
@@ -222,7 +222,7 @@ const requireAnonymous = (
     password === undefined ||
     (password.kind === 'string' && password.value === '') ||
     (password.kind === 'literal' && password.value === null);
-  if (!empty) refuse(line, 'the user * stands for everybody and has no password');
+  if (!empty) refuse(line, 'the anonymous user * cannot have a password');
   for (const permission of permissions) {
     if (rules.anonymousPermissions.includes(permission)) continue;
     refuse(

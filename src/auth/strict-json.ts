@@ -57,7 +57,7 @@ class Parser {
   document(): JsonNode {
     const value = this.#value();
     this.#space();
-    if (this.#at < this.#text.length) throw new Fault('something follows the value');
+    if (this.#at < this.#text.length) throw new Fault('unexpected text after the value');
     return value;
   }
 
@@ -119,13 +119,13 @@ class Parser {
     if (next !== ',') throw new Fault(`a comma or ${bracket} is missing`);
     this.#at += 1;
     this.#space();
-    if (this.#text[this.#at] === bracket) throw new Fault(`a comma stands before ${bracket}`);
+    if (this.#text[this.#at] === bracket) throw new Fault(`trailing comma before ${bracket}`);
     return false;
   }
 
   #string(): string {
     const source = this.#match(stringPattern);
-    if (source === undefined) throw new Fault('a string has no end');
+    if (source === undefined) throw new Fault('unterminated string');
     try {
       const value: unknown = JSON.parse(source);
       if (typeof value === 'string') return value;

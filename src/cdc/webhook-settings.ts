@@ -62,8 +62,8 @@ const hourMs = 3_600_000;
 
 /** The webhook's entries in the settings table. */
 export const webhookSettings: readonly Setting[] = [
-  textOf('cdc.endpoint', 'https:// address that the leader posts changes to; empty: to none.'),
-  textOf('cdc.serviceId', 'Told to the receiver as service_id; empty: nothing is.'),
+  textOf('cdc.endpoint', 'The https:// URL to which the leader posts changes. If empty, the webhook is disabled.'),
+  textOf('cdc.serviceId', 'Sent to the receiver as service_id, unless empty.'),
   {
     key: 'cdc.rowIdsOnly',
     kind: 'flag',
@@ -71,29 +71,29 @@ export const webhookSettings: readonly Setting[] = [
     meaning: 'Post rowids without the values of rows.',
   },
   textOf('cdc.tableFilter', 'Regular expression: only tables whose names match are posted.'),
-  pathOf('cdc.tls.ca', 'CA of the receiver (PEM); empty: the authorities of the system.'),
-  pathOf('cdc.tls.certificate', 'Client certificate for the receiver (PEM); empty: none.'),
+  pathOf('cdc.tls.ca', 'CA (PEM) that verifies the receiver. Defaults to the system CAs.'),
+  pathOf('cdc.tls.certificate', 'Optional client certificate (PEM) presented to the receiver.'),
   pathOf('cdc.tls.key', 'Key of that certificate (mode 0600).'),
-  textOf('cdc.tls.serverName', "Name in the receiver's certificate; empty: the endpoint's host."),
+  textOf('cdc.tls.serverName', "Name expected in the receiver's certificate. Defaults to the host of the endpoint."),
   pathOf(
     'cdc.signatureKeyFile',
     'File (mode 0600) with a key of at least 32 characters: requests are signed with HMAC-SHA256.',
   ),
   pathOf('cdc.bearerFile', 'File (mode 0600) with a token, sent as Authorization: Bearer.'),
-  wholeOf('cdc.maxBatchSize', 10, [1, 1000], 'Most entries of the log in one request.'),
-  wholeOf('cdc.maxBatchDelayMs', 200, [10, 60_000], 'How long changes wait for others, at most.'),
-  wholeOf('cdc.highWatermarkIntervalMs', 1000, [100, 60_000], 'How often nodes hear what is sent.'),
-  wholeOf('cdc.transmitTimeoutMs', 5000, [100, 600_000], 'How long a request may take.'),
+  wholeOf('cdc.maxBatchSize', 10, [1, 1000], 'Maximum log entries in one request.'),
+  wholeOf('cdc.maxBatchDelayMs', 200, [10, 60_000], 'How long changes wait for their batch to fill.'),
+  wholeOf('cdc.highWatermarkIntervalMs', 1000, [100, 60_000], 'Interval at which the leader reports delivery progress to the other nodes.'),
+  wholeOf('cdc.transmitTimeoutMs', 5000, [100, 600_000], 'Timeout of one request.'),
   {
     key: 'cdc.transmitRetryPolicy',
     kind: 'choice',
     standard: 'linear',
     choices: ['linear', 'exponential'],
     meaning:
-      'Pauses between attempts: always the shortest, or doubled each time. There is no last attempt.',
+      'Delay between attempts: `linear` always uses the minimum, `exponential` doubles it each time. Retries are unlimited.',
   },
-  wholeOf('cdc.transmitMinBackoffMs', 1000, [10, hourMs], 'The shortest pause.'),
-  wholeOf('cdc.transmitMaxBackoffMs', 30_000, [10, hourMs], 'The longest pause.'),
+  wholeOf('cdc.transmitMinBackoffMs', 1000, [10, hourMs], 'Minimum delay between attempts.'),
+  wholeOf('cdc.transmitMaxBackoffMs', 30_000, [10, hourMs], 'Maximum delay between attempts.'),
 ];
 
 const invalid = (message: string, hint: string): CodedError =>
@@ -105,13 +105,13 @@ const endpointFrom = (text: string, insecure: boolean): string => {
     throw invalid('cdc.endpoint must be a URL', 'For example https://events.example.com/changes.');
   }
   if (url.username !== '' || url.password !== '') {
-    throw invalid('cdc.endpoint holds a password', 'Put a token into a file: cdc.bearerFile.');
+    throw invalid('cdc.endpoint must not contain credentials', 'Put a token into a file: cdc.bearerFile.');
   }
   if (url.protocol === 'https:') return url.href;
   if (url.protocol === 'http:' && insecure && isLoopback(url.hostname)) return url.href;
   throw invalid(
     'cdc.endpoint is not https',
-    'Rows go over TLS; http:// with insecure.cdcEndpoint is for loopback only.',
+    'Use https://. insecure.cdcEndpoint allows http:// on loopback only.',
   );
 };
 
@@ -133,7 +133,7 @@ export const webhookFrom = (text: (key: string) => string): WebhookSettings | un
   }
   const [certificate, key] = [text('cdc.tls.certificate'), text('cdc.tls.key')];
   if ((certificate === '') !== (key === '')) {
-    throw invalid('cdc.tls.certificate and cdc.tls.key go together', 'Set both or none.');
+    throw invalid('cdc.tls.certificate and cdc.tls.key must be set together', 'Set both or none.');
   }
   const retry = {
     policy: text('cdc.transmitRetryPolicy') === 'exponential' ? 'exponential' : 'linear',

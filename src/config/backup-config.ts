@@ -34,7 +34,7 @@ export const backupConfigFrom = (text: (key: string) => string): BackupConfig | 
   if (intervalMs === undefined && storeFile === '') return undefined;
   if (intervalMs === undefined || storeFile === '') {
     throw invalid(
-      'backup.auto.store and backup.auto.interval go together',
+      'backup.auto.store and backup.auto.interval must be set together',
       'Set both the store file and the interval, for example 1h.',
     );
   }

@@ -50,7 +50,7 @@ export const clusterConfigFrom = (
   }
   if (bootstrapExpect > 0 && join.length === 0 && discovery === undefined) {
     throw invalid(
-      'cluster.bootstrapExpect is set, but not where the other nodes are',
+      'cluster.bootstrapExpect requires a way to find the other nodes',
       'Set cluster.join to their addresses, or cluster.discovery.mode.',
     );
   }
@@ -77,7 +77,7 @@ const listFrom = (key: string, text: string): readonly string[] => {
   const list = text === '' ? [] : text.split(',').map((address) => address.trim());
   const wrong = list.find((address) => hostPortFrom(address) === undefined);
   if (wrong === undefined) return list;
-  throw invalid(`${key} holds ${JSON.stringify(wrong)}`, 'Use host:port, with commas between.');
+  throw invalid(`${key} contains the invalid value ${JSON.stringify(wrong)}`, 'Use a comma-separated list of host:port.');
 };
 
 const discoveryFrom = (text: (key: string) => string): DiscoveryConfig | undefined => {

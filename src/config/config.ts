@@ -284,7 +284,7 @@ const flattened = (prefix: string, value: unknown, path: string): [string, strin
   if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') {
     return [[prefix, String(value)]];
   }
-  throw invalid(`${prefix} in ${path} is neither a text nor a number`, 'Give it one plain value.');
+  throw invalid(`${prefix} in ${path} must be a string or a number`, 'Give it one plain value.');
 };
 
 const environmentValues = (
@@ -297,7 +297,7 @@ const environmentValues = (
     const key = names.get(name);
     if (key === undefined) {
       const nearest = nearestOf(name, [...names.keys()]);
-      throw invalid(`the environment has ${name}, which is no setting`, `Did you mean ${nearest}?`);
+      throw invalid(`the environment variable ${name} does not match any setting`, `Did you mean ${nearest}?`);
     }
     found.push([key, value]);
   }
@@ -356,7 +356,7 @@ const originsFrom = (key: string, text: string): readonly string[] => {
   for (const origin of origins) {
     if (URL.canParse(origin) && new URL(origin).origin === origin) continue;
     throw invalid(
-      `${key} holds ${JSON.stringify(origin)}`,
+      `${key} contains the invalid value ${JSON.stringify(origin)}`,
       'Use https://host, with a port if any.',
     );
   }
@@ -370,7 +370,7 @@ const hostsFrom = (key: string, text: string): readonly string[] =>
   listFrom(text).map((written) => {
     const host = written.toLowerCase();
     if (/^[\w-]+(?:\.[\w-]+)*$/.test(host) || isIPv6(host)) return host;
-    throw invalid(`${key} holds ${JSON.stringify(host)}`, 'Use names or addresses, without ports.');
+    throw invalid(`${key} contains the invalid value ${JSON.stringify(host)}`, 'Use names or addresses, without ports.');
   });
 
 const rangesFrom = (key: string, text: string): readonly string[] =>
@@ -390,7 +390,7 @@ const anonymousFrom = (text: string, listen: Address): readonly Permission[] => 
   return names.map((name) => {
     if (isPermission(name) && name !== 'all' && name !== 'admin') return name;
     const open = permissionNames.filter((known) => known !== 'all' && known !== 'admin');
-    throw invalid(`${key} holds ${JSON.stringify(name)}`, `Use ${open.join(', ')}.`);
+    throw invalid(`${key} contains the invalid value ${JSON.stringify(name)}`, `Use ${open.join(', ')}.`);
   });
 };
 

@@ -50,7 +50,7 @@ export const requireDistinctAddresses = (own: OwnAddresses): void => {
       {
         hint:
           other === 'join'
-            ? 'Joining nodes are listened for one port above peer.listen, unless join.listen says where. Choose ports that differ.'
+            ? 'join.listen defaults to one port above peer.listen. Choose distinct ports.'
             : 'Give each a port of its own.',
       },
     );

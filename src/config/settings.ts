@@ -310,7 +310,7 @@ export const settings: readonly Setting[] = [
     60_000,
     10,
     86_400_000,
-    'The same for a request that changes the schema or loads SQL text.',
+    'The CPU time limit for a request that changes the schema or loads SQL text.',
   ),
   whole(
     'db.writeMemoryBytes',

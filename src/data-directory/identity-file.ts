@@ -59,7 +59,7 @@ const objectFrom = (path: string, text: string): Record<string, unknown> => {
 
 const textOf = (path: string, fields: Record<string, unknown>, key: string): string => {
   const value = fields[key];
-  if (typeof value !== 'string') throw foreign(path, `it has no text under ${key}`);
+  if (typeof value !== 'string') throw foreign(path, `${key} must be a string`);
   return value;
 };
 
@@ -85,9 +85,9 @@ export const bootstrapText = (members: readonly MemberRecord[]): string =>
 /** @throws CodedError `data_directory_foreign` with what is wrong with the file */
 export const bootstrapFrom = (path: string, text: string): readonly MemberRecord[] => {
   const { members } = objectFrom(path, text);
-  if (!Array.isArray(members) || members.length === 0) throw foreign(path, 'it names no members');
+  if (!Array.isArray(members) || members.length === 0) throw foreign(path, 'it lists no members');
   return members.map((member: unknown): MemberRecord => {
-    if (typeof member !== 'object' || member === null) throw foreign(path, 'a member is no object');
+    if (typeof member !== 'object' || member === null) throw foreign(path, 'a member is not an object');
     const fields: Record<string, unknown> = { ...member };
     return {
       name: nodeNameFrom(textOf(path, fields, 'name')),

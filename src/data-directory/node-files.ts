@@ -29,7 +29,7 @@ const missing = (path: string, cause: unknown): CodedError => {
   }
   if (code === 'EACCES') {
     return new CodedError('file_permissions', `${path} cannot be read by this user`, {
-      hint: `Run as the owner of the file; if root made it in the server's place: chown ${process.geteuid?.()} ${path}`,
+      hint: `Run as the owner of the file. If root created it for the server, run: chown ${process.geteuid?.()} ${path}`,
     });
   }
   return new CodedError('config_invalid', `${path} cannot be read`, {

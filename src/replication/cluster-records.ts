@@ -70,7 +70,7 @@ export class ClusterRecords {
 
   #at(position: number): PlacedRecord {
     const placed = this.#records.at(position);
-    invariant(placed !== undefined, 'there is always a cluster record');
+    invariant(placed !== undefined, 'at least one cluster record must exist');
     return placed;
   }
 }

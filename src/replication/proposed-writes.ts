@@ -37,7 +37,7 @@ const unknown: WriteRefusal = {
 };
 
 const expired: WriteRefusal = {
-  ...refused('timeout', 'the time for this request is over; whether it is applied is not known'),
+  ...refused('timeout', 'the request timed out; whether it is applied is not known'),
   applied: 'unknown',
 };
 

@@ -16,7 +16,7 @@ type Passed = (refusal?: BackendRefusal) => void;
 
 const behind = refused(
   'not_ready',
-  'the database of this node has not taken its last writes yet; try again, or read at level none',
+  'this node has not applied its latest writes yet; try again, or read at level none',
 );
 
 export class ReadGate {

@@ -49,7 +49,7 @@ export class ReadRounds {
     const waiting = [...this.#rounds.values()].flat().concat(this.#collecting);
     this.#rounds.clear();
     this.#collecting = [];
-    for (const done of waiting) done(refused('not_leader', 'this node does not lead'));
+    for (const done of waiting) done(refused('not_leader', 'this node is not the leader'));
   }
 
   #schedule(): void {

@@ -239,7 +239,7 @@ export class Sequencer {
   /** Rolls the held transaction back, killing a step that runs. Its `onLost` gets `reason`. */
   rollBackHeld(reason: WriteRefusal): void {
     const state = this.#state;
-    invariant(state.kind === 'holding', 'only the holder rolls back');
+    invariant(state.kind === 'holding', 'only the transaction that holds the writer may roll back');
     if (state.step === undefined) this.#writer.rollback();
     else this.#killWriter(state.step.request, reason);
     this.#endHold(state, reason);
@@ -305,7 +305,7 @@ export class Sequencer {
 
   /** A new writer process has opened the database, whose last entry is `last`. */
   writerReady(last: EntryId): void {
-    invariant(this.#state === following, 'a transaction ends with its writer');
+    invariant(this.#state === following, 'a transaction must not outlive its writer');
     this.#appliedIndex = last.index;
     if (this.#recovery !== undefined) {
       const nowMs = this.#now();
@@ -426,7 +426,7 @@ export class Sequencer {
     const finished: Finished[] = [];
     for (const [at, execution] of executions.entries()) {
       const write = writes[at];
-      invariant(write !== undefined, 'the writer executes only what it was sent');
+      invariant(write !== undefined, 'the writer must execute only the requests it was sent');
       this.#queue.charge(write.request.user, execution.wallMs, nowMs);
       if (execution.kind === 'unlogged') write.respond(execution.reply);
       else finished.push({ write, data: execution.data, outcome: execution.outcome });
@@ -491,7 +491,7 @@ export class Sequencer {
       state.watchdog = new Watchdog(this.#options.residentBytesMax);
     }
     const write = running ?? state.writes[0];
-    invariant(write !== undefined, 'a batch is not empty');
+    invariant(write !== undefined, 'a batch must not be empty');
     const wallMs = nowMs - state.sinceMs;
     let reason =
       running === undefined
@@ -545,7 +545,7 @@ export class Sequencer {
 
   #pausedHold(): Holding {
     const state = this.#state;
-    invariant(state.kind === 'holding' && state.step === undefined, 'one step at a time');
+    invariant(state.kind === 'holding' && state.step === undefined, 'a transaction must run one step at a time');
     return state;
   }
 

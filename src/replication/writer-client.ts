@@ -108,7 +108,7 @@ export class WriterClient implements SequencedWriter {
   /** The command has no statements: it names the transaction. */
   begin({ command, user }: WriteRequest, done: StepDone): void {
     const { interactive, foreignKeys } = decodeCommand(command);
-    invariant(interactive !== undefined, 'a held transaction has an id');
+    invariant(interactive !== undefined, 'a held transaction must have an id');
     const begin = { id: interactive.id, user, timeMs: this.logTimeMs(), seed: this.#seed() };
     this.#send().beginHeld(foreignKeys === undefined ? begin : { ...begin, foreignKeys });
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array(0) }));
@@ -130,7 +130,7 @@ export class WriterClient implements SequencedWriter {
   /** The command has no statements: it carries the idempotency key of the commit. */
   finish(batch: Batch, done: (executions: readonly Execution[]) => void): void {
     const [request] = batch.requests;
-    invariant(request !== undefined, 'a batch is not empty');
+    invariant(request !== undefined, 'a batch must not be empty');
     const { idempotency, requestId } = decodeCommand(request.command);
     const finish = { ticket: heldTicket, term: batch.term, timeMs: this.logTimeMs(), requestId };
     this.#send().finishHeld(
@@ -162,7 +162,7 @@ export class WriterClient implements SequencedWriter {
 
   #send(): ExecutingWriter {
     const { clock, supervisor } = this.#options;
-    invariant(supervisor.current !== undefined, 'the sequencer knows whether there is a writer');
+    invariant(supervisor.current !== undefined, 'the sequencer must not execute without a writer');
     this.#sentMs = clock.monotonicMs();
     return supervisor.current;
   }

@@ -86,7 +86,7 @@ export class Maintenance {
     } catch (error) {
       // For example, the writer is being replaced.
       this.#notBeforeMs = monotonicMs() + retryMs;
-      log.warn({ err: error }, 'maintenance was not begun; trying again later');
+      log.warn({ err: error }, 'maintenance could not start; trying again later');
     } finally {
       this.#isBusy = false;
     }
@@ -116,7 +116,7 @@ export class Maintenance {
       return;
     }
     this.#notBeforeMs = monotonicMs() + retryMs;
-    log.warn({ kind, reason: problem }, 'maintenance was not done; trying again later');
+    log.warn({ kind, reason: problem }, 'maintenance failed; trying again later');
   }
 
   #dueKind(

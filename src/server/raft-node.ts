@@ -502,7 +502,7 @@ export class RaftNode {
       checkHours: config.consistency.checkHours,
       feed: () => this.feed,
       trouble: () =>
-        this.supervisor.trouble || (this.disk.isStalled ? 'its disk does not answer' : ''),
+        this.supervisor.trouble || (this.disk.isStalled ? 'its disk does not respond' : ''),
       sendSnapshot: (to) => this.snapshots.send(to),
       drain: () => this.driver.drain(),
       changed: () => this.#pushView(),

@@ -271,7 +271,7 @@ const warnOfWeakSettings = (config: NodeConfig, log: Logger): void => {
 /** A failure is harmless: the registration expires by itself. */
 const deregister = (discovery: Discovery, log: Logger): Promise<void> =>
   discovery.close().catch((error: unknown) => {
-    log.warn({ err: error }, 'the address of this node stays in discovery for a while');
+    log.warn({ err: error }, 'this node could not be deregistered from discovery');
   });
 
 /** Opens the audit log. Its first line lists the settings that weaken security. */
@@ -294,7 +294,7 @@ const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): 
 const leave = async (node: RaftNode, log: Logger): Promise<void> => {
   try {
     await node.cluster.membership.leave();
-    log.info('this node left the cluster for good');
+    log.info('this node left the cluster permanently');
   } catch (error) {
     log.warn({ err: error }, 'this node stops, but stays a member');
   }

@@ -120,7 +120,7 @@ export const verifyPeerPort = async (
     'internal',
     `the peer port does not refuse unauthenticated clients: ${what}`,
     {
-      hint: 'This node must not serve like this; report it as a security fault.',
+      hint: 'The node cannot start safely. Report this as a security bug.',
     },
   );
 };

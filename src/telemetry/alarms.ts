@@ -57,6 +57,6 @@ export class Alarms {
 
   /** Does nothing if the alarm is not active. */
   clear(name: AlarmName): void {
-    if (this.#standing.delete(name)) this.#log.info({ alarm: name }, 'an alarm is over');
+    if (this.#standing.delete(name)) this.#log.info({ alarm: name }, 'alarm cleared');
   }
 }

@@ -7,8 +7,8 @@ const histogram = (help: string): Family => ({ type: 'histogram', help });
 
 /** In output order. Values are summed over API servers. Counters reset with their process. */
 export const families: Readonly<Record<string, Family>> = {
-  stockade_build_info: gauge('The version that runs; always 1.'),
-  stockade_node_ready: gauge('1 when this node serves.'),
+  stockade_build_info: gauge('The running version; always 1.'),
+  stockade_node_ready: gauge('1 when this node is ready.'),
   stockade_alarm: gauge('1 while this alarm is active; absent otherwise.'),
 
   stockade_http_requests_total: counter('Completed requests, by route and status.'),
@@ -23,26 +23,26 @@ export const families: Readonly<Record<string, Family>> = {
     'Requests for data that took db.slowStatementMs or longer.',
   ),
   stockade_requests_killed_total: counter('Data requests that were killed.'),
-  stockade_queue_waiting: gauge('Queued writes that are not done.'),
+  stockade_queue_waiting: gauge('Pending queued writes.'),
   stockade_queue_failures_total: counter('Queued writes that failed in whole or in part.'),
 
   stockade_changes_stored_index: gauge('The last entry whose changes are captured.'),
-  stockade_changes_kept_bytes: gauge('Bytes of captured changes that are kept.'),
+  stockade_changes_kept_bytes: gauge('Size of the retained changes.'),
   stockade_changes_gaps_total: counter('Gaps in the change stream.'),
   stockade_cdc_high_water_index: gauge('The last entry acknowledged by the webhook receiver.'),
   stockade_cdc_lag_entries: gauge('On the leader: entries whose changes are not posted.'),
   stockade_cdc_requests_total: counter('Successful webhook requests.'),
   stockade_cdc_events_total: counter('Changes delivered to the webhook.'),
   stockade_cdc_failures_total: counter('Failed webhook requests.'),
-  stockade_change_streams: gauge('Open streams of changes.'),
-  stockade_change_stream_events_total: counter('Events sent to streams of changes.'),
+  stockade_change_streams: gauge('Open change streams.'),
+  stockade_change_stream_events_total: counter('Events sent to change streams.'),
 
   stockade_raft_role: gauge('1 for the role that this node has.'),
-  stockade_raft_voter: gauge('1 when this node votes.'),
+  stockade_raft_voter: gauge('1 when this node is a voter.'),
   stockade_raft_voters: gauge('Voters of the cluster, as this node knows it.'),
   stockade_raft_term: gauge('The current term.'),
   stockade_raft_commit_index: gauge('The last index known to be committed.'),
-  stockade_raft_applied_index: gauge('The last index that the database holds.'),
+  stockade_raft_applied_index: gauge('The last index applied to the database.'),
   stockade_raft_lag_entries: gauge('Entries that are committed and not applied.'),
   stockade_raft_leader_contact_seconds: gauge(
     'Time since the last leader contact; 0 on the leader.',
@@ -50,39 +50,39 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_raft_proposals_in_flight: gauge('Writes that await their outcome.'),
   stockade_raft_campaigns_total: counter('Election campaigns of this node, including PreVote.'),
   stockade_raft_elections_won_total: counter('Times this node became the leader.'),
-  stockade_raft_leader_changes_total: counter('Times this node learnt of another leader.'),
+  stockade_raft_leader_changes_total: counter('Leader changes observed by this node.'),
   stockade_raft_commit_duration_seconds: histogram(
-    'On the leader: from an append to its own log until a majority has it on disk.',
+    'On the leader: time from appending an entry until it is durable on a majority.',
   ),
   stockade_raft_follower_lag_entries: gauge(
     'On the leader: entries that this member is not known to have on disk.',
   ),
   stockade_peer_connected: gauge('1 while there are connections to this member.'),
 
-  stockade_log_sync_duration_seconds: histogram('How long syncs of the log took.'),
-  stockade_log_last_sync_seconds: gauge('How long the last sync of the log took.'),
-  stockade_log_entries: gauge('Entries that the log holds.'),
+  stockade_log_sync_duration_seconds: histogram('Duration of Raft log syncs.'),
+  stockade_log_last_sync_seconds: gauge('Duration of the last Raft log sync.'),
+  stockade_log_entries: gauge('Entries in the Raft log.'),
   stockade_log_bytes: gauge('Size of the Raft log files, including spares.'),
 
   stockade_writer_batch_duration_seconds: histogram(
-    'How long the writer took for a batch of entries: one transaction each.',
+    'Time to apply a batch of entries in one transaction.',
   ),
   stockade_writer_entries_total: counter('Entries that the writer applied.'),
   stockade_wal_bytes: gauge("Bytes of SQLite's write-ahead log."),
   stockade_wal_checkpoint_duration_seconds: histogram('Duration of WAL checkpoints.'),
   stockade_database_bytes: gauge('Bytes of the database file.'),
-  stockade_readers: gauge('Reader processes that run.'),
+  stockade_readers: gauge('Running reader processes.'),
   stockade_readers_killed_total: counter('Readers killed because a read passed its deadline.'),
   stockade_writes_stopped_total: counter('Running writes that were stopped, by error code.'),
   stockade_digest_mismatches_total: counter(
     'Entries whose outcome here differed from that on the leader.',
   ),
-  stockade_transactions_open: gauge('Interactive transactions that this leader holds.'),
-  stockade_transactions_total: counter('Interactive transactions that ended here, and how.'),
+  stockade_transactions_open: gauge('Open interactive transactions on this leader.'),
+  stockade_transactions_total: counter('Finished interactive transactions, by outcome.'),
 
   stockade_audit_failing: gauge('1 while the audit log cannot be written.'),
   stockade_audit_lines_total: counter('Lines of the audit log, over all its files.'),
-  stockade_audit_lost_total: counter('Events that the audit log could not keep, since the start.'),
+  stockade_audit_lost_total: counter('Audit events dropped since startup.'),
   stockade_disk_free_bytes: gauge('Available space on the disk of the data directory.'),
   stockade_disk_total_bytes: gauge('Size of the disk of the data directory.'),
 
@@ -96,20 +96,20 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_backup_runs_total: counter('Scheduled backup attempts, by result.'),
   stockade_backup_running: gauge('1 while a scheduled backup is under way here.'),
   stockade_backup_newest_timestamp_seconds: gauge(
-    'When the newest backup in the store was taken, as this node knows.',
+    'Unix time of the newest backup known to this node.',
   ),
   stockade_backup_last_bytes: gauge('Bytes of the last backup that this node stored.'),
   stockade_backup_last_duration_seconds: gauge('Duration of the last backup.'),
 
   stockade_maintenance_last_timestamp_seconds: gauge(
-    'When VACUUM or ANALYZE was done last, by kind.',
+    'Unix time of the last VACUUM or ANALYZE, by kind.',
   ),
   stockade_maintenance_last_duration_seconds: gauge(
     'Duration of the last VACUUM or ANALYZE, on the leader that proposed it.',
   ),
   stockade_maintenance_skipped_total: counter('VACUUM runs skipped for lack of disk space.'),
 
-  stockade_process_restarts_total: counter('Processes of this node that ended and were replaced.'),
+  stockade_process_restarts_total: counter('Child processes that exited and were restarted.'),
   stockade_process_start_time_seconds: gauge('Unix time at which the node started.'),
   stockade_process_resident_memory_bytes: gauge('Memory of the processes of this kind.'),
   stockade_process_cpu_seconds_total: counter('CPU time of the processes of this kind.'),

@@ -85,10 +85,10 @@ test('AUD-06 a changed, removed, inserted or swapped line is detected and locate
   const [one = '', two = '', three = '', four = '', five = ''] = lines();
   for (const [changed, line, reason] of [
     [[one, two.replace('"b"', '"x"'), three, four, five], 2, /changed/],
-    [[one, two, four, five], 3, /line 3 should stand here, 4 does/],
+    [[one, two, four, five], 3, /expected line 3, found line 4/],
     [[two, three, four, five], 0, undefined],
-    [[one, three, two, four, five], 2, /line 2 should stand here/],
-    [[one, two, two, three, four, five], 3, /line 3 should stand here, 2 does/],
+    [[one, three, two, four, five], 2, /expected line 2/],
+    [[one, two, two, three, four, five], 3, /expected line 3, found line 2/],
     [[one, two, '{"event":"login"}', three, four, five], 3, /not an audit log line/],
     [[one, two, `${three} `, four, five], 3, /changed/],
     [[one, two, '', three, four, five], 3, /not an audit log line/],

@@ -93,8 +93,8 @@ test('AUTH-15 malformed hashes and costs out of range are refused in every mode'
 });
 
 test('AUTH-15 text that is not exactly one JSON array of users is refused with its line', () => {
-  assert.equal(refusal(`[${admin},\n]`), 'line 2: a comma stands before ]');
-  assert.equal(refusal(`[${admin}]\nx`), 'line 2: something follows the value');
+  assert.equal(refusal(`[${admin},\n]`), 'line 2: trailing comma before ]');
+  assert.equal(refusal(`[${admin}]\nx`), 'line 2: unexpected text after the value');
   assert.match(refusal('{}'), /must be an array/);
   assert.match(refusal('[1]'), /must be an object/);
   assert.match(refusal(''), /a value is missing/);
@@ -138,7 +138,7 @@ test('AZ-06 the user * may hold health only, unless the operator names more', ()
   assert.ok(authFileFrom(text('"query"'), open).has('*'));
   assert.match(
     refusal(`[${admin},{"username":"*","password":"${hash}","perms":[]}]`),
-    /has no password/,
+    /cannot have a password/,
   );
 });
 

@@ -200,7 +200,7 @@ test('settings that would send rows or keys in the clear, or contradict each oth
   assert.equal(refused(good), '');
   assert.match(refused({ ...good, 'cdc.enabled': 'false' }), /cdc.enabled/);
   assert.match(refused({ ...good, 'cdc.tableFilter': '(' }), /regular expression/);
-  assert.match(refused({ ...good, 'cdc.tls.key': '/k' }), /go together/);
+  assert.match(refused({ ...good, 'cdc.tls.key': '/k' }), /must be set together/);
   assert.match(refused({ ...good, 'cdc.transmitMinBackoffMs': '40000' }), /above/);
   const directory = temporaryDirectory(t);
   writeFileSync(join(directory, 'open'), 'k'.repeat(40), { mode: 0o644 });

@@ -199,7 +199,7 @@ test('how a cluster is found: settings that contradict each other are refused wi
   const wrong = (entries: readonly [string, string][]): string =>
     refusal({ flags: new Map(entries) }).message;
   const expect: [string, string] = ['cluster.bootstrapExpect', '3'];
-  assert.match(wrong([expect]), /but not where the other nodes are/);
+  assert.match(wrong([expect]), /requires a way to find the other nodes/);
   assert.match(wrong([['cluster.join', 'n1']]), /cluster\.join holds "n1"/);
   const dns: [string, string] = ['cluster.discovery.mode', 'dns'];
   assert.match(wrong([dns]), /cluster\.discovery\.name is not set/);

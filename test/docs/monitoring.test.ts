@@ -63,7 +63,7 @@ test('every alert has a summary, advice and a severity', () => {
 test('the dashboard rows are in troubleshooting order', () => {
   assert.deepEqual(
     panels.filter(({ type }) => type === 'row').map(({ title }) => title),
-    ['Is it healthy?', 'Is it safe?', 'Is it fast?', 'What changed?'],
+    ['Health', 'Security', 'Performance', 'Cluster and resources'],
   );
   const shown = new Set(expressions.flatMap(namesIn));
   // Every metric intended for operators appears on the dashboard.

@@ -50,7 +50,7 @@ export const prepareFirstNode = (
   createDirectoryAtomically(root, effects, (temporary) => {
     cluster = fill(nodeDirectory(temporary), wanted, effects);
   });
-  invariant(cluster !== undefined, 'the directory was populated');
+  invariant(cluster !== undefined, 'the directory must have been populated');
   return cluster;
 };
 
@@ -79,7 +79,7 @@ const fill = (
     return issueFor(holder, { ...issueOptions, hosts }, authority, authorityMachine);
   };
   const writePair = (base: string, { certificate, key }: IssuedFor): void => {
-    invariant(key !== undefined, 'a key is generated when no public key is supplied');
+    invariant(key !== undefined, 'a key must be generated when no public key is supplied');
     write(`${base}.crt`, certificate, publicMode);
     write(`${base}.key`, key);
   };

@@ -145,12 +145,12 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
       : runCheck(
           'peer certificate',
           () => openPeerMaterial(config.peer, identity, effects).current(),
-          () => 'chain, dates, name, purposes and key belong together; the key is private',
+          () => 'chain, dates, name, purposes and key are valid; the key is private',
         );
   const https = runCheck(
     'HTTPS certificate',
     () => openHttpsMaterial(config.http, effects).current(),
-    () => 'chain, dates, host names and key belong together; the key is private',
+    () => 'chain, dates, host names and key are valid; the key is private',
   );
   const rules = { plaintextPasswords: false, anonymousPermissions: anonymousPermissionsDefault };
   const auth = runCheck(
@@ -170,14 +170,14 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   const process = runCheck(
     'environment',
     () => refuseWeakening(environment),
-    () => 'nothing in it weakens a node',
+    () => 'no unsafe variables are set',
   );
   const stores = [config.backup?.storeFile, storeFileOf(config)].flatMap((path) =>
     path === undefined
       ? []
       : [
           runCheck(
-            'store of backups',
+            'backup store',
             () => readStoreSettings(path, files),
             (settings) => `${describeStore(settings)}; the file is private`,
           ),

@@ -107,7 +107,7 @@ export const loadFile = async (
       yield chunk;
     }
     // The server would accept it as SQL text without statements.
-    if (sent === 0) throw unusableInput(`${file} is empty: there is nothing in it`);
+    if (sent === 0) throw unusableInput(`${file} is empty`);
   }
   const body = Readable.from(chunks(), { objectMode: false });
   const total = bytes > 0 ? ` of ${bytesText(bytes)}` : '';

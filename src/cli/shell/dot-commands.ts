@@ -138,7 +138,7 @@ const read = async (session: Session, args: readonly string[]): Promise<void> =>
   try {
     if (bytes > scriptBytesMax) {
       throw new CodedError('usage', `${path} is larger than ${scriptBytesMax} bytes`, {
-        hint: 'A file of statements has 16 MiB at most; .restore takes larger ones.',
+        hint: '.read accepts up to 16 MiB. Use .restore for larger files.',
       });
     }
     await readLines(session, stream);

@@ -64,7 +64,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   const writePair = (certificate: string, key: string, holder: Holder, at = hosts): IssuedFor => {
     const issueOptions = { validDays: undefined, publicKey: undefined, passphrase: noPassphrase };
     const issued = issueFor(holder, { ...issueOptions, hosts: at }, authority, authorityMachine);
-    invariant(issued.key !== undefined, 'a key is generated when no public key is supplied');
+    invariant(issued.key !== undefined, 'a key must be generated when no public key is supplied');
     write(certificate, issued.certificate, publicMode);
     write(key, issued.key);
     return issued;

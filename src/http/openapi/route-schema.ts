@@ -78,7 +78,7 @@ export const collectRoutes = (app: FastifyInstance): void => {
   const routes: RouteInfo[] = [];
   app.decorate('routeList', routes);
   app.addHook('onRoute', ({ url, method, config, schema = {} }) => {
-    invariant(config?.permissions !== undefined, `the route ${url} declares its permissions`);
+    invariant(config?.permissions !== undefined, `the route ${url} must declare its permissions`);
     routes.push({
       path: url,
       methods: [method].flat(),

@@ -35,7 +35,7 @@ export const schemas: Json = {
   }),
   Request: {
     type: 'array',
-    description: 'Texts, or arrays of a text and its parameters.',
+    description: 'SQL strings, or arrays of a SQL string and its parameters.',
     minItems: 1,
     items: {
       oneOf: [string, { type: 'array', prefixItems: [string], minItems: 1 }],

@@ -41,7 +41,7 @@ export const registerAuth = (app: FastifyInstance, options: AuthOptions): void =
 
 /** The user of a request to a route that is not `anonymous`. */
 export const principalOf = ({ state }: FastifyRequest): Principal => {
-  invariant(state.login !== undefined, 'handlers run after authentication');
+  invariant(state.login !== undefined, 'handlers must run after authentication');
   return state.login.principal;
 };
 
@@ -54,7 +54,7 @@ const tooManyAttempts =
   'Too many logins failed from this address or for this user, or too many are under way; wait, then try again';
 
 const permissionsOf = ({ state }: FastifyRequest) => {
-  invariant(state.config.permissions !== undefined, 'every route declares its permissions');
+  invariant(state.config.permissions !== undefined, 'every route must declare its permissions');
   return state.config.permissions;
 };
 

@@ -96,7 +96,7 @@ export const registerContext = (app: FastifyInstance, services: Services): void 
   app.decorateRequest('state');
   app.addHook('onRequest', (request, _reply, done) => {
     const connection = services.connections.find(request.socket);
-    invariant(connection !== undefined, 'the listener registers every TLS connection');
+    invariant(connection !== undefined, 'the listener must register every TLS connection');
     const { url: route, config } = request.routeOptions;
     const mark = request.url.indexOf('?');
     request.state = {

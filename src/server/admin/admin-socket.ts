@@ -72,7 +72,7 @@ export const openAdminSocket = async (
 const listening = (server: Server, path: string): Promise<void> =>
   new Promise((resolve, reject) => {
     server.once('error', (cause) => {
-      reject(new CodedError('storage_failed', `${path} cannot be listened on`, { cause }));
+      reject(new CodedError('storage_failed', `cannot listen on ${path}`, { cause }));
     });
     // Binding happens within `listen`, so the socket never exists with a wider mode.
     const before = process.umask(othersAndExecute);

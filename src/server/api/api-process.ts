@@ -89,7 +89,7 @@ export const startApiServerProcess = async (
   channel.notify(pushDenied, state.denied());
   channel.notify(pushCertificates, state.certificates());
   const answered = channel.ask(startApiServer, start).catch((cause: unknown) => {
-    throw new CodedError('internal', 'the API server process ended while it started', {
+    throw new CodedError('internal', 'the API server process exited during startup', {
       cause,
       hint: 'See its error earlier in the log.',
     });

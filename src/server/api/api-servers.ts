@@ -124,7 +124,7 @@ export class ApiServers {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     // A server that exits meanwhile reads the files when it restarts.
     return Promise.all(
-      running.map((apiServer) => apiServer.reload().catch(() => 'this API server has ended')),
+      running.map((apiServer) => apiServer.reload().catch(() => 'this API server has exited')),
     );
   }
 
@@ -164,7 +164,7 @@ export class ApiServers {
   }
 
   async #startSlot(slot: number, child?: Child): Promise<void> {
-    invariant(slot < this.#running.length, 'an API server has a slot');
+    invariant(slot < this.#running.length, 'an API server must have a slot');
     const { start, authText, handle, onChannel, onBatchEnd } = this.#options;
     const text = authText();
     const apiServer = await startApiServerProcess(
@@ -177,11 +177,11 @@ export class ApiServers {
           onChannel(channel);
         },
         onBatchEnd,
-        onSilent: () => this.#options.log.error('an API server does not answer; it is killed'),
+        onSilent: () => this.#options.log.error('an API server is unresponsive; killing it'),
         onLost: () => {
           this.#running[slot] = undefined;
           this.restarts += 1;
-          this.#options.log.error('an API server ended; it is started again');
+          this.#options.log.error('an API server exited; restarting it');
           this.#restartLater(slot);
         },
       },

@@ -48,7 +48,7 @@ const nodeSilenceMs = 30_000;
 const gone: BackendRefusal = {
   kind: 'refused',
   code: 'not_ready',
-  message: 'the node behind this API server is gone',
+  message: 'this API server has lost its node process',
   applied: 'unknown',
 };
 
@@ -57,15 +57,15 @@ const late = (applied: BackendRefusal['applied']): BackendRefusal => ({
   code: 'timeout',
   message:
     applied === 'no'
-      ? 'the time for this request is over'
-      : 'the time for this request is over; whether it is applied is not known',
+      ? 'the request timed out'
+      : 'the request timed out; whether it is applied is not known',
   applied,
 });
 
 const capturesNothing: BackendRefusal = {
   kind: 'refused',
   code: 'changes_off',
-  message: 'this node captures no changes; set cdc.enabled and restart it',
+  message: 'change capture is disabled on this node; set cdc.enabled and restart it',
   applied: 'no',
 };
 
@@ -367,7 +367,7 @@ const replyOf = <Reply>(response: Answer<Reply>): Reply | BackendRefusal =>
 
 const tooLarge = refused(
   'body_too_large',
-  `The request makes more than ${payloadBytesMax} bytes; split it`,
+  `The encoded request exceeds ${payloadBytesMax} bytes; split it`,
 );
 
 const forwardable = (request: ForwardRequest): Uint8Array | BackendRefusal => {

@@ -45,7 +45,7 @@ export interface DiskMonitorOptions {
 const levelMessages: Readonly<Record<DiskState['level'], string>> = {
   ample: 'the disk has free space again: writes are accepted',
   low: 'the disk is nearly full: new writes are refused, unless the free pages of the database make up for it',
-  critical: 'the disk is full to a critical level: this node appends nothing and does not lead',
+  critical: 'disk space is critically low: this node cannot append entries or be the leader',
 };
 
 const stalled =
@@ -275,7 +275,7 @@ export class DiskMonitor {
         });
       } catch (error) {
         this.#release();
-        this.#options.log.warn({ err: error }, 'the reserve on the disk could not be made');
+        this.#options.log.warn({ err: error }, 'the reserve on the disk could not be created');
       }
     });
     this.#filler = filler;

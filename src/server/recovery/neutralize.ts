@@ -43,19 +43,19 @@ const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
   if (entry?.index !== index) {
     throw recoveryRefused(
       `entry ${index} is not in the log of ${directory}`,
-      'Leave this directory out: the node gets what it lacks from the others.',
+      'Omit this directory; the node will catch up from the others.',
     );
   }
   if (entry.kind !== 'command') {
     throw recoveryRefused(
-      `entry ${index} is no write: it is a ${entry.kind}, which every writer finishes`,
+      `entry ${index} is a ${entry.kind}, not a write, so it cannot stall the writer`,
       'The alarm of the node (stockade status, or its log) names the entry.',
     );
   }
   if (writer.state.appliedIndex >= index) {
     throw recoveryRefused(
       `the database of ${directory} holds entry ${index} already`,
-      'Leave this directory out: what was applied cannot be taken back here.',
+      'Omit this directory; an applied entry cannot be undone.',
     );
   }
   return { node, entry, digest: entryDigest(entry), isNeutral: isNeutral(entry) };
@@ -81,7 +81,7 @@ export const planNeutralize = async (
   if (digests.size > 1 || terms.size > 1) {
     throw recoveryRefused(
       `entry ${index} is not the same in ${found.map(({ node }) => node.directory).join(' and ')}`,
-      'It is committed on one of them at most: start the nodes, let them agree, stop them again.',
+      'At most one version is committed. Start the nodes, wait until their logs match, then stop them again.',
     );
   }
   const voters = [...votingNames(first.node.membership)];

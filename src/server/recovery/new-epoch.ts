@@ -78,16 +78,16 @@ export const planEpoch = (
   const nonMembers = survivors.filter(({ name }) => !known.includes(name));
   if (nonMembers.length > 0) {
     throw recoveryRefused(
-      `${nonMembers.map(({ name }) => name).join(' and ')} is no member of this cluster`,
-      `The members are ${known.join(', ')}. A new machine joins when the cluster is back.`,
+      `${nonMembers.map(({ name }) => name).join(' and ')} is not a member of this cluster`,
+      `The members are ${known.join(', ')}. Add new nodes after the recovery.`,
     );
   }
   const voters = survivors.filter(({ voter }) => voter).map(({ name }) => name);
   if (voters.length === 0)
-    throw recoveryRefused('there is no voter', 'Name those that are to vote.');
+    throw recoveryRefused('there is no voter', 'Specify at least one voter.');
   if (!survivors.some(({ name }) => name === self)) {
     throw recoveryRefused(
-      `${self}, whose directory this is, is not among those who are left`,
+      `this directory belongs to ${self}, which is not among the survivors`,
       'Run this on the survivors only; the others join again with an empty directory.',
     );
   }
@@ -106,7 +106,7 @@ export const planEpoch = (
   if (itsTerm === undefined) {
     throw recoveryRefused(
       'the log ends with a recovery after which no leader was elected',
-      'Start the survivors of that one first.',
+      'Start the survivors of that recovery first.',
     );
   }
   return {

@@ -16,18 +16,18 @@ const fileBytesMax = 64 * 1024;
 
 const invalid = (path: string, why: string): CodedError =>
   new CodedError('config_invalid', `${path} cannot be used: ${why}`, {
-    hint: 'It is a list: [{"id": "n1", "address": "host:4002", "non_voter": false}]. Remove it if no quorum is lost.',
+    hint: 'Expected format: [{"id": "n1", "address": "host:4002", "non_voter": false}]. Remove the file unless the quorum is lost.',
   });
 
 const survivorFrom = (path: string, value: unknown): Survivor => {
-  if (typeof value !== 'object' || value === null) throw invalid(path, 'an element is no object');
+  if (typeof value !== 'object' || value === null) throw invalid(path, 'an element is not an object');
   const fields: Readonly<Record<string, unknown>> = { ...value };
   const { id, address, non_voter: nonVoter = false } = fields;
   if (typeof id !== 'string' || id === '') throw invalid(path, 'an element has no id');
   if (typeof address !== 'string' || !/^[^\s:]+:\d+$|^\[[^\s\]]+\]:\d+$/.test(address)) {
     throw invalid(path, `the address of ${id} is not host:port`);
   }
-  if (typeof nonVoter !== 'boolean') throw invalid(path, `non_voter of ${id} is no boolean`);
+  if (typeof nonVoter !== 'boolean') throw invalid(path, `non_voter of ${id} is not a boolean`);
   return { name: id, voter: !nonVoter, peerAddress: address };
 };
 

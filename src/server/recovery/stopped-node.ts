@@ -147,7 +147,7 @@ const openLocked = async (
       await stopped.close();
       throw new CodedError(
         'log_damaged',
-        `log and database of ${directory} are not of one moment`,
+        `the log and the database of ${directory} are inconsistent with each other`,
         {
           hint: 'Start the node once, as a snapshot may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/guides/recovery.md.',
         },

@@ -138,7 +138,7 @@ export const refusal = (code: BackendRefusal['code'], message: string): BackendR
 /** Requests waiting for a reader, all users together. */
 export const waitingMax = 10_000;
 
-export const tooManyWait = refusal('queue_full', 'too many reads wait for a reader; try again');
+export const tooManyWait = refusal('queue_full', 'too many reads are waiting for a reader; try again');
 
 /**
  * Rejects the newest job of the longest queue in favour of `user`. Returns false if no queue is
@@ -161,7 +161,7 @@ export const failOverdue = (queues: Map<string, Job[]>, now: number): number => 
   for (const [user, queue] of queues) {
     const left = queue.filter((job) => {
       if (now - job.since <= job.deadlineMs) return !job.over;
-      job.fail(refusal('timeout', 'the time was over before a reader was free'));
+      job.fail(refusal('timeout', 'the request timed out waiting for a reader'));
       return false;
     });
     gone += queue.length - left.length;

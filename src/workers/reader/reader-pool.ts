@@ -154,9 +154,9 @@ export class ReaderPool {
     if (oldest === undefined || job === undefined || this.oldestMs() < ranMs) return false;
     this.#held.ran(job, this.oldestMs());
     this.killed += 1;
-    const why = 'the read was ended: it held up the write-ahead log, which had grown too large';
+    const why = 'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
     job.fail(refusal('timeout', why));
-    this.#options.log.warn({ pid: oldest.process.pid }, 'a read held up the log; killed');
+    this.#options.log.warn({ pid: oldest.process.pid }, 'a read blocked a checkpoint; killed');
     this.#replace(oldest, job.user);
     return true;
   }
@@ -179,7 +179,7 @@ export class ReaderPool {
       // A pipelined job has not started. If it turns out to be slow, #turn kills its reader.
       if (ended.length === 0 || ended[0] !== reader.flights[0]) continue;
       this.killed += 1;
-      this.#options.log.warn({ pid: reader.process.pid, requestId }, 'a read was ended; killed');
+      this.#options.log.warn({ pid: reader.process.pid, requestId }, 'a read was cancelled; killed');
       this.#replace(reader, ended[0]?.job.user);
     }
     return found;
@@ -267,7 +267,7 @@ export class ReaderPool {
       reader.aheadMs = reader.flights.length === 0 ? 0 : reader.aheadMs - expectedMs;
       reader.headSince = now;
       if (!intact) {
-        this.#options.log.warn('a request left its reader in another state; it is replaced');
+        this.#options.log.warn('a request changed the connection state of its reader; replacing the reader');
         this.#replace(reader, job.user);
       }
       if (this.#waiting > 0) this.#dispatch();
@@ -293,7 +293,7 @@ export class ReaderPool {
       if (end === undefined) continue;
       this.killed += 1;
       if (!moved) head.fail(end);
-      this.#options.log.warn({ pid: reader.process.pid, why: end.message }, 'a reader is killed');
+      this.#options.log.warn({ pid: reader.process.pid, why: end.message }, 'killing a reader');
       this.#replace(reader, head.user);
     }
     if (this.#waiting === 0) return;
@@ -346,7 +346,7 @@ export class ReaderPool {
         },
         onEnded: (reason) => {
           if (this.#closed || !this.#readers.has(reader)) return;
-          log.warn({ pid: process.pid, reason }, 'a reader ended by itself');
+          log.warn({ pid: process.pid, reason }, 'a reader exited unexpectedly');
           // Do not retry the running job: it might crash the next reader too.
           const ended = `the reader of this request ended${reason === '' ? '' : `: ${reason}`}`;
           const job = reader.flights.shift()?.job;

@@ -1,5 +1,6 @@
 // The scheduling policy of the reader pool: which reader gets a job, and when a reader is killed.
 // A user's share counts the readers that it has destroyed as well as those that it occupies.
+
 import { LRUCache } from 'lru-cache';
 import { readerResidentBytesMax } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
@@ -161,11 +162,11 @@ const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: nu
 
 const tooLong = refusal(
   'timeout',
-  'the statement ran longer than it may and was killed; see db.statementDeadlineMs, db_timeout and the deadline of the user',
+  'the statement exceeded its time limit and was killed; see db.statementDeadlineMs, db_timeout and the deadline of the user',
 );
 const tooLarge = refusal(
   'statement_too_expensive',
-  'the statement took more memory than a query may and was killed; ask for fewer or shorter values, or raise db.readMemoryBytes',
+  'the statement exceeded the memory limit of a query and was killed; select fewer or shorter values, or raise db.readMemoryBytes',
 );
 
 /** Why the reader must be killed while it runs `head`, or undefined. */

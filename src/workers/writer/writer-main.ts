@@ -72,7 +72,7 @@ const channel = new Channel(pipeToParent(), {
   },
 });
 
-const brokenDisk = 'look into the kernel log and at the health of the disk';
+const brokenDisk = 'check the kernel log and the health of the disk';
 
 /** Converts a system call error. Undefined for any other error. */
 const diskFailureFrom = (error: unknown): WriterFailure | undefined => {

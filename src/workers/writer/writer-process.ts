@@ -117,7 +117,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
       log.error({ reason }, 'changes could not be captured: their stream has a gap');
     });
     const started = await channel.ask(startWriter, start).catch((cause: unknown) => {
-      throw new CodedError('storage_failed', 'the writer process ended while it started', {
+      throw new CodedError('storage_failed', 'the writer process exited during startup', {
         cause,
         hint: 'See its error earlier in the log.',
       });

@@ -97,7 +97,7 @@ const entriesCodec: ChannelCodec<readonly CommittedEntry[]> = {
       const term = number(input, 2);
       const kind = kinds[number(input, 3)];
       const render = number(input, 4);
-      invariant(kind !== undefined, 'an entry sent to the writer has a known kind');
+      invariant(kind !== undefined, 'an entry sent to the writer must have a known kind');
       field(input, 5, wireType.bytes);
       entries.push({ index, term, kind, render, data: input.bytes() });
     }
@@ -228,7 +228,7 @@ const buffer = (input: WireReader, wanted: number): Buffer => {
 
 const field = (input: WireReader, wanted: number, type: number): void => {
   const tag = input.tag();
-  invariant(tag === wanted * 8 + type, 'both ends of an IPC channel are of one version');
+  invariant(tag === wanted * 8 + type, 'both ends of an IPC channel must run the same version');
 };
 
 const number = (input: WireReader, wanted: number): number => {

@@ -118,7 +118,7 @@ export class WriterSupervisor {
 
   /** The highest applied index that survives a power cut. Rejects while there is no writer. */
   durableIndex(): Promise<number> {
-    return this.#writer?.durableIndex() ?? Promise.reject(new Error('there is no writer now'));
+    return this.#writer?.durableIndex() ?? Promise.reject(new Error('the writer is not running'));
   }
 
   /** Reports the webhook's progress. Dropped without a writer; the caller repeats it. */
@@ -156,7 +156,7 @@ export class WriterSupervisor {
   async engine(): Promise<string> {
     const engine = await this.#writer?.engine().catch(() => undefined);
     if (engine !== undefined) return engine;
-    throw new CodedError('not_ready', 'the writer ended while this node started');
+    throw new CodedError('not_ready', 'the writer exited while this node was starting');
   }
 
   /** Deletes unused files. @throws CodedError `not_ready` without a writer */
@@ -245,7 +245,7 @@ export class WriterSupervisor {
       if (performance.now() - since > healthyMs) this.#pauseMs = pauseMsMin;
       this.#log.error(
         { reason: failure?.message ?? '', pauseMs: this.#pauseMs },
-        'the writer ended; it is started again',
+        'the writer exited; restarting it',
       );
       this.#events?.onLost({ killed: false, failure });
       this.#later(failure);

@@ -334,7 +334,7 @@ test('restore and .restore both report an incomplete SQL load', async () => {
     assert.match(refused.stderr, /the load did not complete: no such table: nowhere/);
     const nothing = await way(empty);
     assert.notEqual(nothing.code, 0);
-    assert.match(nothing.stderr, /empty\.sqlite is empty: there is nothing in it/);
+    assert.match(nothing.stderr, /empty\.sqlite is empty/);
   }
 });
 

@@ -24,7 +24,7 @@ test('PEER-03 a promoted replica is followed only once a voter or the operator c
     await replica.waitForOutput(/^r\d is a member/m);
     if (at > 0) await replica.stop();
   }
-  await command(0, /r1 votes/, 'promote', 'r1');
+  await command(0, /r1 is now a voter/, 'promote', 'r1');
   await command(1, /r1 leads/, 'transfer', 'r1');
   await run(2).waitForOutput(/"msg":"serving"/);
 

@@ -143,7 +143,7 @@ test('a node configured to leave on shutdown is removed, even if it was the lead
   await leaving.waitForOutput(/"msg":"serving"/);
   await transfer(2, 'r1', 'r1');
   assert.equal(await leaving.stop(), 0);
-  assert.match(leaving.stdout + leaving.stderr, /this node left the cluster for good/);
+  assert.match(leaving.stdout + leaving.stderr, /this node left the cluster permanently/);
   await hasRoles(0, { n1: 'voter', n2: 'voter' });
   const back = cluster.start(['run', '--config', config]);
   await back.waitForOutput(/removed_from_cluster: r1 was removed/);

@@ -37,7 +37,7 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   // Four voters need a quorum of three; if r1 then failed, only two would remain.
   assert.match(await typed('promote', 'r1'), /would risk the quorum/);
   assert.match(await typed('remove', 'n3'), /n3 is removed/);
-  assert.match(await typed('promote', 'r1'), /r1 votes/);
+  assert.match(await typed('promote', 'r1'), /r1 is now a voter/);
   await second.stop('SIGTERM');
   await looksLike('n2 is down', /^n2 .*down/m);
   assert.match(await typed('nodes'), /^n2 .*down/m);

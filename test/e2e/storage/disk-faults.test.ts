@@ -101,7 +101,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     await inject(writer, 'pwrite64', 'error=EROFS');
     await write(at);
     await allHaveAll();
-    assert.match(output[at] ?? '', /SQLITE_IOERR_WRITE.*the writer ended/);
+    assert.match(output[at] ?? '', /SQLITE_IOERR_WRITE.*the writer exited/);
   });
 
   await t.test('fsync hangs: it reports the stall, transfers leadership and recovers', async () => {

@@ -90,7 +90,7 @@ test('a forwarded read whose time is over leaves no doubt of what was applied; a
   } as const;
   const forward = (kind: ForwardKind): Promise<ForwardedReply> =>
     new Promise((resolve) => backend.forward({ ...request, kind, level: 'weak' }, resolve));
-  const over = { kind: 'refused', code: 'timeout', message: 'the time for this request is over' };
+  const over = { kind: 'refused', code: 'timeout', message: 'the request timed out' };
   assert.deepEqual(await forward('query'), { ...over, applied: 'no' });
   const message = `${over.message}; whether it is applied is not known`;
   for (const kind of ['execute', 'request'] as const) {

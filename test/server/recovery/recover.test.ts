@@ -150,7 +150,7 @@ test('an entry that is applied, is no write, is not there, or is another one els
   const plan = (directories: readonly string[], index: number) =>
     within(directories, (nodes) => planNeutralize(nodes, index));
   await assert.rejects(plan([one], 2), refused(/holds entry 2 already/));
-  await assert.rejects(plan([one], 1), refused(/is no write: it is a configuration/));
+  await assert.rejects(plan([one], 1), refused(/is a configuration, not a write/));
   await assert.rejects(plan([one], 4), refused(/is not in the log/));
   await assert.rejects(plan([one, other], 3), refused(/is not the same/));
   assert.equal((await plan([one], 3)).isMajority, false);
@@ -297,8 +297,8 @@ test('a new epoch without voters, without this node or with a non-member is refu
         voters.map((name) => ({ name, voter: true })),
       );
     assert.throws(() => plan(), refused(/there is no voter/));
-    assert.throws(() => plan('n2'), refused(/not among those who are left/));
-    assert.throws(() => plan('n1', 'n9'), refused(/n9 is no member/));
+    assert.throws(() => plan('n2'), refused(/not among the survivors/));
+    assert.throws(() => plan('n1', 'n9'), refused(/n9 is not a member/));
     return Promise.resolve();
   });
 });
@@ -318,7 +318,7 @@ test('peers.json is read as rqlite has it, and refused with what is wrong', () =
     ['[]', /non-empty list/],
     ['[{"address":"h:1"}]', /has no id/],
     ['[{"id":"n1","address":"h"}]', /not host:port/],
-    ['[{"id":"n1","address":"h:1","non_voter":"no"}]', /no boolean/],
+    ['[{"id":"n1","address":"h:1","non_voter":"no"}]', /not a boolean/],
     ['[{"id":"n1","address":"h:1"},{"id":"n1","address":"h:2"}]', /twice/],
   ] as const) {
     assert.throws(() => read(text), why, text);

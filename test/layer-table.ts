@@ -1,5 +1,5 @@
-// The import rules that layers.test.ts enforces: the order of layers, where each external module
-// may be used, and exceptions. A layer is a directory or root file of src, or certs-tool.
+// The import rules that layers.test.ts enforces: the order of layers, and where each external module
+// may be used. A layer is a directory or root file of src, or certs-tool.
 
 /** Files of src that every layer may import. */
 export const common: readonly string[] = [
@@ -143,30 +143,4 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:stream/promises', only: effects },
   { module: 'node:url', only: effects },
   { module: 'node:util', only: effects },
-];
-
-/** An import that is allowed despite the rules. */
-export interface Exception {
-  readonly file: string;
-  readonly module: string;
-  readonly reason: string;
-}
-
-/** An unused exception fails the test. */
-export const exceptions: readonly Exception[] = [
-  {
-    file: 'src/config/cdc-config.ts',
-    module: '#cdc/webhook-settings.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/config/config.ts',
-    module: '#http/queue/write-queue.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/config/settings.ts',
-    module: '#http/queue/write-queue.ts',
-    reason: 'declared in a higher layer',
-  },
 ];

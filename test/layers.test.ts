@@ -1,7 +1,7 @@
 // The layer table as a test: every import of src and certs-tool goes where the table lets it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { exceptions, forbidden, layers, moduleRules, pure } from './layer-table.ts';
+import { forbidden, layers, moduleRules, pure } from './layer-table.ts';
 import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
 
 /** `src/raft/raft.ts` is `raft/raft.ts`, `certs-tool/main.ts` stays: the names the table uses. */
@@ -58,13 +58,9 @@ const faultOf = (path: string, found: Import): string | undefined => {
   return module.startsWith('#') ? faultOfLayer(place, module) : faultOfDoor(place, module);
 };
 
-const isException = (path: string, module: string): boolean =>
-  exceptions.some((exception) => exception.file === path && exception.module === module);
-
 const faultsIn = (files: readonly SourceFile[]): readonly string[] =>
   files.flatMap(({ path, text }) =>
     importsOf(text)
-      .filter(({ module }) => !isException(path, module))
       .map((found) => ({ found, fault: faultOf(path, found) }))
       .filter(({ fault }) => fault !== undefined)
       .map(({ found, fault }) => `${path}:${found.line} imports ${found.module}: ${fault}`),
@@ -78,18 +74,6 @@ const faultsOf = (path: string, text: string): readonly string[] => faultsIn([{ 
 test('every import of src and certs-tool goes where the layer table lets it', () => {
   assert.ok(sources.length > 10);
   assert.deepEqual(faultsIn(sources), []);
-});
-
-test('every exception is in use and has a reason', () => {
-  for (const { file, module, reason } of exceptions) {
-    const source = sources.find(({ path }) => path === file);
-    assert.ok(source !== undefined, `${file} is gone: remove the exception`);
-    assert.ok(
-      importsOf(source.text).some((found) => found.module === module),
-      `${file} imports ${module} no more: remove the exception`,
-    );
-    assert.ok(reason.length > 10);
-  }
 });
 
 test('every directory of src is a layer of the table', () => {

@@ -35,7 +35,7 @@ const agentFrom = (localAddress: string, maxSockets: number): Agent =>
 const guesser = agentFrom('127.0.0.2', 32);
 const worker = agentFrom('127.0.0.1', 1);
 
-interface Answered {
+interface GuessResponse {
   readonly status: number;
   readonly text: string;
   readonly ms: number;
@@ -47,7 +47,7 @@ const ask = (
   name: string,
   secret: string,
   scheme = 'Basic',
-): Promise<Answered> =>
+): Promise<GuessResponse> =>
   new Promise((resolve, reject) => {
     const started = performance.now();
     const authorization = `${scheme} ${Buffer.from(`${name}:${secret}`).toString('base64')}`;
@@ -128,7 +128,7 @@ const guessing = setInterval(() => {
   }
 }, 5);
 const joiningNode = agentFrom('127.0.0.3', 1);
-const login = new Promise<Answered>((resolve, reject) => {
+const login = new Promise<GuessResponse>((resolve, reject) => {
   setTimeout(() => {
     // A differently spelled header misses the login cache and is verified again.
     ask(joiningNode, '/whoami', user, password, 'BASIC').then(resolve, reject);
@@ -148,7 +148,7 @@ const report = {
   // Guesses at the real user's password that the server actually checked.
   compared,
   unknownNames: statuses.get(401) ?? 0,
-  toldToWait: statuses.get(429) ?? 0,
+  throttled: statuses.get(429) ?? 0,
   failed: statuses.get(0) ?? 0,
   known: { requests: busy.times.length, refused: busy.refused, ms: shown(busy.times) },
   knownWhenIdle: { requests: idle.times.length, ms: shown(idle.times) },

@@ -122,13 +122,13 @@ const optionsFrom = (parameters: readonly string[]) => {
     throw new Error('name one file, and a server with --cluster or --url');
   }
   if (!Number.isInteger(bulk) || bulk < 1) throw new Error('--bulk is a whole number from 1');
-  const wish = {
+  const targetOptions = {
     place,
     caFile: values.ca,
     user: values.user,
     passwordFile: values['password-file'],
   };
-  return { file, bulk, wish, transaction: values.transaction };
+  return { file, bulk, targetOptions, transaction: values.transaction };
 };
 
 const main = async (): Promise<number> => {
@@ -152,7 +152,7 @@ const main = async (): Promise<number> => {
   let rows = 0;
   let loaded = 0;
   try {
-    const target = await targetFrom(options.wish);
+    const target = await targetFrom(options.targetOptions);
     for (const bulk of bulksOf(statements, options.bulk)) {
       rows += await load(target, bulk, path);
       loaded += bulk.length;

@@ -24,7 +24,7 @@ export interface Answer {
 }
 
 /** The command-line options that select a server. */
-export interface TargetWish {
+export interface TargetOptions {
   /** A URL, or the path of a cluster.json. */
   readonly place: string;
   readonly caFile?: string | undefined;
@@ -32,7 +32,7 @@ export interface TargetWish {
   readonly passwordFile?: string | undefined;
 }
 
-const answerTimeoutMs = 30_000;
+const responseTimeoutMs = 30_000;
 
 const basic = (user: string, passwordFile: string): string => {
   const password = readFileSync(passwordFile, 'utf8').replace(/\r?\n$/, '');
@@ -53,7 +53,7 @@ export const ask = (
       new URL(path, target.url),
       {
         method,
-        timeout: answerTimeoutMs,
+        timeout: responseTimeoutMs,
         agent: target.agent ?? false,
         headers: {
           ...headers,
@@ -115,7 +115,7 @@ const fromCluster = async (path: string): Promise<ServerTarget> => {
  *
  * @throws Error if a file cannot be read or the options are incomplete
  */
-export const targetFrom = async (options: TargetWish): Promise<ServerTarget> => {
+export const targetFrom = async (options: TargetOptions): Promise<ServerTarget> => {
   if (!/^https?:\/\//.test(options.place)) return await fromCluster(options.place);
   if ((options.user === undefined) !== (options.passwordFile === undefined)) {
     throw new Error('a user and a password file go together');

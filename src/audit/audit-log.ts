@@ -143,9 +143,9 @@ export class AuditLog {
       this.#alarms?.clear('audit_failed');
       this.#log.warn(head, 'the audit log is writable again');
     }
-    const answered = this.#waiting.filter(({ batch }) => batch <= upTo);
+    const completed = this.#waiting.filter(({ batch }) => batch <= upTo);
     this.#waiting = this.#waiting.filter(({ batch }) => batch > upTo);
-    for (const { done } of answered) done(fault === '');
+    for (const { done } of completed) done(fault === '');
   }
 
   #ended(): void {

@@ -21,7 +21,7 @@ let lostInAll = 0;
 let timer: NodeJS.Timeout | undefined;
 let planned = false;
 
-const tell = (written: Omit<AuditWritten, 'upTo' | 'lost' | 'disturbances'>): void => {
+const report = (written: Omit<AuditWritten, 'upTo' | 'lost' | 'disturbances'>): void => {
   const counts = { upTo: newest, lost: lostInAll, disturbances: writer.disturbances };
   parentPort?.postMessage({ ...counts, ...written } satisfies AuditWritten);
 };
@@ -36,14 +36,14 @@ const write = (): void => {
     writer.append(lost > 0 ? [...waiting, note] : waiting);
     waiting = [];
     lost = 0;
-    tell({ fault: '', head: writer.head });
+    report({ fault: '', head: writer.head });
   } catch (error) {
     // The file stays open, so that the next attempt overwrites the partial write.
     const tooMany = Math.max(0, waiting.length - keptMax);
     lost += tooMany;
     lostInAll += tooMany;
     waiting = waiting.slice(0, keptMax);
-    tell({ fault: auditFaultOf(error), head: writer.head });
+    report({ fault: auditFaultOf(error), head: writer.head });
     timer = setTimeout(write, retryMs);
   }
 };

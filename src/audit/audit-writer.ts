@@ -78,7 +78,7 @@ class ChainWriter {
   #first = 1;
   #head: ChainHead = emptyHead;
   /** A note about the state of the file, added to the next line. */
-  #remark = '';
+  #pendingNote = '';
   disturbances = 0;
 
   constructor(options: AuditWriterOptions) {
@@ -110,7 +110,7 @@ class ChainWriter {
     let head = this.#head;
     const texts: string[] = [];
     for (const [at, event] of events.entries()) {
-      const marked = at === 0 ? this.#remarked(event) : event;
+      const marked = at === 0 ? this.#annotated(event) : event;
       const line = nextLine(head, marked, at === 0 ? first : origin);
       ({ head } = line);
       texts.push(line.text);
@@ -121,7 +121,7 @@ class ChainWriter {
     this.#file.syncData();
     this.#bytes += content.length;
     this.#head = head;
-    this.#remark = '';
+    this.#pendingNote = '';
     try {
       for (const file of aged.tooOld) this.#options.files.remove(file);
     } catch {
@@ -134,9 +134,10 @@ class ChainWriter {
     this.#file = undefined;
   }
 
-  #remarked(event: AuditEvent): AuditEvent {
-    if (this.#remark === '') return event;
-    const detail = event.detail === undefined ? this.#remark : `${event.detail}; ${this.#remark}`;
+  #annotated(event: AuditEvent): AuditEvent {
+    if (this.#pendingNote === '') return event;
+    const detail =
+      event.detail === undefined ? this.#pendingNote : `${event.detail}; ${this.#pendingNote}`;
     return { ...event, detail };
   }
 
@@ -150,7 +151,7 @@ class ChainWriter {
     if (status?.kind === 'file' && longEnough && bytes === status.bytes && inode === status.inode)
       return;
     this.close();
-    this.#remark = status === undefined ? 'the file was removed' : 'the file was changed';
+    this.#pendingNote = status === undefined ? 'the file was removed' : 'the file was changed';
     this.disturbances += 1;
     if (status !== undefined) files.rename(path, `${path}.changed-${this.#head.sequence}`);
   }
@@ -165,7 +166,7 @@ class ChainWriter {
       file.close();
       // Keep the file as evidence.
       files.rename(path, `${path}.changed-${this.#head.sequence}`);
-      this.#remark = 'the last line of the file was changed';
+      this.#pendingNote = 'the last line of the file was changed';
       this.disturbances += 1;
       this.#head = this.#newestOlder() ?? this.#head;
       return this.#create();
@@ -180,7 +181,7 @@ class ChainWriter {
     file.close();
     if (end.bytes === 0) files.remove(path);
     else files.rename(path, olderName(path, this.#first));
-    this.#remark = 'the last write before was cut off';
+    this.#pendingNote = 'the last write before was cut off';
     return this.#create();
   }
 

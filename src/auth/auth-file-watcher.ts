@@ -12,7 +12,7 @@ export type UsersReply =
   | { readonly kind: 'kept'; readonly code: ErrorCode; readonly message: string };
 
 /** The polling interval. A change takes effect once two polls have seen the same text. */
-const lookMs = 1000;
+const pollIntervalMs = 1000;
 
 export interface AuthFileSupervisorOptions {
   readonly path: string;
@@ -50,7 +50,7 @@ export class AuthFileWatcher {
 
   /** Starts polling. */
   watch(): void {
-    this.#timer = setInterval(() => this.#poll(), lookMs);
+    this.#timer = setInterval(() => this.#poll(), pollIntervalMs);
     this.#timer.unref();
   }
 

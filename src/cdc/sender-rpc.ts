@@ -1,7 +1,7 @@
 // The IPC methods of the sender process. It reads secrets from their files itself.
 
+import type { WebhookSettings } from '#config/webhook-config.ts';
 import { type ChannelEvent, jsonCodec, type Method } from '#ipc/channel.ts';
-import type { WebhookSettings } from './webhook-settings.ts';
 
 export interface SenderStart {
   readonly directory: string;

@@ -1,11 +1,12 @@
 // Delivers captured changes in order, at least once. The node stores the high-water mark, so that
 // the next sender can resume after it.
+
+import type { WebhookSettings } from '#config/webhook-config.ts';
 import { isGap } from '#db/changes/change-event.ts';
 import type { ChangesFound, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
 import { aheadBytesMax } from './limits.ts';
 import type { SenderState } from './sender-rpc.ts';
-import type { WebhookSettings } from './webhook-settings.ts';
 
 export interface SenderOptions {
   readonly node: string;

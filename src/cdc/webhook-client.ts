@@ -3,12 +3,12 @@
 import { createHmac } from 'node:crypto';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent, request as secureRequest } from 'node:https';
+import type { WebhookSettings } from '#config/webhook-config.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { responseBytesMax, secretBytesMax } from './limits.ts';
-import type { WebhookSettings } from './webhook-settings.ts';
 
 /** Shorter keys can be guessed. */
 const signatureKeyLengthMin = 32;

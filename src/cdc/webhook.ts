@@ -5,6 +5,7 @@
 import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
+import type { WebhookSettings } from '#config/webhook-config.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
@@ -17,7 +18,6 @@ import type { Transport } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { failuresBeforeAlarm, restartPauseMs, senderGraceMs } from './limits.ts';
 import { type SenderState, senderState, startSender } from './sender-rpc.ts';
-import type { WebhookSettings } from './webhook-settings.ts';
 
 export interface WebhookOptions {
   readonly directory: string;

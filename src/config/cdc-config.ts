@@ -1,8 +1,8 @@
 // The settings of change data capture.
 
-import { type WebhookSettings, webhookFrom, webhookSettings } from '#cdc/webhook-settings.ts';
 import { keptEventBytesDefault, keptEventBytesMin } from '#db/changes/limits.ts';
 import type { Setting } from './settings.ts';
+import { type WebhookSettings, webhookFrom, webhookSettings } from './webhook-config.ts';
 
 export interface CdcConfig {
   /** Bytes of events that are kept; the oldest are dropped first. */

@@ -35,7 +35,7 @@ const isMode = (text: string): text is DiscoveryConfig['mode'] =>
   ['dns', 'dns-srv', 'consul', 'etcd'].includes(text);
 
 /** Default key prefix in Consul and etcd. */
-const standardPrefix = 'stockade';
+const defaultPrefix = 'stockade';
 
 /** @throws CodedError `config_invalid` when settings contradict each other */
 export const clusterConfigFrom = (
@@ -77,7 +77,10 @@ const listFrom = (key: string, text: string): readonly string[] => {
   const list = text === '' ? [] : text.split(',').map((address) => address.trim());
   const wrong = list.find((address) => hostPortFrom(address) === undefined);
   if (wrong === undefined) return list;
-  throw invalid(`${key} contains the invalid value ${JSON.stringify(wrong)}`, 'Use a comma-separated list of host:port.');
+  throw invalid(
+    `${key} contains the invalid value ${JSON.stringify(wrong)}`,
+    'Use a comma-separated list of host:port.',
+  );
 };
 
 const discoveryFrom = (text: (key: string) => string): DiscoveryConfig | undefined => {
@@ -104,6 +107,6 @@ const discoveryFrom = (text: (key: string) => string): DiscoveryConfig | undefin
       'Use letters, digits, dots, hyphens and slashes.',
     );
   }
-  const prefix = name === '' ? standardPrefix : name.replace(/^\/+|\/+$/g, '');
+  const prefix = name === '' ? defaultPrefix : name.replace(/^\/+|\/+$/g, '');
   return { mode, name: isStore ? prefix : name, file: file === '' ? undefined : file };
 };

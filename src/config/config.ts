@@ -8,7 +8,6 @@ import { isPermission, type Permission, permissionNames } from '#auth/principal.
 import { settingsIn } from '#db/storage/cluster-settings.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
-import type { QueueSettings } from '#http/queue/write-queue.ts';
 import { isLoopbackAddress } from '#identity/loopback.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { unreachable } from '#invariant.ts';
@@ -23,6 +22,7 @@ import { type CdcConfig, cdcConfigFrom } from './cdc-config.ts';
 import { type ClusterConfig, clusterConfigFrom } from './cluster-config.ts';
 import { nearestOf } from './nearest.ts';
 import { nextPort, requireDistinctAddresses } from './own-addresses.ts';
+import type { QueueSettings } from './queue-config.ts';
 import { environmentNameOf, type Setting, settings } from './settings.ts';
 
 export interface Address {
@@ -297,7 +297,10 @@ const environmentValues = (
     const key = names.get(name);
     if (key === undefined) {
       const nearest = nearestOf(name, [...names.keys()]);
-      throw invalid(`the environment variable ${name} does not match any setting`, `Did you mean ${nearest}?`);
+      throw invalid(
+        `the environment variable ${name} does not match any setting`,
+        `Did you mean ${nearest}?`,
+      );
     }
     found.push([key, value]);
   }
@@ -370,7 +373,10 @@ const hostsFrom = (key: string, text: string): readonly string[] =>
   listFrom(text).map((written) => {
     const host = written.toLowerCase();
     if (/^[\w-]+(?:\.[\w-]+)*$/.test(host) || isIPv6(host)) return host;
-    throw invalid(`${key} contains the invalid value ${JSON.stringify(host)}`, 'Use names or addresses, without ports.');
+    throw invalid(
+      `${key} contains the invalid value ${JSON.stringify(host)}`,
+      'Use names or addresses, without ports.',
+    );
   });
 
 const rangesFrom = (key: string, text: string): readonly string[] =>
@@ -390,7 +396,10 @@ const anonymousFrom = (text: string, listen: Address): readonly Permission[] => 
   return names.map((name) => {
     if (isPermission(name) && name !== 'all' && name !== 'admin') return name;
     const open = permissionNames.filter((known) => known !== 'all' && known !== 'admin');
-    throw invalid(`${key} contains the invalid value ${JSON.stringify(name)}`, `Use ${open.join(', ')}.`);
+    throw invalid(
+      `${key} contains the invalid value ${JSON.stringify(name)}`,
+      `Use ${open.join(', ')}.`,
+    );
   });
 };
 

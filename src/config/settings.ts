@@ -1,16 +1,17 @@
 // The table of settings. Configuration keys, flags, environment variables, the help text and
 // docs/reference/configuration.md are all derived from it.
-import { queueStandard } from '#http/queue/write-queue.ts';
+
 import {
+  bodyBytesMax as defaultBodyBytesMax,
+  statementDeadlineMs as defaultStatementDeadlineMs,
   readerResidentBytesMax,
   readerTempBytesMax,
   resultBytesMax,
   rowsMax,
-  bodyBytesMax as standardBodyBytesMax,
-  statementDeadlineMs as standardStatementDeadlineMs,
   transactionTotalMs,
 } from '#limits.ts';
 import { cdcSettings } from './cdc-config.ts';
+import { queueDefaults } from './queue-config.ts';
 
 /** How a value is parsed. Paths are relative to the directory of the configuration file. */
 export type SettingKind = 'text' | 'path' | 'address' | 'whole' | 'flag' | 'choice' | 'duration';
@@ -133,7 +134,7 @@ export const settings: readonly Setting[] = [
   path('http.clientCa', 'CA for client certificates. If empty, none are requested.', ''),
   whole(
     'http.limits.bodyBytes',
-    standardBodyBytesMax,
+    defaultBodyBytesMax,
     1024,
     1024 * 1024 * 1024,
     'Largest request body.',
@@ -293,7 +294,7 @@ export const settings: readonly Setting[] = [
   ),
   whole(
     'db.statementDeadlineMs',
-    standardStatementDeadlineMs,
+    defaultStatementDeadlineMs,
     10,
     3_600_000,
     'A read that runs longer is killed.',
@@ -427,11 +428,11 @@ export const settings: readonly Setting[] = [
     choices: ['refuse', 'continue'],
     meaning: 'If the backup is unavailable: `refuse` does not start; `continue` starts empty.',
   },
-  whole('queue.depth', queueStandard.depth, 1, 1_000_000, 'Maximum queued writes per API server.'),
-  whole('queue.batch', queueStandard.batch, 1, 10_000, 'Maximum queued writes in one batch.'),
+  whole('queue.depth', queueDefaults.depth, 1, 1_000_000, 'Maximum queued writes per API server.'),
+  whole('queue.batch', queueDefaults.batch, 1, 10_000, 'Maximum queued writes in one batch.'),
   whole(
     'queue.timeoutMs',
-    queueStandard.timeoutMs,
+    queueDefaults.timeoutMs,
     1,
     60_000,
     'How long a queued write waits for its batch to fill.',
@@ -439,7 +440,7 @@ export const settings: readonly Setting[] = [
   {
     key: 'queue.transaction',
     kind: 'flag',
-    standard: String(queueStandard.transaction),
+    standard: String(queueDefaults.transaction),
     meaning: 'Execute each batch as one transaction.',
   },
   flag('compat.statusCodes', false, 'Respond with 401 to every denied request, as rqlite does.'),

@@ -48,7 +48,7 @@ export interface ConsistencyCheckerOptions {
   readonly members: Members;
   readonly feed: () => ApplyFeed;
   /** The storage fault that prevents applying entries, or empty. */
-  readonly trouble: () => string;
+  readonly diskError: () => string;
   readonly log: Logger;
   readonly effects: NodeEffects;
   /** Sends a snapshot even if the log would suffice. */
@@ -96,7 +96,7 @@ export class ConsistencyChecker {
 
   constructor(options: ConsistencyCheckerOptions) {
     this.#options = options;
-    const { self, directory, consensus, transport, effects, drain, log, trouble } = options;
+    const { self, directory, consensus, transport, effects, drain, log, diskError } = options;
     const { raft } = consensus;
     const wallMs = (): number => effects.clock.wallMs();
     this.alarms = new Alarms(log, wallMs);
@@ -122,7 +122,7 @@ export class ConsistencyChecker {
         return options.feed().stuckAt;
       },
     };
-    this.#stall = new Stall({ feed, log: consensus.log, transport, quarantine, alarms, trouble });
+    this.#stall = new Stall({ feed, log: consensus.log, transport, quarantine, alarms, diskError });
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
@@ -238,7 +238,7 @@ export class ConsistencyChecker {
       serveCall(askForDigests, method, payload, reply, async ({ from: first, through }) => ({
         entries:
           leads && through - first < digestEntriesMax
-            ? await digestsOf(consensus.log, first, through, this.quarantine.doubtedIndex)
+            ? await digestsOf(consensus.log, first, through, this.quarantine.suspectIndex)
             : [],
         appliedIndex: this.outcomes.index,
       }))

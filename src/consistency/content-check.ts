@@ -112,8 +112,8 @@ export const reportOf = (
     relation: (left, right) => {
       const [a, b] = [contentOf(left), contentOf(right)];
       if (a !== undefined && b !== undefined) return a.digest === b.digest ? 'same' : 'different';
-      const isOneSound = a !== undefined || b !== undefined;
-      return isOneSound && (isDamaged(left) || isDamaged(right)) ? 'different' : 'unknown';
+      const isEitherIntact = a !== undefined || b !== undefined;
+      return isEitherIntact && (isDamaged(left) || isDamaged(right)) ? 'different' : 'unknown';
     },
   });
   // The only voter is a majority by itself, but not for data that it cannot read.

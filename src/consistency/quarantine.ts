@@ -95,7 +95,7 @@ export class Quarantine {
   }
 
   /** Log entries up to this index are suspect: they may have caused the repaired divergence. */
-  get doubtedIndex(): number {
+  get suspectIndex(): number {
     return this.#mark === undefined ? this.#state.repairedIndex : 0;
   }
 

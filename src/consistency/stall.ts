@@ -22,7 +22,7 @@ export interface StallOptions {
   readonly quarantine: Quarantine;
   readonly alarms: Alarms;
   /** The storage fault that prevents applying entries, or empty. */
-  readonly trouble: () => string;
+  readonly diskError: () => string;
 }
 
 /** A follower gives an entry up after this long, or this many times the leader's CPU time. */
@@ -45,7 +45,7 @@ export const digestsOf = async (
   log: Pick<DurableLog, 'read'>,
   from: number,
   through: number,
-  doubtedIndex = 0,
+  suspectIndex = 0,
 ): Promise<readonly EntryDigest[]> => {
   const entries = await log.read(logIndex(from), digestBytesMax);
   return entries
@@ -53,7 +53,7 @@ export const digestsOf = async (
     .slice(0, digestEntriesMax)
     .map((entry) => ({
       index: entry.index,
-      digest: entry.index <= doubtedIndex ? '' : entryDigest(entry),
+      digest: entry.index <= suspectIndex ? '' : entryDigest(entry),
     }));
 };
 
@@ -97,12 +97,12 @@ export class Stall {
   }
 
   #alarmMessage({ from, through, suspects }: StuckEntries): string {
-    const trouble = this.#options.trouble();
-    if (indicatesCorruption(trouble)) {
-      return `the database of this node is damaged: ${trouble}; it votes and logs, and gets a snapshot from a leader that is past this; ${damageAdvice}`;
+    const diskError = this.#options.diskError();
+    if (indicatesCorruption(diskError)) {
+      return `the database of this node is damaged: ${diskError}; it votes and logs, and gets a snapshot from a leader that is past this; ${damageAdvice}`;
     }
-    if (trouble !== '') {
-      return `this machine cannot write its database: ${trouble}; this node votes and logs, but serves no requests until a retry succeeds; check its disk, no entry is to blame`;
+    if (diskError !== '') {
+      return `this machine cannot write its database: ${diskError}; this node votes and logs, but serves no requests until a retry succeeds; check its disk, no entry is to blame`;
     }
     const [first, ...more] = suspects;
     const which =
@@ -127,7 +127,7 @@ export class Stall {
     if (other !== undefined && this.isStalled) {
       quarantine.begin(`entry ${other.index} of its log is not the one of the leader`, other.index);
     } else if (
-      indicatesCorruption(this.#options.trouble()) &&
+      indicatesCorruption(this.#options.diskError()) &&
       (theirs?.appliedIndex ?? 0) >= through
     ) {
       quarantine.begin('its database is damaged', from);
@@ -138,9 +138,9 @@ export class Stall {
 
   /** A snapshot does not help against a failing disk. */
   get #shouldGiveUp(): boolean {
-    const { feed, trouble } = this.#options;
+    const { feed, diskError } = this.#options;
     const { stalledMs, leaderCpuMs } = feed;
-    if (leaderCpuMs === undefined || trouble() !== '') return false;
+    if (leaderCpuMs === undefined || diskError() !== '') return false;
     return stalledMs > Math.max(giveUpMsMin, giveUpFactor * leaderCpuMs);
   }
 }

@@ -35,7 +35,10 @@ export const recoveryTermAfter = (lastTerm: Term): Term | undefined => {
   const rank = rankOf(lastTerm);
   if (rank === undefined) return undefined;
   const begin = (epochOf(lastTerm) + 1) * epochTerms;
-  invariant(Number.isSafeInteger(begin + epochTerms), 'the terms of an epoch must be safe integers');
+  invariant(
+    Number.isSafeInteger(begin + epochTerms),
+    'the terms of an epoch must be safe integers',
+  );
   return term(begin + rank);
 };
 

@@ -87,7 +87,8 @@ export const bootstrapFrom = (path: string, text: string): readonly MemberRecord
   const { members } = objectFrom(path, text);
   if (!Array.isArray(members) || members.length === 0) throw foreign(path, 'it lists no members');
   return members.map((member: unknown): MemberRecord => {
-    if (typeof member !== 'object' || member === null) throw foreign(path, 'a member is not an object');
+    if (typeof member !== 'object' || member === null)
+      throw foreign(path, 'a member is not an object');
     const fields: Record<string, unknown> = { ...member };
     return {
       name: nodeNameFrom(textOf(path, fields, 'name')),

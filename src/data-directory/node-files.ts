@@ -38,7 +38,7 @@ const missing = (path: string, cause: unknown): CodedError => {
   });
 };
 
-const guarded = <T>(path: string, read: () => T): T => {
+const withFileErrors = <T>(path: string, read: () => T): T => {
   try {
     return read();
   } catch (error) {
@@ -49,7 +49,7 @@ const guarded = <T>(path: string, read: () => T): T => {
 
 /** Reads a file that may be world-readable, such as a certificate. */
 export const readPublicText = (path: string, files: FileSystem): string =>
-  guarded(path, () => {
+  withFileErrors(path, () => {
     const file = openNoLink(path, files);
     try {
       const content = Buffer.alloc(Math.min(file.status().bytes, fileBytesMax));
@@ -61,7 +61,7 @@ export const readPublicText = (path: string, files: FileSystem): string =>
 
 /** Reads a file that must be private to its owner, such as a key or the auth file. */
 export const readPrivateText = (path: string, files: FileSystem): string =>
-  guarded(path, () => readPrivateFile(path, fileBytesMax, files).toString('utf8'));
+  withFileErrors(path, () => readPrivateFile(path, fileBytesMax, files).toString('utf8'));
 
 /** Reads identity.json. Refuses a directory that other users can access. */
 export const readDirectoryIdentity = (directory: string, files: FileSystem): DirectoryIdentity => {

@@ -4,6 +4,7 @@
 import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { Auth } from '#auth/open-auth.ts';
+import type { QueueSettings } from '#config/queue-config.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
@@ -19,7 +20,7 @@ import { RequestBodies } from './plugins/bodies.ts';
 import type { Services } from './plugins/context.ts';
 import { UnsentResponses } from './plugins/responses.ts';
 import type { KnownHosts } from './plugins/security.ts';
-import { type QueueFailure, type QueueSettings, WriteQueue } from './queue/write-queue.ts';
+import { type QueueFailure, WriteQueue } from './queue/write-queue.ts';
 import { type ReadConsoleFile, readConsoleFiles } from './routes/console.ts';
 import { ChangeStreams } from './service/change-streams.ts';
 import { DataService, type ReadLimits } from './service/data-service.ts';

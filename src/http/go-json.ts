@@ -21,7 +21,7 @@ const indentBytes = 4;
 const [quote, backslash, comma, colon, newline] = [0x22, 0x5c, 0x2c, 0x3a, 0x0a];
 
 /** Writes the indented form into a buffer of spaces, as far as it fits. Returns its length. */
-const layOut = (compact: Uint8Array, into: Uint8Array): number => {
+const writeIndented = (compact: Uint8Array, into: Uint8Array): number => {
   let [length, level] = [0, 0];
   let [opened, inString, isEscaped] = [false, false, false];
   const put = (byte: number, spaces: number): void => {
@@ -52,8 +52,8 @@ const layOut = (compact: Uint8Array, into: Uint8Array): number => {
 export const prettyParts = (parts: readonly Buffer[]): readonly Buffer[] => {
   if (parts.reduce((sum, { length }) => sum + length, 0) > prettyBytesMax) return parts;
   const compact = Buffer.concat(parts);
-  const pretty = Buffer.alloc(layOut(compact, Buffer.alloc(0)), ' ');
-  layOut(compact, pretty);
+  const pretty = Buffer.alloc(writeIndented(compact, Buffer.alloc(0)), ' ');
+  writeIndented(compact, pretty);
   return [pretty];
 };
 

@@ -35,15 +35,15 @@ export const isTooDeep = (source: Buffer, depthMax: number): boolean => {
 };
 
 /** A quick test for numbers that need a stand-in. A match inside a string only costs time. */
-const delicatePart = /\d(?:[\d.]{15}|\.0|[eE])/;
-const delicate = /^.{16}|\.0+$|[eE]/;
+const lossyNumberHint = /\d(?:[\d.]{15}|\.0|[eE])/;
+const lossyNumber = /^.{16}|\.0+$|[eE]/;
 const jsonNumber = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 
 /** The first stand-in. Every real number this large has been replaced. */
-export const firstStandIn = 1e15;
+export const firstPlaceholder = 1e15;
 
 /** JSON with stand-ins, and what they stand for as it was written. */
-export interface SteadyJson {
+export interface ExactJson {
   readonly text: string;
   readonly numbers: readonly string[];
 }
@@ -67,16 +67,16 @@ const none: readonly string[] = [];
  * Replaces the numbers that JSON.parse would change: long ones (beyond 2^53) and integers written
  * as reals (`1.0`, `1e3`). A reviver would cost 3 µs for every value. Invalid JSON stays invalid.
  */
-export const withStandIns = (source: string): SteadyJson => {
-  if (!delicatePart.test(source)) return { text: source, numbers: none };
+export const withPlaceholders = (source: string): ExactJson => {
+  if (!lossyNumberHint.test(source)) return { text: source, numbers: none };
   const numbers: string[] = [];
   let [text, copied] = ['', 0];
   for (let at = 0; at < source.length; at += 1) {
     const from = at;
     while (isOfNumber(source.charCodeAt(at))) at += 1;
     const written = at - from > 2 ? source.slice(from, at) : undefined;
-    if (written !== undefined && delicate.test(written) && jsonNumber.test(written)) {
-      text += `${source.slice(copied, from)}${firstStandIn + numbers.length}`;
+    if (written !== undefined && lossyNumber.test(written) && jsonNumber.test(written)) {
+      text += `${source.slice(copied, from)}${firstPlaceholder + numbers.length}`;
       numbers.push(written);
       copied = at;
     }

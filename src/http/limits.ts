@@ -84,7 +84,7 @@ export const queueWaitersMax = 1024;
 export const queueRetryMs = 250;
 export const queueRetryMsMax = 30_000;
 /** Retries after an attempt of unknown outcome must end before the idempotency key expires. */
-export const queueDoubtMsMax = 45_000;
+export const queueUnknownOutcomeMsMax = 45_000;
 /** Extra time for the running batch after the shutdown grace period. */
 export const queueLastTryMs = 500;
 /** How long the leader has for one batch. */

@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { parseStrictJson } from '#auth/strict-json.ts';
 import { jsonDepthMax, parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
 import type { Statement, Value } from '#protocol/command.ts';
-import { firstStandIn, isTooDeep, keysIn, withStandIns } from './json-scan.ts';
+import { firstPlaceholder, isTooDeep, keysIn, withPlaceholders } from './json-scan.ts';
 
 /** Statements and the table of their texts. */
 export interface Statements {
@@ -62,7 +62,7 @@ const statementsFrom = (body: Buffer): Statements => {
   const source = body.toString('utf8');
   // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
-  const { text, numbers } = withStandIns(source);
+  const { text, numbers } = withPlaceholders(source);
   const parsed = parse(text);
   if (!Array.isArray(parsed)) return fail('invalid request');
   if (parsed.length === 0) fail(noStatements);
@@ -182,7 +182,7 @@ const valueFrom = (part: unknown, reading: Reading): Value => {
 };
 
 const numberFrom = (value: number, { numbers }: Reading): bigint | number => {
-  if (value >= firstStandIn) return exactNumber(numbers[value - firstStandIn] ?? '');
+  if (value >= firstPlaceholder) return exactNumber(numbers[value - firstPlaceholder] ?? '');
   return Number.isInteger(value) ? BigInt(value) : value;
 };
 

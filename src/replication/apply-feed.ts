@@ -157,7 +157,10 @@ export class ApplyFeed {
    * The next entries were executed here: the writer only has to commit them. `committed` follows.
    */
   commitExecuted(entries: readonly Entry[]): void {
-    invariant(entries[0]?.index === this.#sentIndex + 1, 'a batch must execute on a fully applied log');
+    invariant(
+      entries[0]?.index === this.#sentIndex + 1,
+      'a batch must execute on a fully applied log',
+    );
     this.#executed = entries;
   }
 
@@ -269,7 +272,10 @@ export class ApplyFeed {
         const wanted = entries.filter(
           (entry) => entry.index >= next && entry.index <= this.#commitIndex,
         );
-        invariant(wanted[0]?.index === next, 'committed entries must stay in the log until they are applied');
+        invariant(
+          wanted[0]?.index === next,
+          'committed entries must stay in the log until they are applied',
+        );
         if (this.#executed === undefined) this.#sendLoaded(this.#writer, wanted);
       }
       this.pump();

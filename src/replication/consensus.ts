@@ -100,7 +100,7 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
 const openCore = async (
   options: ConsensusOptions,
   log: DurableLog,
-  hearDurable: (listener: () => void) => void,
+  subscribeDurable: (listener: () => void) => void,
 ): Promise<Consensus> => {
   const { config, identity, random } = options;
   const database = await options.database(log.recovered);
@@ -112,7 +112,7 @@ const openCore = async (
   const first = create === undefined ? plan.append : firstAppend(start);
   if (first !== undefined) {
     await new Promise<void>((resolve) => {
-      hearDurable(resolve);
+      subscribeDurable(resolve);
       log.append(0, first);
     });
   }

@@ -56,7 +56,7 @@ export class LeaderContact {
   }
 
   /** Call after the core has processed the messages. */
-  heard(messages: readonly Message[]): void {
+  received(messages: readonly Message[]): void {
     const { leader, term } = this.#options.raft.softState;
     for (const message of messages) {
       if (message.from !== leader || message.term !== term) continue;

@@ -44,7 +44,7 @@ export interface LogCompactorOptions {
   /** A snapshot in progress needs the entries after this index. Undefined if there is none. */
   readonly heldIndex: () => number | undefined;
   /** Entries up to this index may differ from the cluster's. 0 if none do. */
-  readonly doubtedIndex: () => number;
+  readonly suspectIndex: () => number;
 }
 
 interface Note {
@@ -62,7 +62,7 @@ export class LogCompactor {
   #compactedIndex: number;
   #sinceEntries = 0;
   #sinceBytes = 0;
-  #asking = false;
+  #isQuerying = false;
   /** Commands applied since startup or the last requested snapshot. */
   #commands = 0;
 
@@ -90,7 +90,7 @@ export class LogCompactor {
       if (kind === 'command') this.#commands += 1;
       this.#sinceBytes += data.length + entryOverheadBytes;
     }
-    this.forgetDoubted(this.#appliedIndex);
+    this.compactSuspectEntries(this.#appliedIndex);
     const last = this.#notes.at(-1);
     if (last === undefined || this.#appliedBytes - last.bytes >= trailingBytes / notesPerWindow) {
       this.#notes.push({ index: this.#appliedIndex, bytes: this.#appliedBytes });
@@ -104,8 +104,8 @@ export class LogCompactor {
    * They stay on disk until the next compaction. Entries up to `appliedIndex` must be applied, and
    * durable in the log.
    */
-  forgetDoubted(appliedIndex: number): void {
-    const index = logIndex(this.#options.doubtedIndex());
+  compactSuspectEntries(appliedIndex: number): void {
+    const index = logIndex(this.#options.suspectIndex());
     if (index <= this.#compactedIndex || index > appliedIndex) return;
     this.#compactedIndex = index;
     this.#options.raft.applied(index);
@@ -132,12 +132,12 @@ export class LogCompactor {
   }
 
   async #compact(): Promise<void> {
-    if (this.#asking) return;
-    this.#asking = true;
+    if (this.#isQuerying) return;
+    this.#isQuerying = true;
     this.#sinceEntries = 0;
     this.#sinceBytes = 0;
     const durable = await this.#options.durableIndex().catch(() => 0);
-    this.#asking = false;
+    this.#isQuerying = false;
     this.#compactTo(durable, this.#options.trailingEntries);
   }
 

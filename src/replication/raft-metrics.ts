@@ -37,9 +37,10 @@ export class RaftMetrics {
 
   roleChanged({ role, leader }: SoftState): void {
     if (role === 'leader' && this.#role !== 'leader') this.#won += 1;
-    const asks = role === 'candidate' || role === 'pre-candidate';
+    const isCampaigning = role === 'candidate' || role === 'pre-candidate';
     // A successful PreVote and the election that follows count as one campaign.
-    if (asks && this.#role !== 'candidate' && this.#role !== 'pre-candidate') this.#campaigns += 1;
+    if (isCampaigning && this.#role !== 'candidate' && this.#role !== 'pre-candidate')
+      this.#campaigns += 1;
     if (leader !== undefined && leader !== this.#leader) {
       this.#leaderChanges += 1;
       this.#leader = leader;

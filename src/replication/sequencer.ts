@@ -545,7 +545,10 @@ export class Sequencer {
 
   #pausedHold(): Holding {
     const state = this.#state;
-    invariant(state.kind === 'holding' && state.step === undefined, 'a transaction must run one step at a time');
+    invariant(
+      state.kind === 'holding' && state.step === undefined,
+      'a transaction must run one step at a time',
+    );
     return state;
   }
 

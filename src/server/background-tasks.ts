@@ -46,7 +46,7 @@ export class BackgroundTasks {
   }
 
   /** Handles a peer RPC. Returns false if the method belongs to another component. */
-  answer(...[from, method, payload, reply]: Parameters<Webhook['handleCall']>): boolean {
+  handleCall(...[from, method, payload, reply]: Parameters<Webhook['handleCall']>): boolean {
     return this.#parts.webhook?.handleCall(from, method, payload, reply) === true;
   }
 

@@ -16,7 +16,7 @@ export const collectMetrics = async (node: RaftNode): Promise<NodeMetrics> => {
   ]);
   return {
     proposalsInFlight: node.writes.sequencer.size,
-    alarms: node.alarms.standing.map(({ name }) => name),
+    alarms: node.alarms.active.map(({ name }) => name),
     samples: [...ownSamples(node), ...ofWriter],
     restarts: { writer: writer.restarts, api: apiServers?.restarts ?? 0 },
     apiServers: ofApiServers,

@@ -96,7 +96,7 @@ export interface ClusterComponents {
   readonly engines: Engines;
   readonly members: Members;
   readonly membership: MembershipChanges;
-  readonly upkeep: MembershipMaintenance;
+  readonly membershipMaintenance: MembershipMaintenance;
   readonly removal: RemovalNotices;
   readonly addressRefresh: AddressRefresh;
   readonly gate: PeerGate;
@@ -280,7 +280,7 @@ export class RaftNode {
     this.#stopping = true;
     await this.resign();
     for (const timer of this.#timers) clearInterval(timer);
-    this.cluster.upkeep.close();
+    this.cluster.membershipMaintenance.close();
     this.cluster.addressRefresh.close();
     this.cluster.membership.close();
     this.disk.stop();
@@ -306,7 +306,7 @@ export class RaftNode {
         this.checker.started(appliedIndex, writer.started.outcomeChain);
         feed.attach(writer, appliedIndex);
         this.contact.applied(writer.started.appliedTerm);
-        this.compactor.forgetDoubted(feed.settledIndex);
+        this.compactor.compactSuspectEntries(feed.settledIndex);
         writes.writer.observeTime(writer.started.timeMs);
         this.#maybeReady();
         this.#pushView();
@@ -361,7 +361,7 @@ export class RaftNode {
     if (this.cluster.removal.leftBehind) return;
     this.checker.onMessages(messages);
     this.driver.step(messages);
-    this.contact.heard(messages);
+    this.contact.received(messages);
   }
 
   #appended(entries: readonly Entry[]): void {
@@ -453,7 +453,7 @@ export class RaftNode {
       return;
     }
     if (this.peerHealth.handleCall(method, reply)) return;
-    if (this.tasks.answer(from, method, payload, reply)) return;
+    if (this.tasks.handleCall(from, method, payload, reply)) return;
     const refusal =
       method === peerCalls.forward ? this.#forwarded?.check(from, payload) : undefined;
     if (refusal !== undefined) reply(refusal);
@@ -501,8 +501,8 @@ export class RaftNode {
       directory: config.node.data,
       checkHours: config.consistency.checkHours,
       feed: () => this.feed,
-      trouble: () =>
-        this.supervisor.trouble || (this.disk.isStalled ? 'its disk does not respond' : ''),
+      diskError: () =>
+        this.supervisor.diskError || (this.disk.isStalled ? 'its disk does not respond' : ''),
       sendSnapshot: (to) => this.snapshots.send(to),
       drain: () => this.driver.drain(),
       changed: () => this.#pushView(),
@@ -524,7 +524,7 @@ export class RaftNode {
       isQuarantined: () => this.checker.differs,
       isKept: () => this.checker.history.isHere,
       alarms: this.alarms,
-      onDamaged: (needy) => this.checker.damaged(needy),
+      onDamaged: (damage) => this.checker.damaged(damage),
       repairs: {
         isWanted: () => this.checker.quarantine.maySnapshot,
         compactedIndex: () => this.compactor.compactedIndex,
@@ -596,7 +596,7 @@ export class RaftNode {
         isAlone: () => this.isLeader && this.raft.followers.length === 0,
         durableIndex: () => this.supervisor.durableIndex(),
         heldIndex: () => lowest(this.snapshots.heldIndex, this.checker.quarantine.heldIndex),
-        doubtedIndex: () => this.checker.quarantine.doubtedIndex,
+        suspectIndex: () => this.checker.quarantine.suspectIndex,
       },
       log.recovered.compactedIndex,
       logIndex(database.appliedIndex),
@@ -655,7 +655,7 @@ export class RaftNode {
         this.isLeader || this.raft.membership.voters.join() === options.identity.name,
       writerIsWell: () =>
         this.supervisor.current !== undefined &&
-        this.supervisor.trouble === '' &&
+        this.supervisor.diskError === '' &&
         !this.disk.isStalled,
     });
   }

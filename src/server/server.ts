@@ -128,7 +128,7 @@ export class Server {
     node.attachApiServers(apiServers, audit, users);
     members.watchDenied((denied) => {
       log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
-      apiServers.tell(pushDenied, denied);
+      apiServers.broadcast(pushDenied, denied);
     });
 
     const certificates = watchPeerCertificates({
@@ -137,7 +137,7 @@ export class Server {
       wallMs: () => effects.clock.wallMs(),
       keyPinOnRecord: () => members.record(identity.name)?.keyPin,
       onReloaded: (ends) => {
-        apiServers.tell(pushCertificates, ends);
+        apiServers.broadcast(pushCertificates, ends);
         node.setPeersLater();
       },
     });

@@ -96,7 +96,7 @@ export const statusOf = (node: RaftNode): Record<string, unknown> => {
       current_time: new Date(nowMs).toISOString(),
       uptime: goDurationText(nowMs - startedMs),
     },
-    alarms: node.alarms.standing.map(({ name, message, sinceMs }) => ({
+    alarms: node.alarms.active.map(({ name, message, sinceMs }) => ({
       name,
       message,
       since: new Date(sinceMs).toISOString(),

@@ -33,7 +33,7 @@ export interface Alarm {
 }
 
 export class Alarms {
-  readonly #standing = new Map<AlarmName, Alarm>();
+  readonly #active = new Map<AlarmName, Alarm>();
   readonly #log: Logger;
   readonly #nowMs: () => number;
 
@@ -43,20 +43,20 @@ export class Alarms {
   }
 
   /** Active alarms, oldest first. */
-  get standing(): readonly Alarm[] {
-    return [...this.#standing.values()];
+  get active(): readonly Alarm[] {
+    return [...this.#active.values()];
   }
 
   /** Raises an alarm or updates its message. */
   raise(name: AlarmName, message: string): void {
-    const known = this.#standing.get(name);
+    const known = this.#active.get(name);
     if (known?.message === message) return;
-    this.#standing.set(name, { name, message, sinceMs: known?.sinceMs ?? this.#nowMs() });
+    this.#active.set(name, { name, message, sinceMs: known?.sinceMs ?? this.#nowMs() });
     this.#log.error({ alarm: name }, message);
   }
 
   /** Does nothing if the alarm is not active. */
   clear(name: AlarmName): void {
-    if (this.#standing.delete(name)) this.#log.info({ alarm: name }, 'alarm cleared');
+    if (this.#active.delete(name)) this.#log.info({ alarm: name }, 'alarm cleared');
   }
 }

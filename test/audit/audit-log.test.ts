@@ -89,7 +89,7 @@ test('AUD-04 a failed write is not reported as durable, and no event is missing 
 test('a failing or removed log raises an alarm, and delayed events keep their timestamps', async (context) => {
   const { path, open, lines, log } = opened(context);
   const alarms = new Alarms(log, () => 0);
-  const standing = (): readonly string[] => alarms.standing.map(({ name }) => name);
+  const active = (): readonly string[] => alarms.active.map(({ name }) => name);
   const audit = open();
   audit.alarmBy(alarms);
   await recorded(audit, 'first');
@@ -97,10 +97,10 @@ test('a failing or removed log raises an alarm, and delayed events keep their ti
   writeFileSync(dirname(path), '');
   assert.equal(await recorded(audit, 'waits'), false);
   const failedMs = Date.now();
-  assert.ok(standing().includes('audit_failed'));
+  assert.ok(active().includes('audit_failed'));
   rmSync(dirname(path));
   assert.equal(await recorded(audit, 'later'), true);
-  assert.deepEqual(standing(), ['audit_changed']);
+  assert.deepEqual(active(), ['audit_changed']);
   assert.ok(Date.parse((JSON.parse(lines()[0] ?? '') as { time: string }).time) <= failedMs);
   await audit.close({ event: 'stop' });
 });

@@ -60,10 +60,10 @@ test('a stream of new addresses does not keep out one that mistyped a password',
 
 test('closing the hasher completes all waiting jobs', async (context) => {
   const { ask } = opened(context);
-  const asked = [ask('a'), ask('b'), ask('b')];
+  const pending = [ask('a'), ask('b'), ask('b')];
   const hasher = new Hasher(() => false);
   const late = new Promise<HashResult>((resolve) => hasher.compare('c', right, hash, resolve));
   await hasher.close();
   assert.equal(await late, 'failed');
-  assert.deepEqual(await Promise.all(asked), ['mismatch', 'mismatch', 'mismatch']);
+  assert.deepEqual(await Promise.all(pending), ['mismatch', 'mismatch', 'mismatch']);
 });

@@ -280,13 +280,13 @@ test('BF-06 BF-07 an unknown user, and one without a password, take a known user
   const without: number[] = [];
   const ratios = (): readonly number[] =>
     [unknown, without].map((times) => Math.min(...times) / Math.min(...known));
-  const isAlike = (ratio: number): boolean => ratio > 0.6 && ratio < 1.7;
+  const isSimilar = (ratio: number): boolean => ratio > 0.6 && ratio < 1.7;
   // A busy machine needs more samples to reach the minimum.
-  for (let count = 1; count <= 9 || (count <= 100 && !ratios().every(isAlike)); count++) {
+  for (let count = 1; count <= 9 || (count <= 100 && !ratios().every(isSimilar)); count++) {
     known.push(await took('ada', count));
     unknown.push(await took('nobody', count));
     without.push(await took('bot', count));
   }
   // Compares the minimums. Without the dummy hash the ratio is near zero.
-  for (const ratio of ratios()) assert.ok(isAlike(ratio), `ratio ${ratio}`);
+  for (const ratio of ratios()) assert.ok(isSimilar(ratio), `ratio ${ratio}`);
 });

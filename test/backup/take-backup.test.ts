@@ -53,7 +53,7 @@ interface Taken {
   readonly take: (
     store: BackupStore,
     more?: Partial<BackupTask>,
-    tell?: (progress: BackupProgress) => void,
+    onProgress?: (progress: BackupProgress) => void,
   ) => Promise<BackupResult>;
   /** Moves the clock of the backups. */
   readonly pass: (ms: number) => void;
@@ -67,8 +67,8 @@ const database = (t: TestContext): Taken => {
   return {
     directory,
     writer,
-    take: (store, more = {}, tell = () => undefined) =>
-      takeBackup(taskOf(directory, more), store, { ...effects, clock }, tell),
+    take: (store, more = {}, onProgress = () => undefined) =>
+      takeBackup(taskOf(directory, more), store, { ...effects, clock }, onProgress),
     pass: (ms) => {
       nowMs += ms;
     },

@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { Sender } from '#cdc/sender.ts';
 import type { SenderState } from '#cdc/sender-rpc.ts';
 import { WebhookClient } from '#cdc/webhook-client.ts';
-import { type WebhookSettings, webhookFrom, webhookSettings } from '#cdc/webhook-settings.ts';
+import { type WebhookSettings, webhookFrom, webhookSettings } from '#config/webhook-config.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -194,7 +194,10 @@ test('settings that would send rows or keys in the clear, or contradict each oth
     refused({ [endpoint]: 'http://10.0.0.1/x', 'insecure.cdcEndpoint': 'true' }),
     /not https/,
   );
-  assert.match(refused({ [endpoint]: 'https://user:secret@events.example' }), /password/);
+  assert.match(
+    refused({ [endpoint]: 'https://user:secret@events.example' }),
+    /must not contain credentials/,
+  );
   assert.match(refused({ [endpoint]: 'events' }), /must be a URL/);
   const good = { [endpoint]: 'https://events.example/x' };
   assert.equal(refused(good), '');

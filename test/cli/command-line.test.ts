@@ -98,12 +98,12 @@ test('a closed output pipe is silently ignored', async () => {
     env: environment,
   });
   child.stdout.destroy();
-  let said = '';
+  let output = '';
   child.stderr.on('data', (chunk: Buffer) => {
-    said += chunk.toString();
+    output += chunk.toString();
   });
   const code = await new Promise((resolve) => child.once('close', resolve));
-  assert.deepEqual([code, said], [0, '']);
+  assert.deepEqual([code, output], [0, '']);
 });
 
 test('any other output error is reported and fails the command', (t) => {

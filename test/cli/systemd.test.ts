@@ -39,22 +39,22 @@ while True:
 const listening = async (
   t: TestContext,
   busySeconds = 0,
-): Promise<{ readonly path: string; readonly heard: () => string }> => {
+): Promise<{ readonly path: string; readonly received: () => string }> => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-notify-'));
   const path = join(directory, 'notify');
   const child = spawn(python, ['-c', listener, path, String(busySeconds)], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
-  let heard = '';
+  let received = '';
   child.stdout.on('data', (chunk: Buffer) => {
-    heard += chunk.toString();
+    received += chunk.toString();
   });
   t.after(() => {
     child.kill();
     rmSync(directory, { recursive: true });
   });
-  await eventually('the socket is there', () => Promise.resolve(heard.includes('listening')));
-  return { path, heard: () => heard };
+  await eventually('the socket is there', () => Promise.resolve(received.includes('listening')));
+  return { path, received: () => received };
 };
 
 const missing = !existsSync(command) || !existsSync(python);
@@ -71,11 +71,11 @@ test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', 
 
 test('READY=1 arrives though systemd, or this machine, is busy for a while', async (t) => {
   if (missing) return t.skip('systemd-notify or python3 is not here');
-  const { path, heard } = await listening(t, 6);
+  const { path, received } = await listening(t, 6);
   const failures: string[] = [];
   await notifySystemd('READY=1', { NOTIFY_SOCKET: path }, (reason) => failures.push(reason));
   assert.deepEqual(failures, []);
-  await eventually('it is heard', () => Promise.resolve(heard().includes('READY=1')));
+  await eventually('it is heard', () => Promise.resolve(received().includes('READY=1')));
 });
 
 test('the watchdog is fed at half its timeout, by the right process, while the main loop advances', () => {
@@ -91,22 +91,22 @@ test('the watchdog is fed at half its timeout, by the right process, while the m
   const feed = (): void => {
     fed += 1;
   };
-  const look = watchdogCheck({ turns: () => turns, feed });
-  look();
+  const poll = watchdogCheck({ turns: () => turns, feed });
+  poll();
   assert.equal(fed, 0, 'no turn since it began');
   turns = 8;
-  look();
+  poll();
   assert.equal(fed, 1);
-  for (let times = 0; times < 3; times++) look();
+  for (let times = 0; times < 3; times++) poll();
   assert.equal(fed, 1, 'a loop that hangs');
   turns = 900;
-  look();
+  poll();
   assert.equal(fed, 2);
 });
 
 test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown', async (t) => {
   if (missing) return t.skip('systemd-notify or python3 is not here');
-  const { path, heard } = await listening(t);
+  const { path, received } = await listening(t);
   const nodes = await BootstrapNodes.prepare(1);
   t.after(() => nodes.remove());
   const config = join(nodes.directoryOf(0), 'node.yaml');
@@ -115,14 +115,14 @@ test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shu
   const run = new Running(args, { environment });
   t.after(() => run.stop());
   await run.waitForOutput(/"msg":"serving"/);
-  await eventually('READY=1 is heard', () => Promise.resolve(heard().includes('READY=1')));
+  await eventually('READY=1 is heard', () => Promise.resolve(received().includes('READY=1')));
   await eventually('the watchdog is fed again and again', () =>
-    Promise.resolve(heard().split('WATCHDOG=1').length > 3),
+    Promise.resolve(received().split('WATCHDOG=1').length > 3),
   );
-  assert.ok(heard().indexOf('READY=1') < heard().indexOf('WATCHDOG=1'), heard());
-  assert.doesNotMatch(heard(), /STOPPING/);
+  assert.ok(received().indexOf('READY=1') < received().indexOf('WATCHDOG=1'), received());
+  assert.doesNotMatch(received(), /STOPPING/);
   assert.equal(await run.stop(), 0);
-  await eventually('STOPPING=1 is heard', () => Promise.resolve(heard().includes('STOPPING=1')));
+  await eventually('STOPPING=1 is heard', () => Promise.resolve(received().includes('STOPPING=1')));
   // A watchdog notification may time out, since another follows.
   assert.doesNotMatch(run.stdout, /"notification":"(?!WATCHDOG)[^\n]*failed to notify systemd/);
 });
@@ -138,9 +138,9 @@ test('the unit file is valid and has an exposure score of at most 1.5', (t) => {
     .filter((line) => line.includes('stockade.service'));
   const faults = output.filter((line) => !/is not executable|Command .* is not/.test(line));
   assert.deepEqual(faults, []);
-  const judged = spawnSync(analyze, ['security', '--offline=true', unit], { encoding: 'utf8' });
+  const analysis = spawnSync(analyze, ['security', '--offline=true', unit], { encoding: 'utf8' });
   const exposure = Number(
-    /exposure level for stockade\.service: ([\d.]+)/.exec(judged.stdout)?.[1],
+    /exposure level for stockade\.service: ([\d.]+)/.exec(analysis.stdout)?.[1],
   );
-  assert.ok(exposure <= 1.5, judged.stdout.slice(-300));
+  assert.ok(exposure <= 1.5, analysis.stdout.slice(-300));
 });

@@ -253,16 +253,16 @@ for (const scenario of scenarios) {
   test(`${scenario.name}: ${scenario.title}`, async (context) => {
     const apiServer = await openApiServer(context, scenario);
     actAsSingleNode(apiServer.backend);
-    const unmeant: object[] = [];
+    const unexpected: object[] = [];
     for (const [at, step] of scenario.steps.entries()) {
       const request = `${step.request.method} ${step.request.path}`;
       for (const difference of await differencesIn(apiServer, scenario, step)) {
         const rule = meant.find((entry) => fits(entry, scenario.name, at + 1, request, difference));
-        if (rule === undefined) unmeant.push({ step: at + 1, ...difference });
+        if (rule === undefined) unexpected.push({ step: at + 1, ...difference });
         else used.add(rule);
       }
     }
-    assert.deepEqual(unmeant, []);
+    assert.deepEqual(unexpected, []);
   });
 }
 

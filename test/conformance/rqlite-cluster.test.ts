@@ -248,13 +248,13 @@ for (const scenario of scenarios) {
   test(`${scenario.name}: ${scenario.title}`, async (context) => {
     const server = await startRecorded(scenario.configuration);
     context.after(() => server.remove());
-    const unmeant: Difference[] = [];
+    const unexpected: Difference[] = [];
     for (const difference of await replay(server, scenario)) {
       const rule = meant.find((entry) => fits(entry, scenario.name, difference));
-      if (rule === undefined) unmeant.push(difference);
+      if (rule === undefined) unexpected.push(difference);
       else used.add(rule);
     }
-    assert.deepEqual(unmeant, []);
+    assert.deepEqual(unexpected, []);
   });
 }
 

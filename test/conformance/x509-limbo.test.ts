@@ -133,7 +133,7 @@ const atApi = async (one: LimboCase): Promise<Stop> => {
 
 const atDialler = async (one: LimboCase): Promise<Stop> => {
   const material = { ...materialOf('n1'), ca: trustOf(one) };
-  let heard = 0;
+  let received = 0;
   let server: ReturnType<typeof createTls>;
   try {
     const { cert, key, ciphers, minVersion } = certificatesOf(one);
@@ -141,7 +141,7 @@ const atDialler = async (one: LimboCase): Promise<Stop> => {
     server = createTls(options, (socket) => {
       socket.on('error', () => undefined);
       socket.on('data', (bytes) => {
-        heard += bytes.length;
+        received += bytes.length;
       });
     });
   } catch {
@@ -155,9 +155,9 @@ const atDialler = async (one: LimboCase): Promise<Stop> => {
   await until(one.id, () => node.links.length > 0);
   await node.transport.close();
   server.close();
-  assert.equal(heard, 0, `${one.id}: not a byte is said to it`);
-  const [said = ''] = node.links;
-  return said.startsWith('n2 down: ') ? stopOf(said.slice('n2 down: '.length)) : 'nothing';
+  assert.equal(received, 0, `${one.id}: not a byte is said to it`);
+  const [output = ''] = node.links;
+  return output.startsWith('n2 down: ') ? stopOf(output.slice('n2 down: '.length)) : 'nothing';
 };
 
 for (const [where, show] of [

@@ -17,7 +17,7 @@ const nodeWith = (
   const members = ['n1', 'n2', 'n3'];
   const options = { self: 'n1', raft, alarms, memory, members: () => members };
   const history = new LostHistory(options as unknown as LostHistoryOptions);
-  return { history, raft, members, reported: () => alarms.standing.map(({ message }) => message) };
+  return { history, raft, members, reported: () => alarms.active.map(({ message }) => message) };
 };
 
 const lostBy = (name: string) => ({

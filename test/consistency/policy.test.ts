@@ -30,9 +30,9 @@ const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {})
   return { policy: new Policy(options as unknown as PolicyOptions), done };
 };
 
-const transferTarget = (heirs: readonly string[], how = {}): string | undefined => {
+const transferTarget = (successors: readonly string[], how = {}): string | undefined => {
   const { policy, done } = leader(how);
-  policy.handOver(heirs);
+  policy.handOver(successors);
   return done[0];
 };
 

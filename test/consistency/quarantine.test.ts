@@ -44,7 +44,7 @@ test('a quarantine survives a restart and ends when a snapshot replaces the data
   quarantine.begin('its content differs', 7);
   quarantine.begin('a second reason', 8);
   assert.deepEqual(
-    alarms.standing.map(({ name }) => name),
+    alarms.active.map(({ name }) => name),
     ['quarantined'],
   );
   const again = start();
@@ -55,11 +55,11 @@ test('a quarantine survives a restart and ends when a snapshot replaces the data
   writeFileSync(join(directory, 'db', 'i9t1', 'state.sqlite'), '');
   writeFileSync(join(directory, 'db', 'CURRENT'), 'i9t1\n');
   again.snapshotTaken(9);
-  assert.equal(again.doubtedIndex, 0, 'the snapshot is not in use yet');
+  assert.equal(again.suspectIndex, 0, 'the snapshot is not in use yet');
   again.replaced();
-  assert.deepEqual([again.doubtedIndex, start().doubtedIndex], [9, 9]);
+  assert.deepEqual([again.suspectIndex, start().suspectIndex], [9, 9]);
   assert.equal(again.mark, undefined);
-  assert.deepEqual(alarms.standing, []);
+  assert.deepEqual(alarms.active, []);
   assert.ok(existsSync(join(directory, 'db', '00000001', 'quarantine.json')));
 });
 

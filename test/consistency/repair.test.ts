@@ -29,7 +29,11 @@ const ask = <Request, Reply>(
 };
 
 /** Whether a follower enters quarantine on an order about the data up to `index`. */
-const obeys = async (follower: PairedNode, leader: PairedNode, index: number): Promise<boolean> => {
+const acceptsOrder = async (
+  follower: PairedNode,
+  leader: PairedNode,
+  index: number,
+): Promise<boolean> => {
   const response = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
   assert.deepEqual(response, { done: true }, 'or the leader would say it again and again');
   return follower.raftNode.view().quarantined;
@@ -39,7 +43,7 @@ const appliedBy = ({ raftNode }: PairedNode): number => raftNode.view().appliedI
 
 const repaired = async (follower: PairedNode, leader: PairedNode): Promise<void> => {
   const { generation } = follower.raftNode.view();
-  assert.equal(await obeys(follower, leader, appliedBy(follower)), true);
+  assert.equal(await acceptsOrder(follower, leader, appliedBy(follower)), true);
   await until('a snapshot is in use', () => !follower.raftNode.view().quarantined);
   assert.equal(
     follower.raftNode.view().generation,
@@ -69,7 +73,8 @@ test('after a repair snapshot, findings about the old data are ignored', async (
   );
 
   await t.test('a late order about entries that the snapshot holds is not obeyed', async () => {
-    for (const index of [1, repairedIndex]) assert.equal(await obeys(first, second, index), false);
+    for (const index of [1, repairedIndex])
+      assert.equal(await acceptsOrder(first, second, index), false);
   });
 
   await t.test(
@@ -98,8 +103,8 @@ test('after a repair snapshot, findings about the old data are ignored', async (
       assert.ok(appliedBy(first) < wrongIndex, 'the snapshot is older than what it replaced');
       first.resume();
       await written;
-      assert.equal(await obeys(second, first, wrongIndex), false);
-      assert.equal(await obeys(second, first, wrongIndex + 1), true);
+      assert.equal(await acceptsOrder(second, first, wrongIndex), false);
+      assert.equal(await acceptsOrder(second, first, wrongIndex + 1), true);
     },
   );
 });

@@ -13,14 +13,14 @@ const stuckNode = () => {
   const alarms = new Alarms(log, () => 0);
   const from = logIndex(7);
   const feed = { overdueMs: 0, stuckAt: { from, through: from, suspects: [from] } };
-  let trouble = '';
-  const options = { feed, alarms, trouble: () => trouble };
+  let diskError = '';
+  const options = { feed, alarms, diskError: () => diskError };
   const stall = new Stall(options as unknown as StallOptions);
   return {
     stall,
     alarms,
     blame: (reason: string) => {
-      trouble = reason;
+      diskError = reason;
     },
     pass: (ms: number) => {
       feed.overdueMs += ms;
@@ -36,14 +36,14 @@ test('an entry that is not applied for seconds raises an alarm', () => {
     pass(tickMs);
   }
   assert.equal(stall.isStalled, true);
-  assert.match(alarms.standing[0]?.message ?? '', /^entry 7 is committed and is not applied/);
+  assert.match(alarms.active[0]?.message ?? '', /^entry 7 is committed and is not applied/);
 });
 
 test('the alarm is raised within five seconds, even for an entry that began just after a tick', () => {
   const { alarms, pass } = stuckNode();
   pass(tickMs - 1);
   for (let ms = 2 * tickMs - 1; ms <= 5000; ms += tickMs) pass(tickMs);
-  assert.equal(alarms.standing.length, 1);
+  assert.equal(alarms.active.length, 1);
 });
 
 test('suspending the machine during an entry raises no alarm', () => {
@@ -51,14 +51,14 @@ test('suspending the machine during an entry raises no alarm', () => {
   pass(tickMs);
   pass(10 * stallMs);
   assert.equal(stall.isStalled, false);
-  assert.deepEqual(alarms.standing, []);
+  assert.deepEqual(alarms.active, []);
 });
 
 test('the alarm blames no entry if the disk is failing', () => {
   const { alarms, blame, pass } = stuckNode();
   blame('the database in /data cannot be opened: disk I/O error (SQLITE_IOERR_WRITE)');
   for (let ms = 0; ms <= stallMs; ms += tickMs) pass(tickMs);
-  const message = alarms.standing[0]?.message ?? '';
+  const message = alarms.active[0]?.message ?? '';
   assert.match(message, /SQLITE_IOERR_WRITE.*check its disk, no entry is to blame/);
   assert.doesNotMatch(message, /entry 7|recovery\.md/);
 });

@@ -9,10 +9,10 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 
 test('PERM-03 a key or a certificate that is a link is refused as such, with a hint', (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-files-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  const link = join(folder, 'peer.key');
-  writeFileSync(join(folder, 'key'), 'secret', { mode: 0o600 });
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-files-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const link = join(directory, 'peer.key');
+  writeFileSync(join(directory, 'key'), 'secret', { mode: 0o600 });
   symlinkSync('key', link);
   for (const read of [readPrivateText, readPublicText]) {
     assert.throws(

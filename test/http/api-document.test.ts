@@ -82,12 +82,12 @@ const opened = async (context: TestContext, apiServer = {}): Promise<TestApiServ
   open.backend.cluster = [node];
   open.backend.kill = () => Promise.resolve({ kind: 'done' });
   // A stream that ends at its next poll.
-  let looks = 0;
+  let polls = 0;
   open.backend.changes = (_request, done) => {
-    looks += 1;
+    polls += 1;
     const nothing = { entries: [], through: 0, storedIndex: 0, droppedIndex: 0 };
     const ends = { code: 'shutting_down', message: 'as the test wants it', applied: 'no' } as const;
-    const reply = looks % 2 === 1 ? { kind: 'changes', ...nothing } : { kind: 'refused', ...ends };
+    const reply = polls % 2 === 1 ? { kind: 'changes', ...nothing } : { kind: 'refused', ...ends };
     setImmediate(() => done(reply as Parameters<typeof done>[0]));
   };
   return open;

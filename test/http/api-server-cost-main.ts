@@ -11,8 +11,8 @@ import { connect, type TLSSocket } from 'node:tls';
 import fastify from 'fastify';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAuth } from '#auth/open-auth.ts';
+import { queueDefaults } from '#config/queue-config.ts';
 import { createApiServer } from '#http/api-server.ts';
-import { queueStandard } from '#http/queue/write-queue.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { encodeOutcome } from '#protocol/outcome.ts';
 import { LocalBackend } from './local-backend.ts';
@@ -83,7 +83,7 @@ const serve = async (variant: Variant): Promise<void> => {
       requestIdPrefix: 'cost-1234',
       nowMs: () => performance.now(),
       reads: { rowsMax, bytesMax: resultBytesMax, deadlineMs: 30_000 },
-      queue: queueStandard,
+      queue: queueDefaults,
       firstSequence: 1_700_000_000_000_000_001n,
       onQueueFailure: () => {},
       audit: { refuse: true, record: (_event, done) => setImmediate(done, true) },
@@ -138,8 +138,8 @@ const child = async (variant: Variant, connections: number) => {
   const process_ = fork(import.meta.filename, ['serve', variant], {
     execArgv: ['--disable-warning=ExperimentalWarning', '--max-semi-space-size=8'],
   });
-  const hear = <T>(): Promise<T> => new Promise((resolve) => process_.once('message', resolve));
-  const { port } = await hear<{ port: number }>();
+  const receive = <T>(): Promise<T> => new Promise((resolve) => process_.once('message', resolve));
+  const { port } = await receive<{ port: number }>();
   const sockets = await Promise.all(
     Array.from(
       { length: connections },
@@ -153,7 +153,7 @@ const child = async (variant: Variant, connections: number) => {
   );
   const cpu = async (): Promise<number> => {
     process_.send('cpu');
-    const { user, system } = await hear<NodeJS.CpuUsage>();
+    const { user, system } = await receive<NodeJS.CpuUsage>();
     return user + system;
   };
   return { variant, sockets, cpu, end: () => process_.disconnect() };

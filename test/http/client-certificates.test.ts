@@ -99,11 +99,11 @@ test('REV-01 REV-02 a denied certificate is refused even with a password, and it
   context.after(() => agent.destroy());
   const ask = (): Promise<number> =>
     new Promise((resolve, reject) => {
-      const asked = get(
+      const outgoing = get(
         { agent, host: '127.0.0.1', servername: 'localhost', port, path: '/whoami' },
         (response) => response.resume().on('end', () => resolve(response.statusCode ?? 0)),
       );
-      asked.on('error', reject);
+      outgoing.on('error', reject);
     });
   assert.equal(await ask(), 200);
   apiServer.sweepCertificates();

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAuth } from '#auth/open-auth.ts';
+import { queueDefaults } from '#config/queue-config.ts';
 import { createApiServer } from '#http/api-server.ts';
-import { queueStandard } from '#http/queue/write-queue.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { LocalBackend } from './local-backend.ts';
 import { readConsoleFile, testCertificate } from './test-api-server.ts';
@@ -75,7 +75,7 @@ async function startOn(wanted: number) {
     requestIdPrefix: 'conformance',
     nowMs: () => performance.now(),
     reads: { rowsMax, bytesMax: resultBytesMax, deadlineMs: 30_000 },
-    queue: queueStandard,
+    queue: queueDefaults,
     firstSequence: 1_700_000_000_000_000_001n,
     onQueueFailure: () => {},
     audit: { refuse: true, record: (_event, done) => setImmediate(done, true) },

@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { queueDefaults } from '#config/queue-config.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { prettyJson } from '#http/go-json.ts';
-import { firstStandIn, withStandIns } from '#http/json-scan.ts';
-import { queueStandard, WriteQueue } from '#http/queue/write-queue.ts';
+import { firstPlaceholder, withPlaceholders } from '#http/json-scan.ts';
+import { WriteQueue } from '#http/queue/write-queue.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 test('pretty is the layout of JSON.stringify, and a large result stays compact', async (t) => {
@@ -26,8 +27,8 @@ test('number stand-ins preserve the validity and meaning of JSON', () => {
   const parsed = (text: string, numbers?: readonly string[]): unknown => {
     try {
       return JSON.parse(text, (_key, value: unknown) =>
-        numbers && typeof value === 'number' && value >= firstStandIn
-          ? Number(numbers[value - firstStandIn])
+        numbers && typeof value === 'number' && value >= firstPlaceholder
+          ? Number(numbers[value - firstPlaceholder])
           : value,
       );
     } catch {
@@ -43,7 +44,7 @@ test('number stand-ins preserve the validity and meaning of JSON', () => {
   );
   fc.assert(
     fc.property(texts, (source) => {
-      const { text, numbers } = withStandIns(source);
+      const { text, numbers } = withPlaceholders(source);
       assert.deepEqual(parsed(text, numbers), parsed(source));
     }),
     { numRuns: 10_000 },
@@ -53,7 +54,7 @@ test('number stand-ins preserve the validity and meaning of JSON', () => {
 test('a full queue of synchronously refused writes drains', async () => {
   const depth = 10_000;
   const queue = new WriteQueue({
-    ...queueStandard,
+    ...queueDefaults,
     depth,
     batch: depth,
     firstSequence: 1n,

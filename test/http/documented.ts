@@ -97,13 +97,13 @@ const bodyFault = (
 ): string | undefined => {
   const name = route.path.replace(':id', '{id}');
   const content = document.paths[name]?.[method.toLowerCase()]?.responses[String(status)]?.content;
-  const said = `${method} ${path} answered ${status}`;
+  const output = `${method} ${path} answered ${status}`;
   const media = type.split(';')[0] ?? '';
   if (text === '') return undefined;
-  if (content?.[media] === undefined) return `${said} with a body of type ${type}`;
+  if (content?.[media] === undefined) return `${output} with a body of type ${type}`;
   if (media !== 'application/json') return undefined;
   const keys = ['paths', name, method.toLowerCase(), 'responses', String(status), 'content'];
   const validate = validatorAt([...keys, media, 'schema']);
   if (validate(JSON.parse(text))) return undefined;
-  return `${said}: ${ajv.errorsText(validate.errors)}: ${text.slice(0, 300)}`;
+  return `${output}: ${ajv.errorsText(validate.errors)}: ${text.slice(0, 300)}`;
 };

@@ -94,7 +94,7 @@ test('DOS-08 a connection that sends thousands of requests at once is cut, and o
   const apiServer = await opened(context);
   const one = `GET /whoami HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`;
   /** Status lines until the connection ends, or there are `enough`. */
-  const answered = (bytes: string, enough: number): Promise<number> =>
+  const responded = (bytes: string, enough: number): Promise<number> =>
     new Promise((resolve) => {
       const { port, certificate } = apiServer;
       const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
@@ -108,8 +108,8 @@ test('DOS-08 a connection that sends thousands of requests at once is cut, and o
       socket.on('close', () => resolve(count()));
       socket.write(bytes);
     });
-  assert.equal(await answered(one.repeat(3), 3), 3, 'a few are answered, in one connection');
-  const many = await answered(one.repeat(10_000), 10_000);
+  assert.equal(await responded(one.repeat(3), 3), 3, 'a few are answered, in one connection');
+  const many = await responded(one.repeat(10_000), 10_000);
   assert.ok(many < 10_000, `${many} of 10,000 were answered`);
   const garbage = await exchange(apiServer, `${one}${'\0garbage\r\n'.repeat(1000)}`);
   assert.ok((garbage.match(/HTTP\/1\.1 200/g)?.length ?? 0) <= 1);
@@ -190,15 +190,15 @@ test('HOST-01..04 only listed hosts are served, and forwarding headers are ignor
   const apiServer = await openTestApiServer(context, {
     apiServer: { hosts: (host) => host === 'db.example.com' },
   });
-  const asked = async (host: string, more: Record<string, string> = {}): Promise<number> =>
+  const statusFor = async (host: string, more: Record<string, string> = {}): Promise<number> =>
     (await apiServer.send('GET', '/whoami', { user: 'admin', headers: { Host: host, ...more } }))
       .status;
-  assert.equal(await asked('127.0.0.1:4001'), 200);
-  assert.equal(await asked('DB.example.com'), 200);
-  assert.equal(await asked('evil.example.com'), 400);
-  assert.equal(await asked('127.0.0.1.evil.example.com'), 400);
-  assert.equal(await asked('10.0.0.1'), 400);
-  assert.equal(await asked('evil', { 'X-Forwarded-Host': 'db.example.com' }), 400);
+  assert.equal(await statusFor('127.0.0.1:4001'), 200);
+  assert.equal(await statusFor('DB.example.com'), 200);
+  assert.equal(await statusFor('evil.example.com'), 400);
+  assert.equal(await statusFor('127.0.0.1.evil.example.com'), 400);
+  assert.equal(await statusFor('10.0.0.1'), 400);
+  assert.equal(await statusFor('evil', { 'X-Forwarded-Host': 'db.example.com' }), 400);
   assert.equal(apiServer.denials.length, 0);
 });
 

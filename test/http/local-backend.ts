@@ -35,7 +35,7 @@ export class LocalBackend implements Backend {
   /** Overrides of the view. */
   assumed: LocalView = {};
   /** The age of the view. */
-  unheardMs = 0;
+  leaderSilenceMs = 0;
   readonly electionMs = 600;
   /** Replace the outcomes of the next applied writes, one each. */
   readonly lostOutcomes: BackendRefusal[] = [];
@@ -117,7 +117,7 @@ export class LocalBackend implements Backend {
   }
 
   viewAgeMs(): number {
-    return this.unheardMs;
+    return this.leaderSilenceMs;
   }
 
   propose: Backend['propose'] = (proposal, done) => {

@@ -32,8 +32,20 @@ const values = [
 ];
 
 const bodies: readonly (string | Buffer)[] = [
-  ...['', '[', '{}', 'null', '[[]]', '[{}]', '[[1]]', '{"id":1}', '{"id":"../x"}', '["\\ud800"]'],
-  ...['{"__proto__":{"id":"x"}}', '[["SELECT ?",{"__proto__":1}]]', '['.repeat(20_000), '\0'],
+  '',
+  '[',
+  '{}',
+  'null',
+  '[[]]',
+  '[{}]',
+  '[[1]]',
+  '{"id":1}',
+  '{"id":"../x"}',
+  '["\\ud800"]',
+  '{"__proto__":{"id":"x"}}',
+  '[["SELECT ?",{"__proto__":1}]]',
+  '['.repeat(20_000),
+  '\0',
   Buffer.from([0xff, 0xfe, 0]),
 ];
 
@@ -46,13 +58,13 @@ const opened = async (context: Parameters<typeof openTestApiServer>[0]): Promise
   return apiServer;
 };
 
-const sane = (method: string, what: string, { status, text }: TestResponse): void => {
-  const said = `${method} ${what.slice(0, 200)}: ${status} ${text.slice(0, 200)}`;
-  assert.ok(status >= 200 && status !== 500, said);
+const assertWellFormed = (method: string, what: string, { status, text }: TestResponse): void => {
+  const output = `${method} ${what.slice(0, 200)}: ${status} ${text.slice(0, 200)}`;
+  assert.ok(status >= 200 && status !== 500, output);
   // HEAD has no body, and `/readyz` says in words that it is not ready.
   const coded = status < 400 || method === 'HEAD' || codeOf(text) !== undefined;
-  assert.ok(coded || (status === 503 && what.startsWith('/readyz')), said);
-  assert.notEqual(codeOf(text), 'internal', said);
+  assert.ok(coded || (status === 503 && what.startsWith('/readyz')), output);
+  assert.notEqual(codeOf(text), 'internal', output);
 };
 
 /** A valid body, so that only the tested value is wrong. */
@@ -65,16 +77,16 @@ test('no parameter or path value causes an internal error', async (context) => {
   const apiServer = await opened(context);
   for (const { route, method } of operations) {
     const names: readonly ParameterName[] = route.parameters;
-    const telling = names.filter((name) => parameterList[name].form !== 'flag');
+    const withValues = names.filter((name) => parameterList[name].form !== 'flag');
     for (const value of values) {
       const all = names.map((name) => `${name}=${value}`).join('&');
-      for (const query of [all, ...telling.map((name) => `${name}=${value}`)]) {
+      for (const query of [all, ...withValues.map((name) => `${name}=${value}`)]) {
         const path = `${route.path.replace(':id', 'x')}?${query}&timeout=20ms`;
-        sane(method, path, await apiServer.send(method, path, bodyFor(route, method)));
+        assertWellFormed(method, path, await apiServer.send(method, path, bodyFor(route, method)));
       }
       if (!route.path.includes(':id')) continue;
       const path = route.path.replace(':id', value);
-      sane(method, path, await apiServer.send(method, path, bodyFor(route, method)));
+      assertWellFormed(method, path, await apiServer.send(method, path, bodyFor(route, method)));
     }
   }
 });
@@ -87,7 +99,7 @@ test('no body causes an internal error', async (context) => {
       for (const headers of [{}, json, { 'Content-Type': 'text/plain' }]) {
         const path = `${route.path.replace(':id', 'x')}?timeout=20ms`;
         const what = `${path} ${String(body).slice(0, 40)}`;
-        sane(method, what, await apiServer.send(method, path, { user, headers, body }));
+        assertWellFormed(method, what, await apiServer.send(method, path, { user, headers, body }));
       }
     }
   }

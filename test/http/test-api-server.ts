@@ -13,9 +13,9 @@ import { hashPassword } from '#auth/hash-password.ts';
 import { type Auth, openAuth } from '#auth/open-auth.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
+import { queueDefaults } from '#config/queue-config.ts';
 import { type ApiServer, type ApiServerOptions, createApiServer } from '#http/api-server.ts';
 import type { Denial } from '#http/plugins/auth.ts';
-import { queueStandard } from '#http/queue/write-queue.ts';
 import { clusterIdFrom } from '#identity/names.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
@@ -148,7 +148,7 @@ export const openTestApiServer = async (
     requestIdPrefix: 'test',
     nowMs: () => performance.now(),
     reads: { rowsMax, bytesMax: resultBytesMax, deadlineMs: 30_000 },
-    queue: queueStandard,
+    queue: queueDefaults,
     firstSequence: 1_700_000_000_000_000_001n,
     onQueueFailure: () => {},
     audit: {

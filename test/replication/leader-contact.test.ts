@@ -46,9 +46,9 @@ const follower = (voters = [n1, n2, n3]) => {
 test('without a leader the data ages from the last contact with one; others do not count', () => {
   const { raft, contact, run } = follower();
   assert.equal(contact.ages(5).leaderContactMs, Number.MAX_SAFE_INTEGER);
-  contact.heard([beat(5)]);
+  contact.received([beat(5)]);
   run(1000, 5);
-  contact.heard([beat(5, n3), { ...beat(5), term: term(1) }]);
+  contact.received([beat(5, n3), { ...beat(5), term: term(1) }]);
   raft.softState = { role: 'pre-candidate', term: term(2), leader: undefined };
   assert.deepEqual(run(5000, 5), {
     atMs: 6000,
@@ -60,10 +60,10 @@ test('without a leader the data ages from the last contact with one; others do n
 
 test('a node that hears heartbeats while its log is far behind has old data', () => {
   const { contact, run } = follower();
-  contact.heard([beat(5)]);
+  contact.received([beat(5)]);
   for (let committed = 100; committed < 130; committed++) {
     run(100, 5);
-    contact.heard([beat(committed)]);
+    contact.received([beat(committed)]);
   }
   assert.deepEqual(contact.ages(5), {
     atMs: 3000,
@@ -77,7 +77,7 @@ test('a node that hears heartbeats while its log is far behind has old data', ()
 test('a node that is always a little behind has data that is a little old', () => {
   const { contact, run } = follower();
   for (let committed = 10; committed < 100; committed++) {
-    contact.heard([beat(committed)]);
+    contact.received([beat(committed)]);
     const { dataAgeMs } = run(100, committed - 1);
     if (committed > 12) assert.ok(dataAgeMs >= 200 && dataAgeMs <= 400, `${dataAgeMs}`);
   }
@@ -85,11 +85,11 @@ test('a node that is always a little behind has data that is a little old', () =
 
 test('what is read after a pause of the process makes nothing fresh', () => {
   const { clock, contact, run } = follower();
-  contact.heard([beat(5)]);
+  contact.received([beat(5)]);
   clock.nowMs += 60_000;
-  contact.heard([beat(5)]);
+  contact.received([beat(5)]);
   assert.equal(run(1200, 5).leaderContactMs, 61_200);
-  contact.heard([beat(5)]);
+  contact.received([beat(5)]);
   assert.equal(contact.ages(5).leaderContactMs, 0);
 });
 
@@ -120,7 +120,7 @@ test('a new leader names what it has inherited for three seconds, and tells its 
 test('a leader that is too old to tell its commit index is heard, and makes no data fresh', () => {
   const { contact } = follower();
   const { leaderCommitIndex: _, ...old } = beat(5);
-  contact.heard([old]);
+  contact.received([old]);
   const { leaderContactMs, dataAgeMs } = contact.ages(5);
   assert.deepEqual([leaderContactMs, dataAgeMs], [0, Number.MAX_SAFE_INTEGER]);
 });
@@ -133,23 +133,23 @@ test('a node is returning until it has once applied what a leader told of', () =
     return contact.isReturning;
   };
   assert.equal(isReturningAt(5), false, 'no leader has told anything');
-  contact.heard([beat(900)]);
+  contact.received([beat(900)]);
   assert.equal(isReturningAt(5), true);
-  contact.heard([beat(1000)]);
+  contact.received([beat(1000)]);
   assert.deepEqual([isReturningAt(899), isReturningAt(900)], [true, false]);
-  contact.heard([beat(5000)]);
+  contact.received([beat(5000)]);
   assert.equal(isReturningAt(900), false, 'to lag later is another matter');
 });
 
 test('the outdated commit index of a new leader does not make a returning node ready', () => {
   const { raft, contact, run } = follower();
   contact.applied(1);
-  contact.heard([beat(5)]);
+  contact.received([beat(5)]);
   run(100, 5);
   assert.equal(contact.isReturning, true, 'entry 6 may be a revocation that was committed');
   contact.applied(2);
   assert.equal(contact.isReturning, false);
   raft.softState = { role: 'follower', term: term(3), leader: n3 };
-  contact.heard([{ ...beat(7, n3), term: term(3) }]);
+  contact.received([{ ...beat(7, n3), term: term(3) }]);
   assert.equal(contact.isReturning, false, 'a later election changes nothing');
 });

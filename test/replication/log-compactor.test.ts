@@ -8,7 +8,7 @@ import { type Cluster, command, createLedCluster } from '#test/raft/cluster.ts';
 
 const entryBytes = 1000;
 
-interface Trimmed {
+interface CompactionFixture {
   readonly cluster: Cluster;
   /** Where the log begins now. */
   readonly compactedIndex: () => number;
@@ -17,13 +17,13 @@ interface Trimmed {
   readonly write: (count: number) => Promise<void>;
 }
 
-const trimmed = (
+const withCompactor = (
   voters: readonly string[],
   options: Partial<LogCompactorOptions>,
   cluster = createLedCluster(voters, { uncommittedBytesMax: 1e9, inFlightBytesMax: 1e9 }),
-): Trimmed => {
+): CompactionFixture => {
   const { node } = cluster.member('a');
-  let told = node.database.appliedIndex as number;
+  let reportedIndex = node.database.appliedIndex as number;
   const compactor = new LogCompactor(
     {
       raft: node.raft,
@@ -35,7 +35,7 @@ const trimmed = (
       isAlone: () => false,
       durableIndex: () => Promise.resolve(node.database.appliedIndex),
       heldIndex: () => undefined,
-      doubtedIndex: () => 0,
+      suspectIndex: () => 0,
       ...options,
     },
     node.disk.durable.compactedIndex,
@@ -50,8 +50,8 @@ const trimmed = (
         for (let one = 0; one < 10; one++) node.raft.propose(command('x'.repeat(entryBytes)));
         cluster.settle('a');
         cluster.deliverAll();
-        const entries = node.database.applied.filter(({ index }) => index > told);
-        told = node.database.appliedIndex;
+        const entries = node.database.applied.filter(({ index }) => index > reportedIndex);
+        reportedIndex = node.database.appliedIndex;
         compactor.applied(entries);
         await new Promise(setImmediate);
       }
@@ -60,7 +60,7 @@ const trimmed = (
 };
 
 test('the trailing entries stay in the log, what is before them goes', async () => {
-  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {});
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {});
   await write(90);
   assert.equal(compactedIndex(), 0);
   await write(400);
@@ -69,7 +69,7 @@ test('the trailing entries stay in the log, what is before them goes', async () 
 });
 
 test('fewer entries stay when they have more bytes than the window', async () => {
-  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 50 * entryBytes,
   });
@@ -80,7 +80,7 @@ test('fewer entries stay when they have more bytes than the window', async () =>
 
 test('of a small database a quarter of its bytes stays, but four segments', async () => {
   let databaseBytes = 400 * entryBytes;
-  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 300 * entryBytes,
     databaseBytes: () => databaseBytes,
@@ -95,14 +95,14 @@ test('of a small database a quarter of its bytes stays, but four segments', asyn
 
 test('a node that is alone keeps one segment', async () => {
   const options = { trailingEntries: 1e6, trailingBytes: 300 * entryBytes, isAlone: () => true };
-  const { write, compactedIndex, appliedIndex } = trimmed(['a'], options);
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], options);
   await write(400);
   const kept = appliedIndex() - compactedIndex();
   assert.ok(kept >= 10 && kept <= 30, `${kept} entries`);
 });
 
 test('where the size of the database cannot be told, what is configured stays', async () => {
-  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 100 * entryBytes,
     databaseBytes: () => {
@@ -116,7 +116,7 @@ test('where the size of the database cannot be told, what is configured stays', 
 
 test('nothing goes that the database would not hold after a power cut', async () => {
   let durable = 30;
-  const { write, compactedIndex } = trimmed(['a'], {
+  const { write, compactedIndex } = withCompactor(['a'], {
     trailingEntries: 0,
     durableIndex: () => Promise.resolve(durable),
   });
@@ -129,7 +129,7 @@ test('nothing goes that the database would not hold after a power cut', async ()
 
 test('without a writer nothing goes, and with the next one it does', async () => {
   let hasWriter = false;
-  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 0,
     durableIndex: () =>
       hasWriter ? Promise.resolve(appliedIndex()) : Promise.reject(new Error('no writer')),
@@ -142,7 +142,7 @@ test('without a writer nothing goes, and with the next one it does', async () =>
 });
 
 test('what a live follower lacks stays, within four times the bytes of the window', async () => {
-  const { cluster, write, compactedIndex, appliedIndex } = trimmed(['a', 'b', 'c'], {
+  const { cluster, write, compactedIndex, appliedIndex } = withCompactor(['a', 'b', 'c'], {
     trailingEntries: 10,
     trailingBytes: 100 * entryBytes,
   });
@@ -157,7 +157,7 @@ test('what a live follower lacks stays, within four times the bytes of the windo
 });
 
 test('a follower that was not heard lately keeps nothing', async () => {
-  const { cluster, write, compactedIndex, appliedIndex } = trimmed(['a', 'b', 'c'], {
+  const { cluster, write, compactedIndex, appliedIndex } = withCompactor(['a', 'b', 'c'], {
     trailingEntries: 10,
   });
   cluster.isolate('c');
@@ -172,7 +172,10 @@ test('a follower that was not heard lately keeps nothing', async () => {
 
 test('what a snapshot in progress needs behind it stays', async () => {
   let held: number | undefined = 42;
-  const { write, compactedIndex } = trimmed(['a'], { trailingEntries: 0, heldIndex: () => held });
+  const { write, compactedIndex } = withCompactor(['a'], {
+    trailingEntries: 0,
+    heldIndex: () => held,
+  });
   await write(200);
   assert.equal(compactedIndex(), 42);
   held = undefined;
@@ -183,11 +186,11 @@ test('what a snapshot in progress needs behind it stays', async () => {
 test('an adopted snapshot takes the place of what was counted before it', async () => {
   const cluster = createLedCluster(['a']);
   const { raft, disk, database } = cluster.member('a').node;
-  const trims: number[] = [];
+  const compactions: number[] = [];
   const compactor = new LogCompactor(
     {
       raft,
-      log: { compact: (index) => trims.push(index) },
+      log: { compact: (index) => compactions.push(index) },
       trailingEntries: 0,
       trailingBytes: 1e9,
       segmentBytes: 1,
@@ -195,7 +198,7 @@ test('an adopted snapshot takes the place of what was counted before it', async 
       isAlone: () => false,
       durableIndex: () => Promise.resolve(2),
       heldIndex: () => undefined,
-      doubtedIndex: () => 0,
+      suspectIndex: () => 0,
     },
     disk.durable.compactedIndex,
     database.appliedIndex,
@@ -204,17 +207,17 @@ test('an adopted snapshot takes the place of what was counted before it', async 
   compactor.applied([...database.applied]);
   compactor.restarted(logIndex(1000));
   await new Promise(setImmediate);
-  assert.deepEqual(trims, []);
+  assert.deepEqual(compactions, []);
 });
 
 test('a follower that lacks a doubted entry is not sent it, although the disk still has it', async () => {
-  for (const [doubtedIndex, isSent] of [
+  for (const [suspectIndex, isSent] of [
     [0, true],
     [20, false],
     [1000, true],
   ] as const) {
-    const { cluster, write, compactedIndex } = trimmed(['a', 'b', 'c'], {
-      doubtedIndex: () => doubtedIndex,
+    const { cluster, write, compactedIndex } = withCompactor(['a', 'b', 'c'], {
+      suspectIndex: () => suspectIndex,
     });
     cluster.isolate('c');
     await write(30);
@@ -228,7 +231,7 @@ test('a follower that lacks a doubted entry is not sent it, although the disk st
     assert.equal(
       log.entries.some(({ index }) => index === 20),
       isSent,
-      `${doubtedIndex}`,
+      `${suspectIndex}`,
     );
   }
 });

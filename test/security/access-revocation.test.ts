@@ -44,13 +44,13 @@ const connected = async (
   context.after(() => socket.destroy());
   const closed = new Promise<void>((resolve) => socket.once('close', () => resolve()));
   socket.on('error', () => {});
-  const answered = new Promise<string>((resolve) =>
+  const responded = new Promise<string>((resolve) =>
     socket.once('data', (data) => resolve(String(data))),
   );
   socket.write(
     `GET /whoami HTTP/1.1\r\nHost: localhost\r\nAuthorization: ${authorization}\r\n\r\n`,
   );
-  assert.match(await answered, /^HTTP\/1\.1 200/);
+  assert.match(await responded, /^HTTP\/1\.1 200/);
   return { socket, closed };
 };
 

@@ -97,12 +97,12 @@ const dialling: readonly Dialling[] = [
 /** A server that presents this certificate and counts the application bytes it receives. */
 const serverOf = async (
   options: TlsOptions,
-): Promise<{ port: number; heard: () => number; close: () => void }> => {
-  let heard = 0;
+): Promise<{ port: number; received: () => number; close: () => void }> => {
+  let received = 0;
   const server = createTls(options, (socket) => {
     socket.on('error', () => undefined);
     socket.on('data', (bytes) => {
-      heard += bytes.length;
+      received += bytes.length;
     });
     // A joining node first sees the real CA certificate, which any server can present.
     if (
@@ -116,7 +116,7 @@ const serverOf = async (
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   return {
     port: (server.address() as AddressInfo).port,
-    heard: () => heard,
+    received: () => received,
     close: () => server.close(),
   };
 };
@@ -142,7 +142,7 @@ for (const { name, alpn, dial } of dialling) {
       });
       const reason = await dial(server.port);
       server.close();
-      assert.equal(server.heard(), 0, reason);
+      assert.equal(server.received(), 0, reason);
       assert.doesNotMatch(reason, /^(?:joined|taken)$| up: /);
     });
   }
@@ -158,6 +158,6 @@ for (const { name, alpn, dial } of dialling) {
     });
     const reason = await dial(server.port);
     server.close();
-    assert.equal(server.heard(), 0, reason);
+    assert.equal(server.received(), 0, reason);
   });
 }

@@ -61,17 +61,17 @@ const api = createHttps(
     // A timeout on a slow machine must not count as a refusal.
     handshakeTimeout: patienceMs,
   },
-  (asked, response) => {
-    const identity = identifyUser(asked.socket as TLSSocket, cluster);
+  (outgoing, response) => {
+    const identity = identifyUser(outgoing.socket as TLSSocket, cluster);
     response.end(identity.kind);
   },
 );
 await new Promise<void>((resolve) => api.listen(0, '127.0.0.1', resolve));
 
 /** Sends bytes and returns everything received until the connection closes. */
-const said = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
+const output = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
   new Promise((resolve) => {
-    const heard: Buffer[] = [];
+    const received: Buffer[] = [];
     let socket: TLSSocket;
     try {
       socket = connect(client);
@@ -79,9 +79,9 @@ const said = (client: ConnectionOptions, bytes: Uint8Array): Promise<Buffer> =>
       resolve(Buffer.alloc(0));
       return;
     }
-    socket.on('data', (chunk: Buffer) => heard.push(chunk));
+    socket.on('data', (chunk: Buffer) => received.push(chunk));
     socket.on('error', () => undefined);
-    socket.on('close', () => resolve(Buffer.concat(heard)));
+    socket.on('close', () => resolve(Buffer.concat(received)));
     socket.once('secureConnect', () => socket.end(bytes));
   });
 
@@ -109,7 +109,7 @@ const apiEndpoint: Endpoint = {
   letsIn: (client) =>
     new Promise((resolve) => {
       const { host: _host, ...rest } = client;
-      const asked = request(
+      const outgoing = request(
         { ...rest, host: '127.0.0.1', port: apiEndpoint.port, agent: false, path: '/' },
         (response) => {
           let text = '';
@@ -119,8 +119,8 @@ const apiEndpoint: Endpoint = {
           response.on('end', () => resolve(text === 'user'));
         },
       );
-      asked.on('error', () => resolve(false));
-      asked.end();
+      outgoing.on('error', () => resolve(false));
+      outgoing.end();
     }),
   close: () => {
     api.close();
@@ -135,7 +135,7 @@ const joinEndpoint: Endpoint = {
   port: joinListener.port,
   letsIn: async (client) => {
     const before = applications.length;
-    const bytes = await said({ ...client, port: joinListener.port }, Buffer.from('let me in'));
+    const bytes = await output({ ...client, port: joinListener.port }, Buffer.from('let me in'));
     return bytes[4] === joinFrame.response || applications.length > before;
   },
   close: () => joinListener.close(),
@@ -169,7 +169,7 @@ for (const endpoint of endpoints) {
       Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
       Buffer.alloc(500, 0x41),
     ]) {
-      const heard = await new Promise<Buffer>((resolve) => {
+      const received = await new Promise<Buffer>((resolve) => {
         const chunks: Buffer[] = [];
         const socket = connectPlain(endpoint.port, '127.0.0.1');
         socket.on('data', (chunk) => chunks.push(chunk));
@@ -177,8 +177,10 @@ for (const endpoint of endpoints) {
         socket.on('close', () => resolve(Buffer.concat(chunks)));
         socket.write(noise);
       });
-      const isHttp = heard.toString('latin1').startsWith('HTTP/1.1 400');
-      assert.ok(heard.length === 0 || heard[0] === 21 || (endpoint === apiEndpoint && isHttp));
+      const isHttp = received.toString('latin1').startsWith('HTTP/1.1 400');
+      assert.ok(
+        received.length === 0 || received[0] === 21 || (endpoint === apiEndpoint && isHttp),
+      );
     }
   });
 
@@ -190,7 +192,7 @@ for (const endpoint of endpoints) {
     for (const version of versions) {
       const old = { minVersion: version, maxVersion: version, port: endpoint.port };
       const client = { ...clientOf(endpoint, issue(endpoint.base)), ...old };
-      assert.deepEqual(await said(client, Buffer.from('x')), Buffer.alloc(0), version);
+      assert.deepEqual(await output(client, Buffer.from('x')), Buffer.alloc(0), version);
     }
   });
 
@@ -200,7 +202,7 @@ for (const endpoint of endpoints) {
       ALPNProtocols: ['h2'],
       port: endpoint.port,
     };
-    assert.deepEqual(await said(client, Buffer.from('x')), Buffer.alloc(0));
+    assert.deepEqual(await output(client, Buffer.from('x')), Buffer.alloc(0));
   });
 
   test(`LST-01 TLS-11 TLS-13 TLS-28 ${endpoint.name} resumes no session and renegotiates nothing`, async () => {

@@ -104,13 +104,13 @@ const mutantOf = (hello: Buffer, random: Random): Buffer => {
 };
 
 /** Sends bytes, half-closes, and returns everything received. */
-const said = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
+const output = (port: number, bytes: Buffer, from: string): Promise<Buffer> =>
   new Promise((resolve) => {
     const socket = connect({ port, host: '127.0.0.1', localAddress: from });
-    const heard: Buffer[] = [];
-    socket.on('data', (chunk: Buffer) => heard.push(chunk));
+    const received: Buffer[] = [];
+    socket.on('data', (chunk: Buffer) => received.push(chunk));
     socket.on('error', () => undefined);
-    socket.on('close', () => resolve(Buffer.concat(heard)));
+    socket.on('close', () => resolve(Buffer.concat(received)));
     socket.end(bytes);
   });
 
@@ -124,7 +124,7 @@ const kindsIn = (bytes: Buffer): readonly number[] => {
 };
 
 /** Before authentication a port may send only handshake records and alerts. */
-const sayable = [changeCipherSpec, alert, handshake, applicationData];
+const allowedTypes = [changeCipherSpec, alert, handshake, applicationData];
 
 const attack = async (port: number): Promise<number> => {
   const hello = await recordedHello();
@@ -133,12 +133,12 @@ const attack = async (port: number): Promise<number> => {
     ...shapesOf(hello),
     ...Array.from({ length: mutantsOfHello }, () => mutantOf(hello, random)),
   ];
-  const abreast = 20;
-  for (let at = 0; at < cases.length; at += abreast) {
-    const batch = cases.slice(at, at + abreast).map(async (bytes, count) => {
-      const response = await said(port, bytes, `127.8.0.${count + 1}`);
+  const concurrency = 20;
+  for (let at = 0; at < cases.length; at += concurrency) {
+    const batch = cases.slice(at, at + concurrency).map(async (bytes, count) => {
+      const response = await output(port, bytes, `127.8.0.${count + 1}`);
       const kinds = kindsIn(response);
-      const odd = kinds.filter((kind) => !sayable.includes(kind));
+      const odd = kinds.filter((kind) => !allowedTypes.includes(kind));
       assert.deepEqual(odd, [], `case ${at + count} of seed ${seed}: ${bytes.toString('hex')}`);
       assert.ok(response.length < 8192, `case ${at + count}: a handshake at most`);
     });

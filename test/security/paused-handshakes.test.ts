@@ -13,7 +13,7 @@ import { frameKind } from '#transport/frame-kind.ts';
 import { fakePeerOn } from '../transport/fake-peer.ts';
 import { materialOf, openNode, still, until } from '../transport/nodes.ts';
 
-const standStill = (): void => {
+const blockEventLoop = (): void => {
   const cell = new Int32Array(new SharedArrayBuffer(4));
   Atomics.wait(cell, 0, 0, handshakeTimeoutMs + 100);
 };
@@ -24,7 +24,7 @@ test('a client of the API whose handshake was in progress is served', async (t) 
   t.after(() => socket.destroy());
   // In TLS 1.3 the client finishes first, so the server has not read its Finished message yet.
   await once(socket, 'secureConnect');
-  standStill();
+  blockEventLoop();
   socket.write('GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n');
   const [response] = (await once(socket, 'data')) as [Buffer];
   assert.match(response.toString(), /^HTTP\/1\.1 200 /);
@@ -39,7 +39,7 @@ test('an incoming peer is accepted, and no refusal is reported', async () => {
     const socket = connect({ host: '127.0.0.1', port: node.transport.port, ...own, ...unnamed });
     const peer = fakePeerOn(socket, 'n2');
     await once(socket, 'secureConnect');
-    standStill();
+    blockEventLoop();
     peer.sendHello();
     await peer.frame(frameKind.hello);
     assert.deepEqual(node.refused, []);
@@ -51,12 +51,12 @@ test('an incoming peer is accepted, and no refusal is reported', async () => {
 test('an outgoing peer connection is not abandoned', async () => {
   const { ALPNProtocols: _names, ...options } = peerServerOptions(materialOf('n2'));
   let stalls = 0;
-  let heard = 0;
+  let received = 0;
   const server = createServer({
     ...options,
     // Called while the one that dials waits for a response.
     ALPNCallback: ({ protocols }) => {
-      if (stalls === 0) standStill();
+      if (stalls === 0) blockEventLoop();
       stalls += 1;
       return protocols[0];
     },
@@ -64,7 +64,7 @@ test('an outgoing peer connection is not abandoned', async () => {
   server.on('secureConnection', (socket) => {
     socket.on('error', () => undefined);
     socket.on('data', () => {
-      heard += 1;
+      received += 1;
     });
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -72,7 +72,7 @@ test('an outgoing peer connection is not abandoned', async () => {
   const node = await openNode('n1', still);
   try {
     node.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
-    await until('both of its connections say something', () => heard === 2);
+    await until('both of its connections say something', () => received === 2);
     assert.deepEqual(node.links, []);
     assert.equal(stalls, 2);
   } finally {

@@ -22,22 +22,22 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     bytes: 1000,
     error: '',
     asked: 0,
-    hasRoom: true,
+    hasSpace: true,
     skipped: 0,
-    said: [] as unknown[],
+    output: [] as unknown[],
   };
   const samples = (): Promise<readonly Sample[]> =>
     Promise.resolve(maintainedSamples({ lastMs: world.lastMs, vacuumsSkipped: world.skipped }));
-  const say = (...parts: unknown[]): void => void world.said.push(parts.at(-1));
+  const emit = (...parts: unknown[]): void => void world.output.push(parts.at(-1));
   const maintenance = new Maintenance({
     intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
-    log: { info: say, warn: say },
+    log: { info: emit, warn: emit },
     mayRun: () => world.leads,
     samples,
     databaseBytes: () => world.bytes,
     propose: (_write, done) => {
       world.asked += 1;
-      if (!world.hasRoom) world.skipped += 1;
+      if (!world.hasSpace) world.skipped += 1;
       done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
     },
     wallMs: () => world.nowMs,
@@ -93,10 +93,10 @@ test('nothing is asked for while the database is too large; a failure rests', as
 
 test('a VACUUM for which this disk had no space is not said to be done', async (t) => {
   const { world, poll } = leader(t);
-  for (const hasRoom of [false, true]) {
-    world.hasRoom = hasRoom;
+  for (const hasSpace of [false, true]) {
+    world.hasSpace = hasSpace;
     await poll();
     world.nowMs += dayMs;
   }
-  assert.match(world.said.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
+  assert.match(world.output.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
 });

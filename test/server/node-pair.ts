@@ -32,8 +32,8 @@ const openNode = async (path: string) => {
   const file = { path, text: readFileSync(path, 'utf8') };
   const config = configFrom({ flags: new Map(), environment: {}, file });
   const { name, data: directory } = config.node;
-  let stoodMs: number | undefined;
-  const monotonicMs = (): number => stoodMs ?? systemEffects.clock.monotonicMs();
+  let frozenMs: number | undefined;
+  const monotonicMs = (): number => frozenMs ?? systemEffects.clock.monotonicMs();
   const effects = { ...systemEffects, clock: { ...systemEffects.clock, monotonicMs } };
   const log = createLogger('fatal', 'json', { node: name, part: 'test' });
   const identity = readIdentity(directory, name, files);
@@ -68,8 +68,8 @@ const openNode = async (path: string) => {
     supervisor,
     /** Proposes a statement, as an API server does. */
     write: (text: string): Promise<ProposeReply> => {
-      const judged = { schemaIndex: raftNode.view().schemaIndex, changesSchema: false };
-      const { command } = decodeProposal(commandEntry(0, [text], judged).data);
+      const authorized = { schemaIndex: raftNode.view().schemaIndex, changesSchema: false };
+      const { command } = decodeProposal(commandEntry(0, [text], authorized).data);
       return apiServer.ask(propose, {
         command,
         render: 1,
@@ -84,7 +84,7 @@ const openNode = async (path: string) => {
      * Stops its writer before the next COMMIT, and its clock, so that it is never taken for stuck.
      */
     halt: (): void => {
-      stoodMs = monotonicMs();
+      frozenMs = monotonicMs();
       const writer = supervisor.current ?? assert.fail();
       const { commit } = writer;
       const stopFirst: typeof commit = (done) => {
@@ -96,7 +96,7 @@ const openNode = async (path: string) => {
     },
     /** Ends a halt. */
     resume: (): void => {
-      stoodMs = undefined;
+      frozenMs = undefined;
       signal('SIGCONT');
     },
   };
@@ -125,10 +125,10 @@ export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode
 };
 
 /** Resolves when `heir` leads, `other` knows it, and it has applied its log. */
-export const makeLeader = (heir: PairedNode, other: PairedNode): Promise<true> =>
-  eventually(`${heir.name} leads`, async () => {
+export const makeLeader = (successor: PairedNode, other: PairedNode): Promise<true> =>
+  eventually(`${successor.name} leads`, async () => {
     if (other.raftNode.view().role === 'leader') void other.raftNode.resign();
-    const { role, appliedIndex, inheritedIndex } = heir.raftNode.view();
-    const isKnown = other.raftNode.view().leader?.name === heir.name;
+    const { role, appliedIndex, inheritedIndex } = successor.raftNode.view();
+    const isKnown = other.raftNode.view().leader?.name === successor.name;
     return role === 'leader' && appliedIndex >= inheritedIndex && isKnown;
   });

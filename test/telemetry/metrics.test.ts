@@ -37,14 +37,14 @@ const barriers = (...indexes: readonly number[]): readonly Entry[] =>
   }));
 
 test('a campaign counts once, whatever its PreVote result; a leader that stays counts once', () => {
-  const numbers = new RaftMetrics(() => 0);
-  numbers.roleChanged(state('follower', 1, 'n2'));
-  numbers.roleChanged(state('pre-candidate', 1));
-  numbers.roleChanged(state('candidate', 2));
-  numbers.roleChanged(state('leader', 2, 'n1'));
-  numbers.roleChanged(state('follower', 3));
-  numbers.roleChanged(state('follower', 3, 'n1'));
-  const samples = numbers.samples();
+  const metrics = new RaftMetrics(() => 0);
+  metrics.roleChanged(state('follower', 1, 'n2'));
+  metrics.roleChanged(state('pre-candidate', 1));
+  metrics.roleChanged(state('candidate', 2));
+  metrics.roleChanged(state('leader', 2, 'n1'));
+  metrics.roleChanged(state('follower', 3));
+  metrics.roleChanged(state('follower', 3, 'n1'));
+  const samples = metrics.samples();
   assert.equal(numberOf(samples, 'stockade_raft_campaigns_total'), 1);
   assert.equal(numberOf(samples, 'stockade_raft_elections_won_total'), 1);
   assert.equal(numberOf(samples, 'stockade_raft_leader_changes_total'), 2);
@@ -52,30 +52,30 @@ test('a campaign counts once, whatever its PreVote result; a leader that stays c
 
 test('the leader times each batch from its append to its commit; what a follower appends is not timed', () => {
   let nowMs = 0;
-  const numbers = new RaftMetrics(() => nowMs);
+  const metrics = new RaftMetrics(() => nowMs);
   const count = (): number | undefined =>
-    numberOf(numbers.samples(), 'stockade_raft_commit_duration_seconds_count');
-  numbers.appended(barriers(1));
-  numbers.committed(logIndex(1));
+    numberOf(metrics.samples(), 'stockade_raft_commit_duration_seconds_count');
+  metrics.appended(barriers(1));
+  metrics.committed(logIndex(1));
   assert.equal(count(), 0);
-  numbers.roleChanged(state('leader', 2, 'n1'));
-  numbers.appended(barriers(2, 3));
-  numbers.appended(barriers(4));
+  metrics.roleChanged(state('leader', 2, 'n1'));
+  metrics.appended(barriers(2, 3));
+  metrics.appended(barriers(4));
   nowMs = 30;
-  numbers.committed(logIndex(3));
+  metrics.committed(logIndex(3));
   assert.equal(count(), 1);
-  assert.equal(numberOf(numbers.samples(), 'stockade_raft_commit_duration_seconds_sum'), 0.03);
+  assert.equal(numberOf(metrics.samples(), 'stockade_raft_commit_duration_seconds_sum'), 0.03);
   // Deposed: what is still in progress may never be committed.
-  numbers.roleChanged(state('follower', 3, 'n2'));
-  numbers.committed(logIndex(4));
+  metrics.roleChanged(state('follower', 3, 'n2'));
+  metrics.committed(logIndex(4));
   assert.equal(count(), 1);
 });
 
 test('syncs are counted by how long they took', () => {
-  const numbers = new RaftMetrics(() => 0);
-  numbers.synced(400);
-  numbers.synced(30_000);
-  const samples = numbers.samples();
+  const metrics = new RaftMetrics(() => 0);
+  metrics.synced(400);
+  metrics.synced(30_000);
+  const samples = metrics.samples();
   const upTo = (le: string): number | undefined =>
     samples.find(
       ({ name, labels }) =>
@@ -102,16 +102,16 @@ test('the writer counts batches, entries and checkpoints; the disk is told by it
   context.after(() => rmSync(directory, { recursive: true }));
   prepareDatabaseFiles(directory, effects);
   const writer = openWriter({ dataDirectory: directory, ...effects });
-  const numbers = new WriterMetrics(() => 0);
-  numbers.commit(0, () => writer.apply(barriers(1, 2).map((entry) => ({ ...entry, render: 0 }))));
-  numbers.maintain(writer);
-  const samples = numbers.samples();
+  const metrics = new WriterMetrics(() => 0);
+  metrics.commit(0, () => writer.apply(barriers(1, 2).map((entry) => ({ ...entry, render: 0 }))));
+  metrics.maintain(writer);
+  const samples = metrics.samples();
   assert.equal(numberOf(samples, 'stockade_writer_batch_duration_seconds_count'), 1);
   assert.equal(numberOf(samples, 'stockade_writer_entries_total'), 2);
   // So small a log is not checkpointed.
   assert.equal(numberOf(samples, 'stockade_wal_checkpoint_duration_seconds_count'), 0);
-  numbers.maintain({ ...writer, maintain: () => true });
-  assert.equal(numberOf(numbers.samples(), 'stockade_wal_checkpoint_duration_seconds_count'), 1);
+  metrics.maintain({ ...writer, maintain: () => true });
+  assert.equal(numberOf(metrics.samples(), 'stockade_wal_checkpoint_duration_seconds_count'), 1);
   const space = { freeBytes: 5, totalBytes: 9 };
   const before = diskSamples(directory, space, systemFiles);
   assert.ok((numberOf(before, 'stockade_wal_bytes') ?? 0) > 0);

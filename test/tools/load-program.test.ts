@@ -14,7 +14,7 @@ const program = (t: TestContext) => {
   const cache = join(directory, 'build', 'code-cache');
   writeFileSync(join(directory, 'package.json'), '{"type":"commonjs"}');
   writeFileSync(join(directory, 'main.js'), readFileSync(loader, 'utf8').replace("'ROOT'", "'.'"));
-  const say = (word: string): void => {
+  const emit = (word: string): void => {
     const body = `const keep = globalThis[Symbol.for('stockade.keepCode')];
       process.stdout.write((() => '${word}')() + (keep ? ' again' : ' kept')); keep?.();`;
     writeFileSync(join(directory, 'main.bundle.js'), `(function () { ${body} })`);
@@ -24,8 +24,8 @@ const program = (t: TestContext) => {
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', env: {} });
     return stdout + stderr;
   };
-  say('one');
-  return { cache, say, run, file: () => join(cache, readdirSync(cache).join()) };
+  emit('one');
+  return { cache, emit, run, file: () => join(cache, readdirSync(cache).join()) };
 };
 
 test('the second start uses the cache of the first, which is private to its user', (t) => {
@@ -35,9 +35,9 @@ test('the second start uses the cache of the first, which is private to its user
 });
 
 test('the cache of another source of equal length is rejected, although V8 would accept it', (t) => {
-  const { run, say } = program(t);
+  const { run, emit } = program(t);
   run();
-  say('two');
+  emit('two');
   assert.deepEqual([run(), run()], ['two again', 'two kept']);
 });
 

@@ -1,7 +1,7 @@
 // The command line of the bench.
 import { tmpdir } from 'node:os';
 import { parseArgs } from 'node:util';
-import type { TargetWish } from '../server-target.ts';
+import type { TargetOptions } from '../server-target.ts';
 import { defaultWorkloads, type Workload, workloadsFrom } from './workloads.ts';
 
 /** What `--help` prints. */
@@ -36,7 +36,7 @@ exit codes: 0 measured, 1 failed, 2 wrong usage
 `;
 
 /** One server to measure. */
-export interface Wish extends TargetWish {
+export interface Wish extends TargetOptions {
   readonly name: string;
   readonly pids: readonly number[];
 }

@@ -36,12 +36,12 @@ const up = spawn(
   { stdio: ['ignore', 'pipe', 'inherit'] },
 );
 await new Promise((resolve, reject) => {
-  let said = '';
+  let output = '';
   up.stdout.on('data', (chunk) => {
-    said += chunk;
-    if (said.includes('Ctrl-C stops everything')) resolve();
+    output += chunk;
+    if (output.includes('Ctrl-C stops everything')) resolve();
   });
-  up.once('exit', () => reject(new Error(`stockade up ended: ${said}`)));
+  up.once('exit', () => reject(new Error(`stockade up ended: ${output}`)));
 });
 const cluster = JSON.parse(readFileSync(join(directory, 'cluster/cluster.json'), 'utf8'));
 const token = readFileSync(join(directory, 'cluster/application.token'), 'utf8').trim();
@@ -54,8 +54,8 @@ const has = (command) => spawnSync(command, ['version'], { stdio: 'ignore' }).er
 /** A node's role and term. */
 const raftOf = async (url) => {
   const options = { ca: readFileSync(cluster.ca), auth: `admin:${password}`, agent: false };
-  const [answer] = await once(get(`${url}/status`, options), 'response');
-  return (await json(answer)).store.raft;
+  const [response] = await once(get(`${url}/status`, options), 'response');
+  return (await json(response)).store.raft;
 };
 
 /** A current follower, with credentials in its URL. */

@@ -42,7 +42,7 @@ const stepSeconds = 2;
 /** A longer legend would cover the graph. */
 const legendMax = 6;
 
-const asked = (port: number, path: string): Promise<readonly Series[]> =>
+const fetchSeries = (port: number, path: string): Promise<readonly Series[]> =>
   new Promise((resolve, reject) => {
     get({ host: '127.0.0.1', port, path }, (response) => {
       let text = '';
@@ -101,7 +101,7 @@ const linesOf = async (panel: Panel, source: Source): Promise<readonly Line[]> =
     (panel.targets ?? []).map(async ({ expr, legendFormat }) => {
       const query = encodeURIComponent(shortened(expr));
       const range = `start=${source.from}&end=${source.to}&step=${stepSeconds}`;
-      const series = await asked(source.port, `/api/v1/query_range?query=${query}&${range}`);
+      const series = await fetchSeries(source.port, `/api/v1/query_range?query=${query}&${range}`);
       return series.map(({ metric, values = [] }) => ({
         label: labelOf(legendFormat, metric),
         points: values
@@ -146,7 +146,7 @@ const drawing = (lines: readonly Line[], panel: Panel, { from, to }: Source): st
 const table = async (panel: Panel, source: Source): Promise<string> => {
   const [target] = panel.targets ?? [];
   const query = encodeURIComponent(target?.expr ?? '');
-  const series = await asked(source.port, `/api/v1/query?query=${query}&time=${source.to}`);
+  const series = await fetchSeries(source.port, `/api/v1/query?query=${query}&time=${source.to}`);
   const unit = panel.fieldConfig?.defaults.unit ?? 'short';
   const rows = series.map(({ metric, value }) => {
     const { instance = '', version } = metric;

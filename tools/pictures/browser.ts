@@ -10,7 +10,7 @@ export const chromiumFile = '/usr/bin/chromium';
 
 /** Generous, to allow for overloaded machines. */
 const patienceMs = 120_000;
-const lookMs = 50;
+const pollIntervalMs = 50;
 /** Limits the lifetime of a leaked browser. */
 const browserMsMax = 600_000;
 
@@ -64,9 +64,9 @@ export class Browser {
   readonly #waiting = new Map<number, Waiting>();
   readonly #login: Login;
   #session = '';
-  #asked = 0;
+  #evaluation = 0;
   /** Script errors and Content Security Policy violations. */
-  readonly complaints: string[] = [];
+  readonly consoleErrors: string[] = [];
   /** The URLs that the page requested. */
   readonly requested: string[] = [];
 
@@ -76,7 +76,7 @@ export class Browser {
     this.#socket = socket;
     this.#login = login;
     socket.addEventListener('message', ({ data }) => {
-      this.#hear(JSON.parse(String(data)) as Message);
+      this.#receive(JSON.parse(String(data)) as Message);
     });
   }
 
@@ -126,8 +126,8 @@ export class Browser {
 
   /** Evaluates an expression in the page and awaits its result. */
   async value(expression: string): Promise<unknown> {
-    const asked = { expression, awaitPromise: true, returnByValue: true };
-    const { result, exceptionDetails } = await this.#call('Runtime.evaluate', asked);
+    const evaluation = { expression, awaitPromise: true, returnByValue: true };
+    const { result, exceptionDetails } = await this.#call('Runtime.evaluate', evaluation);
     if (exceptionDetails !== undefined) throw new Error(JSON.stringify(exceptionDetails));
     return (result as { readonly value?: unknown }).value;
   }
@@ -141,9 +141,11 @@ export class Browser {
       if (value === true) return;
       if (performance.now() > end) {
         const text = await this.value('document.body.innerText').catch(() => '');
-        throw new Error(`in vain: ${expression}; ${this.complaints.join('; ')}; ${String(text)}`);
+        throw new Error(
+          `in vain: ${expression}; ${this.consoleErrors.join('; ')}; ${String(text)}`,
+        );
       }
-      await new Promise((resolve) => setTimeout(resolve, lookMs));
+      await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
     }
   }
 
@@ -184,14 +186,14 @@ export class Browser {
   }
 
   #call(method: string, params: Parameters): Promise<Parameters> {
-    this.#asked += 1;
-    const id = this.#asked;
+    this.#evaluation += 1;
+    const id = this.#evaluation;
     const session = this.#session === '' ? {} : { sessionId: this.#session };
     this.#socket.send(JSON.stringify({ id, method, params, ...session }));
     return new Promise((resolve, reject) => this.#waiting.set(id, { resolve, reject }));
   }
 
-  #hear({ id, method, params = {}, result, error }: Message): void {
+  #receive({ id, method, params = {}, result, error }: Message): void {
     if (id !== undefined) {
       const waiting = this.#waiting.get(id);
       this.#waiting.delete(id);
@@ -206,11 +208,12 @@ export class Browser {
       this.#reply('Fetch.continueWithAuth', params, { authChallengeResponse });
     } else if (method === 'Network.requestWillBeSent') {
       this.requested.push((params as { readonly request: { readonly url: string } }).request.url);
-    } else if (method === 'Runtime.exceptionThrown') this.complaints.push(JSON.stringify(params));
+    } else if (method === 'Runtime.exceptionThrown')
+      this.consoleErrors.push(JSON.stringify(params));
     else if (method === 'Log.entryAdded') {
       const { level, text } = (params as { readonly entry: Readonly<Record<string, string>> })
         .entry;
-      if (level === 'error') this.complaints.push(text ?? '');
+      if (level === 'error') this.consoleErrors.push(text ?? '');
     }
   }
 

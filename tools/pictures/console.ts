@@ -43,7 +43,7 @@ export const consoleShots = async (url: string, login: Login): Promise<readonly 
     const cluster = { name: 'console-cluster', png: await browser.picture() };
     await browser.value('location.hash = "backup"');
     const backup = { name: 'console-backup', png: await browser.picture() };
-    if (browser.complaints.length > 0) throw new Error(browser.complaints.join('\n'));
+    if (browser.consoleErrors.length > 0) throw new Error(browser.consoleErrors.join('\n'));
     return [query, cluster, narrow, narrowCluster, narrowSchema, backup];
   } finally {
     await browser.close();

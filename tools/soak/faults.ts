@@ -178,8 +178,8 @@ const backup = async (stage: Stage): Promise<string> => {
   writeFileSync(file, body, { mode: 0o600 });
   const database = new DatabaseSync(file, { readOnly: true });
   try {
-    const sound = database.prepare('PRAGMA integrity_check').all();
-    if (JSON.stringify(sound) !== '[{"integrity_check":"ok"}]') throw new Error('backup: damaged');
+    const intact = database.prepare('PRAGMA integrity_check').all();
+    if (JSON.stringify(intact) !== '[{"integrity_check":"ok"}]') throw new Error('backup: damaged');
     const torn = database
       .prepare(
         'SELECT count(*) AS n FROM counters AS c WHERE c.n <> (SELECT count(*) FROM rows AS r WHERE r.client = c.client)',

@@ -28,7 +28,7 @@ export class ProcessFigures {
   readonly #samples: Sample[] = [];
 
   /** Samples these processes and their descendants. */
-  look(roots: readonly number[], atMs: number): void {
+  poll(roots: readonly number[], atMs: number): void {
     for (const pid of treeOf(roots.filter((root) => root !== 0))) {
       try {
         const command = readFileSync(`/proc/${pid}/cmdline`, 'latin1').replaceAll('\0', ' ');

@@ -14,7 +14,7 @@ export interface ClientBehavior {
   readonly stays: boolean;
 }
 
-const mannerDefault: ClientBehavior = { retryMs: 250, stays: false };
+const defaultBehavior: ClientBehavior = { retryMs: 250, stays: false };
 /** A write that takes longer is reported as a failure. */
 const patienceMs = 180_000;
 /** After so many writes a client reads its counter, linearizably, at any node. */
@@ -49,7 +49,7 @@ export class Load {
   readonly counts: number[];
   readonly #nodes: Nodes;
   readonly #finding: (what: string) => void;
-  readonly #manner: ClientBehavior;
+  readonly #behavior: ClientBehavior;
   /** How often each client went to another node. */
   readonly #moves: number[] = [];
   readonly #run: Promise<void>[];
@@ -59,10 +59,10 @@ export class Load {
     nodes: Nodes,
     clients: number,
     finding: (what: string) => void,
-    manner: ClientBehavior,
+    behavior: ClientBehavior,
   ) {
     this.#nodes = nodes;
-    this.#manner = manner;
+    this.#behavior = behavior;
     this.#finding = finding;
     this.counts = Array.from({ length: clients }, () => 0);
     this.#run = this.counts.map((_, client) => this.#client(client));
@@ -73,7 +73,7 @@ export class Load {
     nodes: Nodes,
     clients: number,
     finding: (what: string) => void,
-    manner = mannerDefault,
+    behavior = defaultBehavior,
   ): Promise<Load> {
     const body = JSON.stringify([
       'CREATE TABLE rows (client INTEGER, n INTEGER, payload TEXT)',
@@ -82,11 +82,11 @@ export class Load {
     ]);
     const { status, body: output } = await nodes.request(0, '/db/execute?transaction', { body });
     if (status !== 200 || output.includes('"error"')) throw new Error(output.toString());
-    return new Load(nodes, clients, finding, manner);
+    return new Load(nodes, clients, finding, behavior);
   }
 
   /** Waits until every client has completed this many more writes. */
-  async goesOn(writes: number): Promise<boolean> {
+  async progresses(writes: number): Promise<boolean> {
     const wanted = this.counts.map((count) => count + writes);
     const end = performance.now() + patienceMs;
     while (this.counts.some((count, client) => count < (wanted[client] ?? 0))) {
@@ -117,7 +117,7 @@ export class Load {
     const key = `soak-${client}-${n}`;
     const began = performance.now();
     for (let tries = 1; ; tries++) {
-      const turn = this.#manner.stays ? (this.#moves[client] ?? 0) : n + tries;
+      const turn = this.#behavior.stays ? (this.#moves[client] ?? 0) : n + tries;
       const refusal = await this.#write((client + turn) % this.#voters(), client, n, key);
       if (refusal === '') {
         figures.acknowledged += 1;
@@ -132,7 +132,7 @@ export class Load {
         this.#finding(`a write was not taken for ${patienceMs / 1000} s; last: ${refusal}`);
         return false;
       }
-      await pause(this.#manner.retryMs);
+      await pause(this.#behavior.retryMs);
     }
   }
 

@@ -46,7 +46,7 @@ const build = {
 const began = performance.now();
 const findings: string[] = [];
 
-const say = (line: string): void => {
+const emit = (line: string): void => {
   const text = `${((performance.now() - began) / 1000).toFixed(1).padStart(7)} s  ${line}\n`;
   process.stdout.write(text);
   appendFileSync(join(directory, 'soak.log'), text);
@@ -54,7 +54,7 @@ const say = (line: string): void => {
 
 const finding = (what: string): void => {
   findings.push(what);
-  say(`FINDING: ${what}`);
+  emit(`FINDING: ${what}`);
 };
 
 const mountDisk = (): string | undefined => {
@@ -90,7 +90,7 @@ interface Repaired {
   readonly ms: number;
 }
 
-const befall = async (stage: Stage, load: Load): Promise<Repaired> => {
+const injectFault = async (stage: Stage, load: Load): Promise<Repaired> => {
   const drawn = drawFault(below, values.fault);
   const since = performance.now();
   let what = '';
@@ -101,10 +101,10 @@ const befall = async (stage: Stage, load: Load): Promise<Repaired> => {
   }
   const done = performance.now();
   await until(`the cluster is whole after "${drawn.name}" (${what})`, () => isWhole(stage.nodes));
-  if (!(await load.goesOn(writesBetween))) finding(`no writes after "${drawn.name}" (${what})`);
+  if (!(await load.progresses(writesBetween))) finding(`no writes after "${drawn.name}" (${what})`);
   const ms = performance.now() - done;
   const took = `${((done - since) / 1000).toFixed(1)} s`;
-  say(`${drawn.name}: ${what} (${took}), whole after ${(ms / 1000).toFixed(1)} s`);
+  emit(`${drawn.name}: ${what} (${took}), whole after ${(ms / 1000).toFixed(1)} s`);
   return { name: drawn.name, ms };
 };
 
@@ -137,7 +137,7 @@ const report = (load: Load, repaired: readonly Repaired[], figures: ProcessFigur
 const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
   const third = join(disk ?? directory, 'n3');
   await nodes.form([join(directory, 'n1'), join(directory, 'n2'), third]);
-  say(
+  emit(
     `three nodes serve; the third is on ${disk === undefined ? 'the same disk' : 'a small disk'}`,
   );
   const load = await Load.start(nodes, Number(values.clients), finding);
@@ -145,7 +145,7 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
   const started = performance.now();
   const timer = setInterval(
     () =>
-      figures.look(
+      figures.poll(
         nodes.all.map((at) => nodes.pidOf(at)),
         performance.now() - started,
       ),
@@ -163,13 +163,13 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
   try {
     while (performance.now() < end) {
       await pause(1000 + below(6000));
-      repaired.push(await befall(stage, load));
+      repaired.push(await injectFault(stage, load));
     }
     await load.stop();
     for (const alarm of await alarmsOf(nodes)) finding(`an alarm stands at the end: ${alarm}`);
     const { rows, digest, faults } = await verify(nodes, load.counts);
     for (const fault of faults) finding(fault);
-    say(`${rows} rows, content hash ${digest} on every node`);
+    emit(`${rows} rows, content hash ${digest} on every node`);
   } finally {
     clearInterval(timer);
     report(load, repaired, figures);
@@ -178,7 +178,7 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
 
 const nodes = new Nodes(directory, Number(values['port-base']), build);
 const disk = mountDisk();
-say(`directory ${directory}`);
+emit(`directory ${directory}`);
 try {
   await soak(nodes, disk);
 } catch (error) {
@@ -188,7 +188,7 @@ try {
   await nodes.stop();
   const keep = values.keep || findings.length > 0;
   if (disk !== undefined && !keep) spawnSync(unmountFile, ['-l', disk]);
-  if (keep) say(`the directory stays: ${directory}`);
+  if (keep) emit(`the directory stays: ${directory}`);
   else rmSync(directory, { recursive: true, force: true });
 }
 if (findings.length > 0) process.exitCode = 1;

@@ -6,7 +6,7 @@ import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 
 const patienceMs = 120_000;
-const look = 100;
+const poll = 100;
 
 /** Where the commands of a build are. */
 export interface Build {
@@ -60,7 +60,7 @@ export const until = async (
   const end = performance.now() + waitMs;
   while (!(await condition())) {
     if (performance.now() > end) throw new Error(`waited ${waitMs / 1000} s in vain: ${what}`);
-    await pause(look);
+    await pause(poll);
   }
 };
 
@@ -232,7 +232,7 @@ export class Nodes {
   request(at: number, path: string, options: RequestOptions = {}): Promise<HttpResponse> {
     const { body, headers, timeoutMs = 15_000 } = options;
     return new Promise((resolve, reject) => {
-      const asked = request(
+      const outgoing = request(
         {
           host: '127.0.0.1',
           port: this.portBase + 10 * at,
@@ -256,10 +256,10 @@ export class Nodes {
         },
       );
       // An overall deadline: the socket's own timeout restarts with every byte.
-      const late = setTimeout(() => asked.destroy(new Error('no answer in time')), timeoutMs);
-      asked.on('close', () => clearTimeout(late));
-      asked.on('error', reject);
-      asked.end(body);
+      const late = setTimeout(() => outgoing.destroy(new Error('no answer in time')), timeoutMs);
+      outgoing.on('close', () => clearTimeout(late));
+      outgoing.on('error', reject);
+      outgoing.end(body);
     });
   }
 

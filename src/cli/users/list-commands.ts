@@ -56,7 +56,7 @@ const list = async (input: CommandInput): Promise<number> => {
 const check = async (input: CommandInput): Promise<number> => {
   const { path, rules = strict } = authFileOf(input);
   const users = [...authFileFrom(readPrivateText(path, systemEffects.files), rules).values()];
-  for (const warning of users.flatMap((user) => remarksOn(user, Date.now()))) {
+  for (const warning of users.flatMap((user) => warningsFor(user, Date.now()))) {
     process.stderr.write(`${warning}\n`);
   }
   process.stdout.write(`${path}: ${users.length} users, the file is valid\n`);
@@ -64,7 +64,7 @@ const check = async (input: CommandInput): Promise<number> => {
 };
 
 /** Warnings about a valid user entry. */
-const remarksOn = (user: FileUser, nowMs: number): readonly string[] => {
+const warningsFor = (user: FileUser, nowMs: number): readonly string[] => {
   const { name, line, credential, tokens } = user;
   const cheap = credential.kind === 'bcrypt' && credential.cost < bcryptCostDefault;
   const expired = tokens.filter(({ expiresMs }) => expiresMs <= nowMs);

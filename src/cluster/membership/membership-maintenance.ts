@@ -175,7 +175,7 @@ const areValid = ({ peerAddress, apiUrl }: AdvertisedAddresses): boolean => {
 
 export interface OpenMembership {
   readonly membership: MembershipChanges;
-  readonly upkeep: MembershipMaintenance;
+  readonly membershipMaintenance: MembershipMaintenance;
 }
 
 /** The timeout for fetching a member's addresses. */
@@ -226,6 +226,12 @@ export const openMembership = (
   const { reap } = config.cluster;
   return {
     membership,
-    upkeep: new MembershipMaintenance({ ...shared, self, membership, reap, addressesOf }),
+    membershipMaintenance: new MembershipMaintenance({
+      ...shared,
+      self,
+      membership,
+      reap,
+      addressesOf,
+    }),
   };
 };

@@ -56,7 +56,10 @@ export class Listener {
     this.#options = options;
     this.#proxies = options.proxies.map((text) => {
       const range = addressRangeFrom(text);
-      invariant(typeof range !== 'string', 'proxy addresses must have been validated with the configuration');
+      invariant(
+        typeof range !== 'string',
+        'proxy addresses must have been validated with the configuration',
+      );
       return range;
     });
     const server = createHttpsServer(options);

@@ -34,7 +34,7 @@ const tooManyStatements = new Failure(
   `One HTTP request may run at most ${statementsMax} statements; split it`,
 );
 /** `drizzle-kit push` would go on to rebuild a table on other streams, and lose its child rows. */
-const keysOffInVain = new Failure(
+const foreignKeysOffIneffective = new Failure(
   'SQLITE_AUTH',
   'PRAGMA foreign_keys=OFF ends with its stream, so later statements would still cascade deletes; use migrate() or executeMultiple(), or drizzle-kit generate and migrate instead of push',
 );
@@ -81,7 +81,7 @@ export class Interpreter {
       case 'execute': {
         const statement = this.#bind(request.statement);
         if (statement instanceof Failure) return statement;
-        if (closesNext && turnsKeysOff(statement.sql)) return keysOffInVain;
+        if (closesNext && turnsKeysOff(statement.sql)) return foreignKeysOffIneffective;
         return resultField(withWantedRows(await stream.execute(statement), request.statement));
       }
       case 'batch': {
@@ -172,7 +172,7 @@ export class Interpreter {
   async #sequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
     const statements = this.#parse(source);
     if (statements instanceof Failure) return statements;
-    if (closesNext && turnsKeysOff(statements.at(-1))) return keysOffInVain;
+    if (closesNext && turnsKeysOff(statements.at(-1))) return foreignKeysOffIneffective;
     for (const sql of withWritesJoined(statements)) {
       const result = await this.#stream.execute({ sql, args: [] });
       if (result instanceof Failure) return result;

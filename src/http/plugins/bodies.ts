@@ -143,8 +143,8 @@ export class RequestBodies {
   #closeSlowUploads(now: number): void {
     for (const [message, { startedMs, startBytes }] of this.#uploads) {
       if (message.complete || message.destroyed) continue;
-      const earnedMs = ((message.socket.bytesRead - startBytes) * 1000) / bodyBytesPerSecondMin;
-      if (now - startedMs > requestTimeoutMs + earnedMs) rejectSlowRequest(message.socket);
+      const allowanceMs = ((message.socket.bytesRead - startBytes) * 1000) / bodyBytesPerSecondMin;
+      if (now - startedMs > requestTimeoutMs + allowanceMs) rejectSlowRequest(message.socket);
     }
   }
 }

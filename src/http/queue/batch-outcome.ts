@@ -1,6 +1,6 @@
 // Interprets the reply to a batch of queued writes and decides whether to retry it.
 import { type Applied, type ErrorCode, errorMeanings } from '#errors.ts';
-import { queueDoubtMsMax, queueRetryMsMax } from '#http/limits.ts';
+import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
 import type { DataReply } from '#http/service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
 
@@ -177,7 +177,7 @@ export class Attempts {
     if (!isTransient(fault)) return this.last(result);
     if (fault.applied === 'unknown' && !this.#inDoubt) {
       this.#inDoubt = true;
-      this.#untilMs = sentMs + queueDoubtMsMax;
+      this.#untilMs = sentMs + queueUnknownOutcomeMsMax;
     }
     if (!this.#inDoubt && isLeaderless(fault)) {
       this.#untilMs = undefined;

@@ -2,6 +2,7 @@
 // time. A failure is recorded by sequence number and does not stop the queue. As in rqlite, the
 // queue is in memory only and is lost if the process dies.
 
+import type { QueueSettings } from '#config/queue-config.ts';
 import {
   queueBatchBytesMax,
   queueBytesMax,
@@ -26,26 +27,6 @@ import {
   type QueueFault,
   requestFrom,
 } from './queued-write.ts';
-
-/** The settings `queue.*`. */
-export interface QueueSettings {
-  /** Most requests that wait. */
-  readonly depth: number;
-  /** Most requests written together. */
-  readonly batch: number;
-  /** How long a request waits for others to go with. */
-  readonly timeoutMs: number;
-  /** Whether a batch is written as a whole or not at all. */
-  readonly transaction: boolean;
-}
-
-/** rqlite's. */
-export const queueStandard: QueueSettings = Object.freeze({
-  depth: 1024,
-  batch: 128,
-  timeoutMs: 50,
-  transaction: false,
-});
 
 /** A queued write that was not done, or of which a statement failed. */
 export interface QueueFailure extends QueueFault {

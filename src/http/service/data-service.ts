@@ -32,7 +32,7 @@ export interface ReadLimits {
 interface Timing {
   readonly sinceMs: number;
   /** When it first found no leader. Detecting a silent leader can itself take seconds. */
-  lookingSinceMs: number | undefined;
+  leaderSearchStartMs: number | undefined;
 }
 
 const nothing = new Uint8Array(0);
@@ -163,7 +163,7 @@ export class DataService {
   }
 
   #startTiming(): Timing {
-    return { sinceMs: this.#nowMs(), lookingSinceMs: undefined };
+    return { sinceMs: this.#nowMs(), leaderSearchStartMs: undefined };
   }
 
   #atLeader(request: DataRequest, timing: Timing, done: DataDone): void {
@@ -195,8 +195,8 @@ export class DataService {
   /** How long the request may still look for a leader. */
   #leftMs({ timeoutMs }: DataRequest, timing: Timing): number {
     const nowMs = this.#nowMs();
-    timing.lookingSinceMs ??= nowMs;
-    const untilMs = Math.min(timing.sinceMs + timeoutMs, timing.lookingSinceMs + leaderWaitMs);
+    timing.leaderSearchStartMs ??= nowMs;
+    const untilMs = Math.min(timing.sinceMs + timeoutMs, timing.leaderSearchStartMs + leaderWaitMs);
     return Math.max(0, untilMs - nowMs);
   }
 

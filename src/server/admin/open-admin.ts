@@ -43,7 +43,7 @@ export const openAdmin = async (
       admission,
       audited,
       view: () => node.view(),
-      alarms: () => node.alarms.standing.map(({ name, message }) => `${name}: ${message}`),
+      alarms: () => node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
     });
     return { closed: () => admission.signerGone(channel) };
   });

@@ -150,8 +150,8 @@ const openApiServer = async (
     audit: {
       refuse: start.auditRefuses,
       record: (event, done) => {
-        channel.call(recordAudit, event, (answer) => {
-          done(answer.kind === 'reply' && answer.reply.durable);
+        channel.call(recordAudit, event, (response) => {
+          done(response.kind === 'reply' && response.reply.durable);
         });
       },
     },

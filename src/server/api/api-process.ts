@@ -88,17 +88,17 @@ export const startApiServerProcess = async (
   channel.notify(pushView, state.view());
   channel.notify(pushDenied, state.denied());
   channel.notify(pushCertificates, state.certificates());
-  const answered = channel.ask(startApiServer, start).catch((cause: unknown) => {
+  const starting = channel.ask(startApiServer, start).catch((cause: unknown) => {
     throw new CodedError('internal', 'the API server process exited during startup', {
       cause,
       hint: 'See its error earlier in the log.',
     });
   });
   const listens = handle.then((open) => child.process.send('listen', open.forChild()));
-  const [answer] = await Promise.all([answered, listens]);
-  if (answer.code !== '') {
+  const [response] = await Promise.all([starting, listens]);
+  if (response.code !== '') {
     child.kill();
-    throw new CodedError(answer.code, answer.message, { hint: answer.hint });
+    throw new CodedError(response.code, response.message, { hint: response.hint });
   }
   running = true;
   watchResponses(channel, pingApiServer, missedPingsMax, () => {

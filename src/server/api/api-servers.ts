@@ -88,12 +88,12 @@ export class ApiServers {
   }
 
   /** Sends an event to all servers, including those that are starting. */
-  tell<Value>(event: ChannelEvent<Value>, value: Value): void {
+  broadcast<Value>(event: ChannelEvent<Value>, value: Value): void {
     for (const channel of this.#channels.values()) channel.notify(event, value);
   }
 
   /** Passes a follower's forwarded request to an API server, round robin. */
-  serveForwarded(request: Uint8Array, done: (answer: CallResponse) => void): void {
+  serveForwarded(request: Uint8Array, done: (response: CallResponse) => void): void {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     const apiServer = running[this.#next % Math.max(1, running.length)];
     this.#next += 1;
@@ -101,8 +101,8 @@ export class ApiServers {
       done('declined');
       return;
     }
-    apiServer.channel.call(serveForwarded, request, (answer) => {
-      done(answer.kind === 'reply' ? answer.reply : 'lost');
+    apiServer.channel.call(serveForwarded, request, (response) => {
+      done(response.kind === 'reply' ? response.reply : 'lost');
     });
   }
 
@@ -131,19 +131,19 @@ export class ApiServers {
   /** The metrics of each server. One that exits meanwhile is omitted. */
   async samples(): Promise<readonly (readonly Sample[])[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    const asked = running.map(({ channel }) =>
+    const pending = running.map(({ channel }) =>
       channel.ask(sampleApiServer, undefined).catch(() => []),
     );
-    return Promise.all(asked);
+    return Promise.all(pending);
   }
 
   /** The running requests of all servers. */
   async queries(): Promise<readonly RunningQuery[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
-    const asked = running.map(({ channel }) =>
+    const pending = running.map(({ channel }) =>
       channel.ask(apiServerQueries, undefined).catch(() => []),
     );
-    return (await Promise.all(asked)).flat();
+    return (await Promise.all(pending)).flat();
   }
 
   /** Asks every server to kill the request, and returns their results. */

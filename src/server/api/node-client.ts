@@ -185,8 +185,8 @@ export class ApiServerBackend implements Backend {
   };
 
   authorize: Backend['authorize'] = (request, done) => {
-    const { user, requestId, deadlineMs, ...asked } = request;
-    this.#readers.authorize({ user, requestId }, asked, deadlineMs, (reply) => {
+    const { user, requestId, deadlineMs, ...pending } = request;
+    this.#readers.authorize({ user, requestId }, pending, deadlineMs, (reply) => {
       done('kind' in reply ? reply : { kind: 'authorizations', ...reply });
     });
   };

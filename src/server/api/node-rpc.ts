@@ -2,6 +2,7 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type { Permission } from '#auth/principal.ts';
+import type { QueueSettings } from '#config/queue-config.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import type {
   BackendProposal,
@@ -12,7 +13,6 @@ import type {
   RunningQuery,
   SnapshotReply,
 } from '#http/backend.ts';
-import type { QueueSettings } from '#http/queue/write-queue.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
 import {
   bytesCodec,

@@ -13,7 +13,6 @@ import type { Logger } from '#telemetry/logger.ts';
 import {
   type DiskState,
   DiskWatch,
-  handOverEveryMs,
   levelOf,
   pollEveryMs,
   type Quota,
@@ -21,6 +20,7 @@ import {
   reserveBytesOf,
   segmentsAhead,
   stalledChecks,
+  transferIntervalMs,
 } from './disk-space.ts';
 
 export interface DiskMonitorOptions {
@@ -79,7 +79,7 @@ export class DiskMonitor {
   #timer: NodeJS.Timeout | undefined;
   #filler: NodeJS.Immediate | undefined;
   /** Polls since the last attempt to transfer leadership. */
-  #pollsSinceHandOver = 0;
+  #pollsSinceTransfer = 0;
 
   /** Measures free space, but takes no action before `start`. */
   constructor(options: DiskMonitorOptions) {
@@ -160,8 +160,8 @@ export class DiskMonitor {
     if (isCritical) this.#releaseWhenNothingIsLeft();
     this.#checkLog(isCritical);
     if (!isCritical && !this.holdsUp) return;
-    this.#pollsSinceHandOver += 1;
-    if (this.#pollsSinceHandOver * pollEveryMs >= handOverEveryMs) this.#handOver();
+    this.#pollsSinceTransfer += 1;
+    if (this.#pollsSinceTransfer * pollEveryMs >= transferIntervalMs) this.#handOver();
   }
 
   stop(): void {
@@ -237,7 +237,7 @@ export class DiskMonitor {
   }
 
   #handOver(): void {
-    this.#pollsSinceHandOver = 0;
+    this.#pollsSinceTransfer = 0;
     this.#options.giveUpLeadership();
   }
 

@@ -31,7 +31,7 @@ export const pollEveryMs = 1000;
 export const stalledChecks = 5;
 
 /** How often a leader with a full or unresponsive disk retries a leadership transfer. */
-export const handOverEveryMs = 5000;
+export const transferIntervalMs = 5000;
 
 /** The reserve is enough for a start and a checkpoint on an otherwise full disk. */
 export const reserveBytesMax = 64 * mib;
@@ -177,7 +177,7 @@ export interface QuotaOptions {
 export class Quota {
   readonly #options: QuotaOptions;
   #isExceeded = false;
-  #isAsking = false;
+  #isQuerying = false;
 
   constructor(options: QuotaOptions) {
     this.#options = options;
@@ -186,10 +186,10 @@ export class Quota {
   /** Requests the size from the writer, unless a request is pending. Called once a second. */
   async poll(): Promise<void> {
     const { bytesMax, usedBytes, log } = this.#options;
-    if (bytesMax === 0 || this.#isAsking) return;
-    this.#isAsking = true;
+    if (bytesMax === 0 || this.#isQuerying) return;
+    this.#isQuerying = true;
     const used = await usedBytes()?.catch(() => undefined);
-    this.#isAsking = false;
+    this.#isQuerying = false;
     if (used === undefined || used > bytesMax === this.#isExceeded) return;
     this.#isExceeded = used > bytesMax;
     const what = this.#isExceeded ? 'beyond db.quotaBytes: writes are refused' : 'within its quota';

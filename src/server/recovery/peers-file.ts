@@ -20,7 +20,8 @@ const invalid = (path: string, why: string): CodedError =>
   });
 
 const survivorFrom = (path: string, value: unknown): Survivor => {
-  if (typeof value !== 'object' || value === null) throw invalid(path, 'an element is not an object');
+  if (typeof value !== 'object' || value === null)
+    throw invalid(path, 'an element is not an object');
   const fields: Readonly<Record<string, unknown>> = { ...value };
   const { id, address, non_voter: nonVoter = false } = fields;
   if (typeof id !== 'string' || id === '') throw invalid(path, 'an element has no id');

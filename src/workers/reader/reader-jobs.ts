@@ -138,7 +138,10 @@ export const refusal = (code: BackendRefusal['code'], message: string): BackendR
 /** Requests waiting for a reader, all users together. */
 export const waitingMax = 10_000;
 
-export const tooManyWait = refusal('queue_full', 'too many reads are waiting for a reader; try again');
+export const tooManyWait = refusal(
+  'queue_full',
+  'too many reads are waiting for a reader; try again',
+);
 
 /**
  * Rejects the newest job of the longest queue in favour of `user`. Returns false if no queue is

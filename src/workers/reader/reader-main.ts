@@ -42,8 +42,9 @@ const together = (work: () => void): void => {
     if (reader === undefined) work();
     else reader.together(work);
   } catch (error) {
-    const said = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
-    if (said !== undefined) channel.notify(readerFailed, `${said.message} (${said.code})`);
+    const sqlError = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
+    if (sqlError !== undefined)
+      channel.notify(readerFailed, `${sqlError.message} (${sqlError.code})`);
     channel.flush();
     throw error;
   }

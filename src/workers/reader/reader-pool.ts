@@ -154,7 +154,8 @@ export class ReaderPool {
     if (oldest === undefined || job === undefined || this.oldestMs() < ranMs) return false;
     this.#held.ran(job, this.oldestMs());
     this.killed += 1;
-    const why = 'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
+    const why =
+      'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
     job.fail(refusal('timeout', why));
     this.#options.log.warn({ pid: oldest.process.pid }, 'a read blocked a checkpoint; killed');
     this.#replace(oldest, job.user);
@@ -179,7 +180,10 @@ export class ReaderPool {
       // A pipelined job has not started. If it turns out to be slow, #turn kills its reader.
       if (ended.length === 0 || ended[0] !== reader.flights[0]) continue;
       this.killed += 1;
-      this.#options.log.warn({ pid: reader.process.pid, requestId }, 'a read was cancelled; killed');
+      this.#options.log.warn(
+        { pid: reader.process.pid, requestId },
+        'a read was cancelled; killed',
+      );
       this.#replace(reader, ended[0]?.job.user);
     }
     return found;
@@ -267,7 +271,9 @@ export class ReaderPool {
       reader.aheadMs = reader.flights.length === 0 ? 0 : reader.aheadMs - expectedMs;
       reader.headSince = now;
       if (!intact) {
-        this.#options.log.warn('a request changed the connection state of its reader; replacing the reader');
+        this.#options.log.warn(
+          'a request changed the connection state of its reader; replacing the reader',
+        );
         this.#replace(reader, job.user);
       }
       if (this.#waiting > 0) this.#dispatch();

@@ -80,8 +80,8 @@ export const startReaderProcess = (
     frameBytesMax: resultFrameBytesMax,
     onClose: () => end(() => events.onEnded(reason)),
   });
-  channel.hear(readerFailed, (said) => {
-    reason = said;
+  channel.hear(readerFailed, (failure) => {
+    reason = failure;
   });
   channel.call(startReader, start, (response) => {
     if (response.kind === 'gone') return;

@@ -44,7 +44,7 @@ import {
 } from './writer-rpc.ts';
 
 /** Delay between opening the database and starting the thread that detects a dead parent. */
-const guardAfterMs = 1000;
+const orphanCheckAfterMs = 1000;
 
 let writer: Writer | undefined;
 let appliedIndex = 0;
@@ -56,7 +56,7 @@ const processMetrics = new ProcessMetrics('writer', systemEffects.files, nowMs);
 const maintain = (): void => {
   // Send replies first, so that no client waits for the checkpoint.
   channel.flush();
-  guarded(() => {
+  withFaultHandling(() => {
     if (writer !== undefined) metrics.maintain(writer);
   });
 };
@@ -104,7 +104,7 @@ let isFailed = false;
  * Reports any error to the node and exits. Later messages are ignored, because they depend on the
  * work that failed.
  */
-const guarded = (work: () => void): void => {
+const withFaultHandling = (work: () => void): void => {
   if (isFailed) return;
   try {
     work();
@@ -116,10 +116,10 @@ const guarded = (work: () => void): void => {
   }
 };
 
-let hasGuard = false;
-const guardFromNowOn = (): void => {
-  if (!hasGuard) exitWithParent();
-  hasGuard = true;
+let hasOrphanCheck = false;
+const startOrphanCheck = (): void => {
+  if (!hasOrphanCheck) exitWithParent();
+  hasOrphanCheck = true;
 };
 
 const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
@@ -161,7 +161,7 @@ channel.serve(startWriter, (start, reply) => {
   }
   channel.flush();
   // Not while the node starts; or before the first statement that may keep this thread for ever.
-  if (writer !== undefined) setTimeout(guardFromNowOn, guardAfterMs).unref();
+  if (writer !== undefined) setTimeout(startOrphanCheck, orphanCheckAfterMs).unref();
 });
 
 /** Serves a method on the open database. `then` runs after the reply. */
@@ -171,7 +171,7 @@ const serve = <Request, Reply>(
   then?: () => void,
 ): void => {
   channel.serve(method, (request, reply) => {
-    guarded(() => {
+    withFaultHandling(() => {
       // Earlier replies must not wait for this work, which may never end.
       channel.flush();
       if (writer !== undefined) reply(work(writer, request));
@@ -189,29 +189,29 @@ const commit = (work: () => AppliedBatch): AppliedBatch => {
 serve(
   applyEntries,
   (open, entries) => {
-    if (entries.some(({ kind }) => kind === 'command')) guardFromNowOn();
+    if (entries.some(({ kind }) => kind === 'command')) startOrphanCheck();
     return commit(() => open.apply(entries));
   },
   maintain,
 );
 
 serve(executeBatch, (open, batch) => {
-  guardFromNowOn();
+  startOrphanCheck();
   return metrics.execute(() => open.execute(batch));
 });
 
 // On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
 serve(commitBatch, (open) => commit(() => open.commit()), maintain);
-channel.hear(rollbackBatch, () => guarded(() => writer?.rollback()));
+channel.hear(rollbackBatch, () => withFaultHandling(() => writer?.rollback()));
 
 channel.hear(beginHeld, (begin) => {
-  guardFromNowOn();
-  guarded(() => writer?.beginHeld(begin));
+  startOrphanCheck();
+  withFaultHandling(() => writer?.beginHeld(begin));
 });
 serve(stepHeld, (open, step) => open.stepHeld(step));
 serve(finishHeld, (open, finish) => open.finishHeld(finish));
 
-channel.hear(changesSent, ({ index }) => guarded(() => writer?.noteHighWater(index)));
+channel.hear(changesSent, ({ index }) => withFaultHandling(() => writer?.noteHighWater(index)));
 serve(durableIndexOf, (open) => ({ index: open.durableIndex() }));
 serve(usedBytesOf, (open) => open.usedBytes());
 serve(reusableBytesOf, (open) => open.reusableBytes());
@@ -229,12 +229,12 @@ channel.serve(writerSamples, (_request, reply) => {
 });
 
 channel.serve(removeLeftovers, ({ temporary }, reply) => {
-  guarded(() => writer?.removeLeftovers(temporary));
+  withFaultHandling(() => writer?.removeLeftovers(temporary));
   reply(undefined);
 });
 
 channel.serve(stopWriter, (_request, reply) => {
-  guarded(() => writer?.close());
+  withFaultHandling(() => writer?.close());
   writer = undefined;
   reply(undefined);
   channel.flush();

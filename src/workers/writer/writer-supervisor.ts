@@ -111,7 +111,7 @@ export class WriterSupervisor {
   }
 
   /** The last disk error, until a writer has run for `healthyMs`. Otherwise empty. */
-  get trouble(): string {
+  get diskError(): string {
     const isHealthy = this.#writer !== undefined && performance.now() - this.#sinceMs > healthyMs;
     return isHealthy ? '' : this.#fault;
   }
@@ -130,7 +130,7 @@ export class WriterSupervisor {
   async samples(): Promise<readonly Sample[]> {
     const writer = this.#writer;
     if (writer === undefined) return this.#samples;
-    const asked = writer.samples().then(
+    const pending = writer.samples().then(
       (samples) => {
         this.#samples = samples;
       },
@@ -140,7 +140,7 @@ export class WriterSupervisor {
     const late = new Promise<void>((resolve) => {
       timer = setTimeout(resolve, samplesWaitMs);
     });
-    await Promise.race([asked, late]);
+    await Promise.race([pending, late]);
     clearTimeout(timer);
     return this.#samples;
   }

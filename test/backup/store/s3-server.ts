@@ -232,8 +232,8 @@ export class S3Server {
     const uploadId = searchParams.get('uploadId');
     const upload = uploadId === null ? undefined : this.uploads.get(uploadId);
     if (uploadId !== null && upload?.key !== key) throw new S3Error(404, 'NoSuchUpload');
-    const asked = `${method} ${upload === undefined ? '' : 'upload'}`.trim();
-    switch (asked) {
+    const operation = `${method} ${upload === undefined ? '' : 'upload'}`.trim();
+    switch (operation) {
       case 'GET': {
         if (key === '') return xml(this.#list(searchParams));
         const object = this.objects.get(key);

@@ -90,19 +90,19 @@ const assertUsed = (line: string): Promise<unknown> =>
 
 /** An attacker's join listener, which records everything it receives. */
 const impostor = async (material: PeerMaterial) => {
-  const heard: unknown[] = [];
+  const received: unknown[] = [];
   const listener = await openJoinListener({
     host: '127.0.0.1',
     port: 0,
     material: () => material,
     admit: (application) => {
-      heard.push(application);
+      received.push(application);
       return Promise.reject(new Error('never'));
     },
     onRefused: () => undefined,
   });
   const addresses = [`127.0.0.1:${listener.port}`];
-  return { line: tokenText({ ...token, addresses }), heard, close: () => listener.close() };
+  return { line: tokenText({ ...token, addresses }), received, close: () => listener.close() };
 };
 
 /** A forged CA with the same subject, and a node certificate issued by it. */
@@ -119,21 +119,21 @@ const forgedMaterial = (): PeerMaterial => {
 };
 
 test('TLS-06 an impostor whose CA has the same subject fails the pin check and is sent nothing', async () => {
-  const { line, heard, close } = await impostor(forgedMaterial());
+  const { line, received, close } = await impostor(forgedMaterial());
   const { code, stderr } = await tryToJoin(line);
   close();
   assert.equal(code, 78);
   assert.match(stderr, /is of another cluster than the token/);
-  assert.deepEqual(heard, []);
+  assert.deepEqual(received, []);
 });
 
 test('TLS-05 an impostor that presents the real CA without a certificate from it is sent nothing', async () => {
-  const { line, heard, close } = await impostor({ ...forgedMaterial(), ca });
+  const { line, received, close } = await impostor({ ...forgedMaterial(), ca });
   const { code, stderr } = await tryToJoin(line);
   close();
   assert.equal(code, 4);
   assert.match(stderr, /the join request did not complete: [A-Z_]+/);
-  assert.deepEqual(heard, []);
+  assert.deepEqual(received, []);
 });
 
 test('a proof relayed to another connection is rejected', async () => {
@@ -201,8 +201,8 @@ test('hostile signing requests are refused by the signer, with nothing committed
   const key = hostileKey(token);
   const uri = (name: string): string => `spiffe://${token.cluster}/node/${name}`;
   const port = cluster.portBase + 59;
-  const door = await probeListenerAt(port);
-  t.after(() => door.close());
+  const probe = await probeListenerAt(port);
+  t.after(() => probe.close());
   const hostile: readonly (readonly [RegExp, string])[] = [
     [/can sign others/, forge(key.key, 'n2', [authorityConstraints()])],
     [/identity of another holder/, forge(key.key, 'n2', [subjectAltName(uri('n1'), [])])],
@@ -323,11 +323,11 @@ test('AMNESIA a member that comes back with another disk is refused, leader and 
   const identity = readFileSync(path, 'utf8');
   writeFileSync(path, identity.replace(/"store": "[0-9a-f]+"/, `"store": "${'e'.repeat(32)}"`));
   await undisturbedBy(async () => {
-    const amnesiac = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
-    await amnesiac.waitForOutput(
+    const wipedNode = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
+    await wipedNode.waitForOutput(
       /n3 has a different store ID than in the cluster record; remove it and join again/,
     );
-    await amnesiac.stop();
+    await wipedNode.stop();
   });
   writeFileSync(path, identity);
 });
@@ -360,7 +360,7 @@ test("a stolen CA key does not grant membership: another key under a member's na
 });
 
 test('ID-04 a valid certificate of a non-member cannot lead, depose the leader or get a response', async (t) => {
-  const answered: unknown[] = [];
+  const responded: unknown[] = [];
   const material = stolenMaterial('n7');
   const n1 = nodeNameFrom('n1');
   const n2 = nodeNameFrom('n2');
@@ -376,7 +376,7 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
     denied: () => undefined,
     admit: () => ({ kind: 'admitted' }),
     policy: allowEverything,
-    onMessages: (_from, messages) => answered.push(...messages),
+    onMessages: (_from, messages) => responded.push(...messages),
     onCall: () => undefined,
     onSnapshot: () => undefined,
     onLink: () => undefined,
@@ -419,7 +419,7 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
     assert.deepEqual(replies, ['failed', 'failed', 'failed']);
     assert.doesNotMatch(await cluster.execute(1, 'CREATE TABLE IF NOT EXISTS still (a)'), /error/);
   });
-  assert.deepEqual(answered, []);
+  assert.deepEqual(responded, []);
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
 });
 
@@ -427,8 +427,8 @@ test('a join whose response was lost can be repeated, but only with the same key
   const { tokens, run } = await cluster.admit(0, ['n5']);
   const fifth = tokenFrom(tokens[0] ?? '');
   const port = cluster.portBase + 59;
-  const door = await probeListenerAt(port);
-  t.after(() => door.close());
+  const probe = await probeListenerAt(port);
+  t.after(() => probe.close());
   const key = hostileKey(fifth);
   const claim = claimOf(fifth, key.key, `127.0.0.1:${port}`);
   const ask = async (by = key, what = claim): Promise<string> => {

@@ -50,11 +50,11 @@ const attack = (number: number): Promise<void> =>
       if (number % 3 === 1) socket.on('connect', () => socket.write(randomBytes(2000)));
     }
     // Idle connections close shortly before the node would time them out.
-    const bored = setTimeout(() => socket.destroy(), 1000);
+    const idleTimer = setTimeout(() => socket.destroy(), 1000);
     socket.on('error', () => undefined);
     socket.on('data', () => undefined);
     socket.on('close', () => {
-      clearTimeout(bored);
+      clearTimeout(idleTimer);
       resolve();
     });
   });

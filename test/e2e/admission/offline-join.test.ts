@@ -122,8 +122,8 @@ test('certificates issued on an offline machine are accepted', async () => {
 });
 
 /** Asserts the exit code and the error message. */
-const refused = ({ code, stderr }: Ended, status: number, says: RegExp): void => {
-  assert.match(stderr, says);
+const refused = ({ code, stderr }: Ended, status: number, prints: RegExp): void => {
+  assert.match(stderr, prints);
   assert.equal(code, status, stderr);
 };
 
@@ -157,8 +157,8 @@ test('ID-04 a modified or forged request is refused and adds no member', async (
 
 test('ID-04 a modified admission file, or one for another node, is refused before anything is written', async () => {
   const out = carried('n4.admission');
-  const asked = await admit(request(3, 'n4'), out);
-  assert.equal(asked.code, 0, asked.stderr);
+  const result = await admit(request(3, 'n4'), out);
+  assert.equal(result.code, 0, result.stderr);
   const joinFour = (file: string): Promise<Ended> =>
     stockade(['join', '--certificate', file, '--data', cluster.data(3), '--no-start']);
   const text = JSON.parse(readFileSync(out, 'utf8')) as Record<string, string>;
@@ -231,15 +231,15 @@ test('every form of admission is refused during a CA rotation', async () => {
       ...more,
     ]);
   const where = ['--data', cluster.data(0), '--authority', authority];
-  const says =
+  const prints =
     /the peer CA is being rotated: nodes cannot be admitted\n.*stockade-certs rotate --kind peer --status/;
   for (const stage of ['trust-both', 'reissue']) {
     await rotate(...(stage === 'reissue' ? ['--force'] : []));
     assert.match((await rotate('--status')).stdout, new RegExp(stage));
     const byToken = await stockade(['admit', 'n5', ...where]);
-    refused(byToken, 78, says);
+    refused(byToken, 78, prints);
     assert.equal(byToken.stdout, '');
-    refused(await stockade(['admit', '--request', request(3, 'n4'), ...where]), 78, says);
+    refused(await stockade(['admit', '--request', request(3, 'n4'), ...where]), 78, prints);
   }
   const signed = carried('signed');
   copyFileSync(join(authority, 'peer-ca.crt'), join(signed, 'peer-ca.crt'));
@@ -247,7 +247,7 @@ test('every form of admission is refused during a CA rotation', async () => {
   refused(
     await stockade(['admit', '--request', request(2, 'n3'), ...where, ...elsewhere]),
     78,
-    says,
+    prints,
   );
 });
 

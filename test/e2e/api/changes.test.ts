@@ -135,7 +135,7 @@ test('two killed leaders under load: the receiver gets every committed row, in o
     assert.deepEqual(message, JSON.parse(byIndex.get(message.index) ?? 'null'));
   }
   // The sender records a delivery shortly after the receiver has it.
-  const numbers = await eventually('who leads knows that all was taken', async () => {
+  const metrics = await eventually('who leads knows that all was taken', async () => {
     const { at } = await cluster.leading();
     const { cdc } = (await cluster.request(at, '/status')).json as {
       readonly cdc: { readonly sending: boolean; readonly high_water_mark: number };
@@ -149,10 +149,10 @@ test('two killed leaders under load: the receiver gets every committed row, in o
     return isReported && text;
   });
   for (const name of ['changes_stored_index', 'changes_kept_bytes', 'cdc_high_water_index']) {
-    assert.match(numbers, new RegExp(`^stockade_${name} [1-9]`, 'm'));
+    assert.match(metrics, new RegExp(`^stockade_${name} [1-9]`, 'm'));
   }
   for (const name of ['changes_gaps_total', 'cdc_lag_entries', 'cdc_failures_total']) {
-    assert.match(numbers, new RegExp(`^stockade_${name} \\d`, 'm'));
+    assert.match(metrics, new RegExp(`^stockade_${name} \\d`, 'm'));
   }
   const doubles = messages().length - new Set(messages().map(({ index }) => index)).size;
   t.diagnostic(`${committed.length} rows, ${sink.taken.length} requests, ${doubles} entries twice`);

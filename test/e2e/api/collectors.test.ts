@@ -63,8 +63,8 @@ test('a node reports every metric family, except those for events that have not 
     const { text: output } = await cluster.request(leader, '/metrics');
     const isReported = numberOf(output, 'stockade_writer_batch_duration_seconds_count') > 0;
     // A stalled machine may have raised a temporary alarm.
-    const isCalm = samplesOf(output, 'stockade_alarm').length === 0;
-    return isReported && isCalm && handshakes(output) > before && output;
+    const hasNoAlarms = samplesOf(output, 'stockade_alarm').length === 0;
+    return isReported && hasNoAlarms && handshakes(output) > before && output;
   });
   const silent = Object.entries(families).filter(([name, { type }]) => {
     const sample = type === 'histogram' ? `${name}_count` : name;
@@ -121,15 +121,15 @@ const started = (t: TestContext, file: string, args: readonly string[]): ChildPr
 
 const fetched = (port: number, path: string): Promise<string> =>
   new Promise((resolve) => {
-    const asked = get({ host: '127.0.0.1', port, path, timeout: 5000 }, (response) => {
+    const outgoing = get({ host: '127.0.0.1', port, path, timeout: 5000 }, (response) => {
       let text = '';
       response.on('data', (chunk: Buffer) => {
         text += chunk.toString();
       });
       response.on('end', () => resolve(text));
     });
-    asked.on('timeout', () => asked.destroy());
-    asked.on('error', () => resolve(''));
+    outgoing.on('timeout', () => outgoing.destroy());
+    outgoing.on('error', () => resolve(''));
   });
 
 const tokenOf = async (user: string): Promise<string> => {
@@ -271,8 +271,8 @@ test('Prometheus scrapes every node by password, token and certificate, never an
   const outside = await eventually('the fourth way is closed', async () => {
     const found = await query('up == 0');
     // A slow node counts as down until the next scrape.
-    const isNobody = found.every((one) => JSON.stringify(one).includes('by-nobody'));
-    return found.length === 3 && isNobody ? found : undefined;
+    const isAnonymous = found.every((one) => JSON.stringify(one).includes('by-nobody'));
+    return found.length === 3 && isAnonymous ? found : undefined;
   });
   assert.match(JSON.stringify(outside), /by-nobody.*by-nobody.*by-nobody/);
   await eventually('one leader by each way', async () => {

@@ -22,7 +22,12 @@ const write = (
     .catch(() => undefined);
 
 /** Retries until the outcome is known. */
-const answered = (cluster: Cluster, at: number, id: number, text?: string): Promise<HttpResponse> =>
+const sendUntilResponse = (
+  cluster: Cluster,
+  at: number,
+  id: number,
+  text?: string,
+): Promise<HttpResponse> =>
   eventually('an answer', async () => {
     const reported = await write(cluster, at, id, text);
     return reported?.status === 200 || reported?.status === 422 ? reported : undefined;
@@ -30,7 +35,7 @@ const answered = (cluster: Cluster, at: number, id: number, text?: string): Prom
 
 interface Load {
   /** The final response to each write. */
-  readonly answers: Map<number, string>;
+  readonly responses: Map<number, string>;
   /** Writes that were retried because their outcome was unknown. */
   readonly unsure: Set<number>;
   stop(): Promise<void>;
@@ -38,16 +43,16 @@ interface Load {
 
 /** Starts clients that try each write on one node after another until it gets a result. */
 const startLoad = (cluster: Cluster): Load => {
-  const answers = new Map<number, string>();
+  const responses = new Map<number, string>();
   const unsure = new Set<number>();
   let running = true;
   let next = 0;
   const writer = async (): Promise<void> => {
     while (running) {
       const id = next++;
-      for (let attempt = 0; !answers.has(id); attempt++) {
+      for (let attempt = 0; !responses.has(id); attempt++) {
         const response = await write(cluster, (id + attempt) % cluster.nodeCount, id);
-        if (response?.status === 200) answers.set(id, response.text);
+        if (response?.status === 200) responses.set(id, response.text);
         else {
           if (response?.text.includes('"applied":"no"') !== true) unsure.add(id);
           await new Promise((resolve) => setTimeout(resolve, 20));
@@ -60,7 +65,7 @@ const startLoad = (cluster: Cluster): Load => {
     running = false;
     await Promise.all(writers);
   };
-  return { answers, unsure, stop };
+  return { responses, unsure, stop };
 };
 
 const killLeader = async (cluster: Cluster): Promise<void> => {
@@ -80,18 +85,20 @@ test('writes retried while leaders are killed are applied once and get the same 
   await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);
   const load = startLoad(cluster);
   for (let round = 0; round < kills; round++) {
-    const before = load.answers.size;
-    await eventually('writes are answered', () => Promise.resolve(load.answers.size > before + 30));
+    const before = load.responses.size;
+    await eventually('writes are answered', () =>
+      Promise.resolve(load.responses.size > before + 30),
+    );
     await killLeader(cluster);
   }
   await load.stop();
-  const { answers, unsure } = load;
+  const { responses, unsure } = load;
 
   // If the keys were forgotten, each retry would add a row.
-  const again = [...answers.keys()].slice(-100);
+  const again = [...responses.keys()].slice(-100);
   for (const id of new Set([...again, ...unsure])) {
-    const response = await answered(cluster, id % 3, id);
-    assert.equal(response.text, answers.get(id), `write ${id}`);
+    const response = await sendUntilResponse(cluster, id % 3, id);
+    assert.equal(response.text, responses.get(id), `write ${id}`);
     assert.doesNotMatch(response.text, /"error"/);
   }
   const [[total, distinct] = []] = await cluster.query(
@@ -99,18 +106,18 @@ test('writes retried while leaders are killed are applied once and get the same 
     'SELECT count(*), count(DISTINCT id) FROM writes',
     'linearizable',
   );
-  assert.deepEqual([total, distinct], [answers.size, answers.size]);
-  t.diagnostic(`${answers.size} writes, ${unsure.size} of unknown fate sent again`);
+  assert.deepEqual([total, distinct], [responses.size, responses.size]);
+  t.diagnostic(`${responses.size} writes, ${unsure.size} of unknown fate sent again`);
 });
 
 test('a key survives a crash, and reusing it with another body is refused', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);
-  const first = await answered(cluster, 0, 1);
+  const first = await sendUntilResponse(cluster, 0, 1);
   assert.equal(first.status, 200, first.text);
   await killLeader(cluster);
-  assert.equal((await answered(cluster, 0, 1)).text, first.text);
-  assert.equal((await answered(cluster, 0, 1, 'other')).status, 422);
+  assert.equal((await sendUntilResponse(cluster, 0, 1)).text, first.text);
+  assert.equal((await sendUntilResponse(cluster, 0, 1, 'other')).status, 422);
   assert.deepEqual(await cluster.query(0, 'SELECT id FROM writes'), [['w1']]);
 });

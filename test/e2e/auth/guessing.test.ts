@@ -11,7 +11,7 @@ interface Report {
   readonly guesses: number;
   readonly compared: number;
   readonly unknownNames: number;
-  readonly toldToWait: number;
+  readonly throttled: number;
   readonly failed: number;
   readonly known: { readonly requests: number; readonly refused: number };
   readonly joiningNode: { readonly status: number };
@@ -48,7 +48,7 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled with
   // Five are free; then one every four seconds, until the waiting guesses have timed out.
   assert.ok(report.compared <= 40, `${report.compared} guesses were compared`);
   assert.equal(
-    report.compared + report.unknownNames + report.toldToWait + report.failed,
+    report.compared + report.unknownNames + report.throttled + report.failed,
     report.guesses,
   );
   assert.equal(report.failed, 0);

@@ -69,7 +69,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
     }).then(({ at }) => at);
   const unchangedAt = async (at: number): Promise<number> =>
     (await statusOf(at)).backups.runs.unchanged;
-  const looksInVain = async (at: number): Promise<void> => {
+  const waitForSkippedBackup = async (at: number): Promise<void> => {
     const before = await unchangedAt(at);
     await eventually(`n${at + 1} looks again and finds nothing new`, async () => {
       return (await unchangedAt(at)) > before;
@@ -82,7 +82,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
     await eventually(`backup ${authors.length} by n${at + 1}`, () =>
       Promise.resolve(stored(store).length >= authors.length),
     );
-    await looksInVain(at);
+    await waitForSkippedBackup(at);
     assert.deepEqual(
       stored(store).map(({ node }) => node),
       authors,
@@ -93,12 +93,12 @@ test('across three leaders, only the leader takes backups, and only after a chan
   // The empty database is backed up too.
   await eventually('a backup of nothing', () => Promise.resolve(stored(store).length === 1));
   authors.push(`n${first + 1}`);
-  await looksInVain(first);
+  await waitForSkippedBackup(first);
   await oneMoreBy(first, 'CREATE TABLE t(a)');
 
   await runs[first]?.stop('SIGKILL');
   const second = await leaderAmong(three.filter((at) => at !== first));
-  await looksInVain(second);
+  await waitForSkippedBackup(second);
   assert.equal(stored(store).length, authors.length, 'leadership is no change');
   await oneMoreBy(second, 'INSERT INTO t VALUES(1)');
 
@@ -110,7 +110,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
     await nodes.request(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));
     return undefined;
   });
-  await looksInVain(first);
+  await waitForSkippedBackup(first);
   await oneMoreBy(first, 'INSERT INTO t VALUES(2)');
 
   const contents = new Set(stored(store).map(({ content }) => content));

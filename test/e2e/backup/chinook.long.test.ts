@@ -87,8 +87,8 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
     }
     for (const sql of joins) {
       const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
-      const asked = await waitForLeader(() => cluster.request(at, path));
-      const { results } = asked.json as { results: { types: string[]; values: unknown[][] }[] };
+      const outcome = await waitForLeader(() => cluster.request(at, path));
+      const { results } = outcome.json as { results: { types: string[]; values: unknown[][] }[] };
       const [result] = results;
       const expected = database.prepare(sql).all().map(Object.values);
       // As in rqlite, a DATETIME column is returned in RFC 3339 format.

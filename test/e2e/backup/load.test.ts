@@ -42,7 +42,7 @@ const send = (
 ): Promise<Sent> =>
   new Promise((resolve, reject) => {
     const agent = new Agent({ ca: readFileSync(cluster.file.ca, 'utf8') });
-    const asked = request(
+    const outgoing = request(
       {
         host: '127.0.0.1',
         port: cluster.portBase + 10 * at,
@@ -64,8 +64,8 @@ const send = (
         });
       },
     );
-    asked.on('error', reject);
-    asked.end(body);
+    outgoing.on('error', reject);
+    outgoing.end(body);
   });
 
 /** Downloads a backup, waiting for a leader if necessary. */

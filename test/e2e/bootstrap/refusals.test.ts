@@ -72,9 +72,7 @@ test("an impostor at a node's address is rejected, and the cluster forms once it
   const nodes = await prepared(context, 3);
   const others = await prepared(context, 3);
   const all = nodes.join([0, 1, 2]);
-  const impostor = others.run(2, 3, [
-    ...['--peer.listen', nodes.peer(2), ...others.join([0, 1, 2])],
-  ]);
+  const impostor = others.run(2, 3, ['--peer.listen', nodes.peer(2), ...others.join([0, 1, 2])]);
   const [first, second] = [nodes.run(0, 3, all), nodes.run(1, 3, all)];
   await first.waitForOutput(/1 of 3 nodes missing, met: n1, n2; \S+: not a node of this cluster/);
   assertNoCluster(nodes, [0, 1]);

@@ -74,7 +74,7 @@ test('the npm package runs a cluster from node_modules, with its own command', a
     "INSERT INTO t VALUES('from the package');",
     'SELECT a FROM t;',
   ];
-  const asked = spawnSync(
+  const result = spawnSync(
     process.execPath,
     [
       command('stockade'),
@@ -87,7 +87,7 @@ test('the npm package runs a cluster from node_modules, with its own command', a
     ],
     { encoding: 'utf8' },
   );
-  assert.equal(asked.stdout, 'a\r\nfrom the package\r\n', asked.stderr);
+  assert.equal(result.stdout, 'a\r\nfrom the package\r\n', result.stderr);
   up.kill('SIGTERM');
   assert.equal(await ended, 0);
 });

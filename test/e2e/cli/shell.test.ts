@@ -353,26 +353,26 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   terminal.stdout.on('data', (chunk: Buffer) => {
     output += chunk.toString();
   });
-  const says = (pattern: RegExp): Promise<boolean> =>
+  const prints = (pattern: RegExp): Promise<boolean> =>
     eventually(`the shell says ${pattern} in ${JSON.stringify(output)}`, () =>
       Promise.resolve(pattern.test(output)),
     );
-  await says(/stockade> /);
+  await prints(/stockade> /);
   terminal.stdin.write('SELECT count(*) FROM gree\t');
-  await says(/FROM greeting/);
+  await prints(/FROM greeting/);
   terminal.stdin.write('\n');
-  await says(/ {5}\.\.\.> /);
+  await prints(/ {5}\.\.\.> /);
   output = '';
   terminal.stdin.write('\x03');
-  await says(/stockade> /);
+  await prints(/stockade> /);
   output = '';
   terminal.stdin.write("SELECT 'two ' ||\n");
-  await says(/\.\.\.> /);
+  await prints(/\.\.\.> /);
   terminal.stdin.write("'lines' AS v;\n");
-  await says(/two lines[\s\S]*stockade> /);
+  await prints(/two lines[\s\S]*stockade> /);
   // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
   terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
-  await says(/nothing more is run[\s\S]*stockade> /);
+  await prints(/nothing more is run[\s\S]*stockade> /);
   output = '';
   const ended = new Promise<number | null>((resolve) => terminal.once('close', resolve));
   terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
@@ -398,8 +398,8 @@ test('a dump with a very long row replaces the database atomically, and only thr
   const refused = await stockade(['import', '--database', cut, ...to]);
   assert.equal(refused.code, 1);
   assert.match(refused.stderr, /line \d of the SQL text: .*truncated/);
-  const asked = await shell([], `.bail off\n.restore ${whole}\n.tables\n`);
-  assert.match(asked.stdout, /big.*greeting/s);
+  const result = await shell([], `.bail off\n.restore ${whole}\n.tables\n`);
+  assert.match(result.stdout, /big.*greeting/s);
   const restored = await stockade(['restore', whole, '--replace', ...to]);
   assert.equal(restored.code, 0, restored.stderr);
   const found = await shell(['--mode', 'csv'], 'SELECT id, length(b) AS n FROM big;\n.tables\n');

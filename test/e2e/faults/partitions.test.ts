@@ -18,7 +18,7 @@ const stormResetsMax = 200;
 const lastSeen = encodeURIComponent('SELECT word FROM seen ORDER BY rowid DESC LIMIT 1');
 
 /** A cluster under load, and the network faults to inject. */
-class Troubled {
+class FaultScenario {
   readonly #t: TestContext;
   readonly #running: ProxiedCluster;
   readonly #load: RecordedLoad;
@@ -62,7 +62,7 @@ class Troubled {
    * For one election timeout it still believes that it leads. Only the quorum check prevents a
    * stale linearizable read.
    */
-  async wakeUpParted(): Promise<void> {
+  async resumePartitioned(): Promise<void> {
     const { cluster, proxy } = this.#running;
     const leader = await this.leader(0);
     const other = this.#other(leader);
@@ -126,7 +126,7 @@ class Troubled {
   }
 
   /** A one-way partition from the leader to one follower. */
-  async deafFollower(): Promise<void> {
+  async followerCannotReceive(): Promise<void> {
     const leader = await this.leader(0);
     await this.#during('one direction is silent', () => {
       this.#running.proxy.stall(leader, this.#other(leader));
@@ -141,23 +141,23 @@ class Troubled {
     await this.#during('everything is late and connections break', () => {
       for (const from of this.#nodes) for (const to of this.#nodes) proxy.delay(from, to, 60);
       // Let a machine that reconnects slowly make progress too.
-      const shaking = setInterval(() => {
-        if (proxy.counts.reset < reset + stormResetsMax) proxy.shake(0.15);
+      const resetTimer = setInterval(() => {
+        if (proxy.counts.reset < reset + stormResetsMax) proxy.resetRandomly(0.15);
       }, 150);
-      const goesOn = this.#load.goesOn('the storm', more);
+      const progresses = this.#load.progresses('the storm', more);
       const areReset = eventually('connections are reset', () =>
         Promise.resolve(proxy.counts.reset > reset),
       );
-      return Promise.all([goesOn, areReset])
+      return Promise.all([progresses, areReset])
         .then(() => undefined)
-        .finally(() => clearInterval(shaking));
+        .finally(() => clearInterval(resetTimer));
     });
   }
 
   /** Heals the network, waits for progress on every node, and checks the history. */
   async end(): Promise<void> {
     const { cluster, proxy } = this.#running;
-    await this.#load.goesOn('the network is whole', more);
+    await this.#load.progresses('the network is whole', more);
     await this.#load.verify();
     const chains = await eventually('all nodes stand at one index', async () => {
       const found = await Promise.all(
@@ -178,23 +178,23 @@ class Troubled {
     return (than + 1) % this.#nodes.length;
   }
 
-  async #during(what: string, trouble: () => Promise<void>): Promise<void> {
+  async #during(what: string, injectFaults: () => Promise<void>): Promise<void> {
     try {
-      await trouble();
-      await this.#load.goesOn(what, more);
+      await injectFaults();
+      await this.#load.progresses(what, more);
     } finally {
       this.#running.proxy.heal();
     }
   }
 }
 
-const trouble = async (t: TestContext, count: number): Promise<Troubled> => {
+const injectFaults = async (t: TestContext, count: number): Promise<FaultScenario> => {
   const running = await startProxiedCluster(count);
   t.after(() => running.remove());
   const load = await RecordedLoad.start(running.cluster, 4);
   t.after(() => load.stop());
-  await load.goesOn('the network is whole', more);
-  return new Troubled(t, running, load);
+  await load.progresses('the network is whole', more);
+  return new FaultScenario(t, running, load);
 };
 
 const skip = canIdentifyPeers ? false : 'the proxy asks /proc who dials';
@@ -202,13 +202,13 @@ const skip = canIdentifyPeers ? false : 'the proxy asks /proc who dials';
 test('three nodes, partitions and storms under load: the history is linearizable', {
   skip,
 }, async (t) => {
-  const troubled = await trouble(t, 3);
-  await troubled.partLeader('cut');
-  await troubled.partLeader('stall');
-  await troubled.wakeUpParted();
-  await troubled.deafFollower();
-  await troubled.storm();
-  await troubled.end();
+  const scenario = await injectFaults(t, 3);
+  await scenario.partLeader('cut');
+  await scenario.partLeader('stall');
+  await scenario.resumePartitioned();
+  await scenario.followerCannotReceive();
+  await scenario.storm();
+  await scenario.end();
 });
 
 const skipLong = long === undefined ? 'takes a minute: set STOCKADE_LONG_TESTS' : skip;
@@ -216,13 +216,13 @@ const skipLong = long === undefined ? 'takes a minute: set STOCKADE_LONG_TESTS' 
 test('five nodes, ten rounds of partitions and storms under load: the history is linearizable', {
   skip: skipLong,
 }, async (t) => {
-  const troubled = await trouble(t, 5);
+  const scenario = await injectFaults(t, 5);
   for (let round = 0; round < 10; round++) {
-    await troubled.partLeader(round % 2 === 0 ? 'cut' : 'stall');
-    await troubled.split();
-    await troubled.wakeUpParted();
-    await troubled.deafFollower();
-    await troubled.storm();
+    await scenario.partLeader(round % 2 === 0 ? 'cut' : 'stall');
+    await scenario.split();
+    await scenario.resumePartitioned();
+    await scenario.followerCannotReceive();
+    await scenario.storm();
   }
-  await troubled.end();
+  await scenario.end();
 });

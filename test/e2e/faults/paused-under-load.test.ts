@@ -33,20 +33,20 @@ test('the history stays linearizable when the leader pauses for five seconds und
   t.after(() => load.stop());
   // First pause only the node process, so that its API server accepts requests; then all.
   for (const whole of [false, true]) {
-    await load.goesOn('all nodes run', 20);
+    await load.progresses('all nodes run', 20);
     const { at, term } = await cluster.leading();
     const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
     assert.notEqual(pid, 0);
     await whileStopped(whole ? treeOf([pid]) : [pid], async () => {
       const wakesUp = pause(whole ? 0 : pauseMs);
       await cluster.leading((at + 1) % 3, term);
-      await load.goesOn('the leader stands still', 20);
+      await load.progresses('the leader stands still', 20);
       await wakesUp;
     });
     // Wait until the old leader learns of the change.
     await cluster.leading(at, term);
   }
-  await load.goesOn('all nodes run', 20);
+  await load.progresses('all nodes run', 20);
   await load.verify();
   t.diagnostic(JSON.stringify(load.counts));
 });

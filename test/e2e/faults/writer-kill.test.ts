@@ -32,20 +32,20 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
     );
     const before = Number(highest.get());
     const numbers = Array.from({ length: writesPerRound }, () => next++);
-    let answered = 0;
-    const asked = numbers.map(async (n) => {
+    let responded = 0;
+    const pending = numbers.map(async (n) => {
       const body = JSON.stringify([`INSERT INTO counted VALUES (${n})`]);
       const { status, text } = await cluster.request(0, '/db/execute', { body });
-      answered += 1;
+      responded += 1;
       return { n, status, text };
     });
     // Let the requests leave, then block the event loop until the kill.
     for (let turn = 0; turn < 3 + (round % 5); turn += 1) await new Promise(setImmediate);
     const until = performance.now() + 2000;
     while (Number(highest.get()) <= before && performance.now() < until) process.hrtime();
-    if (answered === 0 && Number(highest.get()) > before) behindCommit += 1;
+    if (responded === 0 && Number(highest.get()) > before) behindCommit += 1;
     process.kill(writer, 'SIGKILL');
-    for (const { n, status, text } of await Promise.all(asked)) {
+    for (const { n, status, text } of await Promise.all(pending)) {
       const output = /"applied":"(\w+)"/.exec(text)?.[1];
       if (status === 200) responses[text.includes('"error"') ? 'yes' : 'done'] += 1;
       else {
@@ -53,10 +53,10 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
         responses[output] += 1;
       }
       // The next writer applies the log before it serves requests.
-      const stands = status === 200 || output === 'yes';
+      const isApplied = status === 200 || output === 'yes';
       await cluster.query(0, 'SELECT 1', 'strong');
       const found = Number(times.get(n));
-      if (stands) assert.equal(found, 1, `${n}: ${status} ${text}`);
+      if (isApplied) assert.equal(found, 1, `${n}: ${status} ${text}`);
       else if (output === 'no') assert.equal(found, 0, `${n}: ${status} ${text}`);
       else assert.ok(found <= 1, `${n}: ${status} ${text}`);
     }

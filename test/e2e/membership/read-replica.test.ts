@@ -24,12 +24,12 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-const asked = (at: number, args: readonly string[]) =>
+const runCommand = (at: number, args: readonly string[]) =>
   stockade([...args, '--data', cluster.data(at)]);
 
 /** The members as one node reports them in JSON. */
 const nodesAt = async (at: number) => {
-  const { code, stdout, stderr } = await asked(at, ['nodes', '--json']);
+  const { code, stdout, stderr } = await runCommand(at, ['nodes', '--json']);
   assert.equal(code, 0, stderr);
   return JSON.parse(stdout) as readonly {
     readonly name: string;
@@ -80,15 +80,15 @@ test('without voters a read replica serves `auto` reads, but none that need fres
 
 test('status and nodes print tables, and ready sets the exit code', async () => {
   const status = await eventually('the node is ready', async () => {
-    const reported = await asked(0, ['status']);
+    const reported = await runCommand(0, ['status']);
     return /^node {5}n1: (leader|follower), votes, ready$/m.test(reported.stdout) && reported;
   });
   assert.match(status.stdout, /^r1 {4}read-replica {2}up +\d+|-/m);
-  const nodes = await asked(2, ['nodes']);
+  const nodes = await runCommand(2, ['nodes']);
   assert.match(nodes.stdout, /^NAME {2}ROLE +STATE +BEHIND {2}PEER +API$/m);
   await eventually(
     'the replica is ready',
-    async () => (await asked(2, ['ready'])).stdout === 'r1 is ready\n',
+    async () => (await runCommand(2, ['ready'])).stdout === 'r1 is ready\n',
   );
   const away = await stockade(['ready', '--data', join(cluster.directory, 'nothing')]);
   assert.equal(away.code, 4);
@@ -103,34 +103,34 @@ test('status --watch refreshes until Ctrl-C and exits with 0', async () => {
 /** Retries the transfer, because the target may be stalled. */
 const transfer = (from: number, to: string, ...args: readonly string[]): Promise<unknown> =>
   eventually(`${to} leads`, async () => {
-    const { code, stdout } = await asked(from, ['transfer', ...args]);
+    const { code, stdout } = await runCommand(from, ['transfer', ...args]);
     return code === 0 && stdout === `${to} leads\n`;
   });
 
 test('leadership is transferred to the named voter, never to a read replica', async () => {
   for (const to of ['n1', 'n2', 'n1']) await transfer(1, to, to);
-  assert.match((await asked(2, ['transfer', 'n2'])).stderr, /Run the command on a voter/);
+  assert.match((await runCommand(2, ['transfer', 'n2'])).stderr, /Run the command on a voter/);
   await transfer(0, 'n2');
   await eventually('the leader refuses', async () => {
-    const { code, stderr } = await asked(0, ['transfer', 'r1']);
+    const { code, stderr } = await runCommand(0, ['transfer', 'r1']);
     assert.notEqual(code, 0);
     return /no voter/.test(stderr);
   });
 });
 
 test('a voter can promote a replica once, after which it votes and can lead', async () => {
-  const itself = await asked(2, ['promote', 'r1']);
+  const itself = await runCommand(2, ['promote', 'r1']);
   assert.equal(itself.code, 4);
   assert.match(
     itself.stderr,
     /r1 is not a voter and cannot change the cluster\n {2}Run the command on a voter/,
   );
-  const unknown = await asked(0, ['promote', 'r9']);
+  const unknown = await runCommand(0, ['promote', 'r9']);
   assert.match(unknown.stderr, /there is no member r9/);
-  const done = await asked(0, ['promote', 'r1']);
+  const done = await runCommand(0, ['promote', 'r1']);
   assert.deepEqual([done.code, done.stdout], [0, 'r1 is now a voter\n'], done.stderr);
   await hasRoles(0, { n1: 'voter', n2: 'voter', r1: 'voter' });
-  const again = await asked(0, ['promote', 'r1']);
+  const again = await runCommand(0, ['promote', 'r1']);
   assert.equal(again.code, 5);
   assert.match(again.stderr, /r1 is already a voter/);
   await transfer(2, 'r1', 'r1');

@@ -13,15 +13,15 @@ const retryMs = 250;
 const pauseMs = Number(process.env['STOCKADE_TEST_ROLLING'] ?? 2) * 1000;
 
 /** A 100 ms timer that is this late indicates a stalled machine. */
-const standstillMsMin = 1000;
+const stallMsMin = 1000;
 
 /** Records when the machine last stalled. */
-class Standstill {
+class StallMonitor {
   endedMs = Number.NEGATIVE_INFINITY;
   #lookedMs = performance.now();
   readonly #timer = setInterval(() => {
     const nowMs = performance.now();
-    if (nowMs - this.#lookedMs > standstillMsMin) this.endedMs = nowMs;
+    if (nowMs - this.#lookedMs > stallMsMin) this.endedMs = nowMs;
     this.#lookedMs = nowMs;
   }, 100);
 
@@ -36,7 +36,7 @@ class Writer {
   readonly #agent: Agent;
   readonly #auth: string;
   readonly #client: number;
-  readonly #standstill: Standstill;
+  readonly #stallMonitor: StallMonitor;
   #at: number;
   #stopped = false;
   /** Milliseconds from the first attempt to success of every write. */
@@ -45,9 +45,9 @@ class Writer {
   /** Failures per write. Failures during a machine stall cannot be attributed to the restart. */
   readonly failuresOfEach: number[] = [];
 
-  constructor(nodes: BootstrapNodes, client: number, standstill: Standstill) {
+  constructor(nodes: BootstrapNodes, client: number, stallMonitor: StallMonitor) {
     this.#nodes = nodes;
-    this.#standstill = standstill;
+    this.#stallMonitor = stallMonitor;
     this.#client = client;
     this.#at = client % 3;
     const ca = readFileSync(join(nodes.directoryOf(0), 'certs', 'client-ca.crt'));
@@ -73,7 +73,7 @@ class Writer {
         await pause(retryMs);
         assert.ok(attempts < 20, `a write is never taken: ${failure}`);
       }
-      if (this.#standstill.endedMs < since) this.failuresOfEach.push(attempts - 1);
+      if (this.#stallMonitor.endedMs < since) this.failuresOfEach.push(attempts - 1);
       this.latenciesMs.push(performance.now() - since);
     }
     this.#agent.destroy();
@@ -83,7 +83,7 @@ class Writer {
   #write(key: string): Promise<string> {
     const at = this.#at;
     return new Promise((resolve) => {
-      const asked = request(
+      const outgoing = request(
         {
           host: '127.0.0.1',
           port: this.#nodes.portBase + 10 * at,
@@ -105,9 +105,9 @@ class Writer {
           });
         },
       );
-      asked.on('timeout', () => asked.destroy(new Error('no answer in time')));
-      asked.on('error', (error) => resolve(`n${at + 1}: ${error.message}`));
-      asked.end(JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', key]]));
+      outgoing.on('timeout', () => outgoing.destroy(new Error('no answer in time')));
+      outgoing.on('error', (error) => resolve(`n${at + 1}: ${error.message}`));
+      outgoing.end(JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', key]]));
     });
   }
 }
@@ -122,11 +122,11 @@ test('during a rolling restart no write needs more than one retry, and none is l
   const runs = [0, 1, 2].map((at) => nodes.run(at, 3, all));
   for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
   await nodes.request(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');
-  const standstill = new Standstill();
-  context.after(() => standstill.stop());
+  const stallMonitor = new StallMonitor();
+  context.after(() => stallMonitor.stop());
   const writers = Array.from(
     { length: clientsCount },
-    (_, client) => new Writer(nodes, client, standstill),
+    (_, client) => new Writer(nodes, client, stallMonitor),
   );
   const writing = Promise.all(writers.map((writer) => writer.run()));
   await pause(pauseMs);

@@ -25,21 +25,21 @@ test('two voters are lost one after the other, a read replica is promoted in bet
     context.diagnostic(`n1$ stockade ${args.join(' ')}\n${stdout}${stderr}`);
     return stdout + stderr;
   };
-  const looksLike = (what: string, pattern: RegExp): Promise<unknown> =>
+  const waitForMatch = (what: string, pattern: RegExp): Promise<unknown> =>
     eventually(what, async () => {
       const { stdout } = await stockade(['nodes', '--data', cluster.data(0)]);
       return pattern.test(stdout);
     });
   await typed('transfer', 'n1');
   await third.stop('SIGTERM');
-  await looksLike('n3 is down', /^n3 .*down/m);
+  await waitForMatch('n3 is down', /^n3 .*down/m);
   await typed('nodes');
   // Four voters need a quorum of three; if r1 then failed, only two would remain.
   assert.match(await typed('promote', 'r1'), /would risk the quorum/);
   assert.match(await typed('remove', 'n3'), /n3 is removed/);
   assert.match(await typed('promote', 'r1'), /r1 is now a voter/);
   await second.stop('SIGTERM');
-  await looksLike('n2 is down', /^n2 .*down/m);
+  await waitForMatch('n2 is down', /^n2 .*down/m);
   assert.match(await typed('nodes'), /^n2 .*down/m);
   const [remove = '', name = ''] = documentedArgs('remove-name', { NAME: 'n2' });
   assert.match(await typed(remove, name), /n2 is removed/);
@@ -64,7 +64,7 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   ] as const) {
     context.diagnostic(`${args}\n${stdout.replaceAll(/STK1-\S+/g, 'STK1-...')}`);
   }
-  await looksLike('n2 votes', /^n2 {4}voter +up/m);
+  await waitForMatch('n2 votes', /^n2 {4}voter +up/m);
   assert.match(await typed('nodes'), /^n2 {4}voter +up/m);
   await cluster.execute(1, "INSERT INTO t VALUES ('again')");
   assert.match(await cluster.query(1, 'SELECT count(*) FROM t'), /\[\[3\]\]/);

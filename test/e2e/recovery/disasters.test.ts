@@ -100,9 +100,9 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
         });
         return { child, log: () => log };
       });
-      const isLed = async (at: number): Promise<boolean> =>
+      const hasLeader = async (at: number): Promise<boolean> =>
         ((await storeOf(at))?.leader.node_id ?? '') !== '';
-      for (const at of [1, 2]) await eventually('they have a leader', () => isLed(at));
+      for (const at of [1, 2]) await eventually('they have a leader', () => hasLeader(at));
       survivor = startNode(t, n1.config);
       for (const { log } of others) {
         await eventually('it learns of the new epoch', () =>

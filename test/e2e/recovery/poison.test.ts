@@ -49,11 +49,11 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       return leader >= 0 && leader !== notBy ? { leader } : undefined;
     });
   // On a stalled machine, earlier entries may raise the alarm too.
-  const says = `entry ${index} is committed and is not applied`;
+  const prints = `entry ${index} is committed and is not applied`;
   const alarmAt = (at: number) =>
     eventually(`node ${at} raises the alarm and names the entry`, async () =>
       (await status(at))?.alarms.some(
-        ({ name, message }) => name === 'apply_stalled' && message.startsWith(says),
+        ({ name, message }) => name === 'apply_stalled' && message.startsWith(prints),
       ),
     );
 

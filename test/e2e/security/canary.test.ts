@@ -117,12 +117,12 @@ test('TLS-01 peer and join traffic reveals no row, token or password', async () 
   for (const at of [0, 1]) assert.match(await cluster.query(at, 'SELECT a FROM t'), /canary-row/);
   // Large writes prove that the data passed through the proxies. The first may bypass them, until
   // the new addresses are committed.
-  const heard = (): number => proxies.reduce((sum, proxy) => sum + proxy.bytes.length, 0);
-  const before = heard();
+  const received = (): number => proxies.reduce((sum, proxy) => sum + proxy.bytes.length, 0);
+  const before = received();
   const large = row.repeat(20_000);
   await eventually('a large row passed through', async () => {
     await cluster.execute(0, `INSERT INTO t VALUES ('${large}')`);
-    return heard() > before + large.length;
+    return received() > before + large.length;
   });
   for (const proxy of proxies) {
     assertNone('the traffic', proxy.bytes.toString('latin1'), [...secrets(), ...formsOf(row)]);

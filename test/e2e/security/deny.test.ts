@@ -113,7 +113,7 @@ const writing = (at: number) => {
 };
 
 /** A thief with the third node's key and disk identity, at its address. */
-const thiefOfThird = async (heard: string[]): Promise<Transport> => {
+const thiefOfThird = async (received: string[]): Promise<Transport> => {
   const certs = join(dirname(node(2).data), 'certs');
   const read = (name: string): string => readFileSync(join(certs, name), 'utf8');
   const material = {
@@ -140,7 +140,7 @@ const thiefOfThird = async (heard: string[]): Promise<Transport> => {
     onMessages: () => undefined,
     onCall: () => undefined,
     onSnapshot: (_from, _snapshot, incoming) => incoming.refuse('not wanted'),
-    onLink: (name, up, reason) => heard.push(`${name} ${up ? 'up' : 'down'}: ${reason}`),
+    onLink: (name, up, reason) => received.push(`${name} ${up ? 'up' : 'down'}: ${reason}`),
     onRefused: () => undefined,
     monotonicMs: () => performance.now(),
     wallMs: () => Date.now(),
@@ -179,9 +179,9 @@ const cutMs = (at: number, name: string): number | undefined => {
 
 test('REV-01 REV-02 a thief with a node key is cut off everywhere within a second, and writes go on', async (t) => {
   process.kill(node(2).pid, 'SIGKILL');
-  const heard: string[] = [];
+  const received: string[] = [];
   const thief = await eventually('the port of n3 is free', () =>
-    thiefOfThird(heard).catch(() => undefined),
+    thiefOfThird(received).catch(() => undefined),
   );
   try {
     const others = [nodeNameFrom('n1'), nodeNameFrom('n2')];
@@ -205,7 +205,7 @@ test('REV-01 REV-02 a thief with a node key is cut off everywhere within a secon
     await eventually('it is refused again', () =>
       Promise.resolve(
         others.every((name) =>
-          heard.some((line) =>
+          received.some((line) =>
             line.startsWith(
               `${name} down: refused by the peer: denied: node n3 is on the deny-list`,
             ),
@@ -329,19 +329,19 @@ const certified = (at: number) => {
   let open = 0;
   const ask = (): Promise<number> =>
     new Promise((resolve, reject) => {
-      const asked = request(
+      const outgoing = request(
         { agent, host: '127.0.0.1', port: cluster.portBase + 10 * at, path: '/whoami' },
         (response) => {
           response.resume().on('end', () => resolve(response.statusCode ?? 0));
         },
       );
-      asked.once('socket', (socket) => {
+      outgoing.once('socket', (socket) => {
         if (socket.listenerCount('close', gone) > 0) return;
         open += 1;
         socket.once('close', gone);
       });
-      asked.on('error', reject);
-      asked.end();
+      outgoing.on('error', reject);
+      outgoing.end();
     });
   const gone = (): void => {
     open -= 1;

@@ -15,7 +15,7 @@ import { certsProgram } from '#test/programs.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
 
 /** The initial lifetime of the expiring certificates. */
-const lifeMsFirst = 4000;
+const firstLifetimeMs = 4000;
 const three = [0, 1, 2] as const;
 
 let cluster: FormedCluster;
@@ -66,7 +66,7 @@ const run = (at: number): Running =>
 /** A request without certificate verification, because the server's has expired. */
 const requestUnverified = (at: number, path: string, body?: string): Promise<[number, string]> =>
   new Promise((resolve, reject) => {
-    const asked = request(
+    const outgoing = request(
       {
         host: '127.0.0.1',
         port: cluster.portBase + 10 * at,
@@ -85,8 +85,8 @@ const requestUnverified = (at: number, path: string, body?: string): Promise<[nu
         response.on('end', () => resolve([response.statusCode ?? 0, text]));
       },
     );
-    asked.on('error', reject);
-    asked.end(body);
+    outgoing.on('error', reject);
+    outgoing.end(body);
   });
 
 /** How often node `at` has reloaded a certificate. */
@@ -101,13 +101,13 @@ const takenBy = (at: number, name: string): number =>
  * certificates, so on a slow machine it retries with a longer lifetime.
  */
 const shortened = async (pids: readonly number[]): Promise<Date> => {
-  let lifeMs = lifeMsFirst;
+  let lifetimeMs = firstLifetimeMs;
   return eventually('all nodes use certificates that end', async () => {
     const taken = (): readonly number[] =>
       three.flatMap((at) => [takenBy(at, 'peer'), takenBy(at, 'https')]);
     const before = taken();
-    lifeMs *= 2;
-    const end = new Date(Math.ceil((Date.now() + lifeMs) / 1000) * 1000);
+    lifetimeMs *= 2;
+    const end = new Date(Math.ceil((Date.now() + lifetimeMs) / 1000) * 1000);
     shorten(end);
     for (const pid of pids) process.kill(pid, 'SIGHUP');
     while (Date.now() < end.getTime()) {

@@ -67,9 +67,9 @@ const change = async (at: number, what: Replaced, make: () => Promise<void>): Pr
  * Runs each stage of a rotation on one node at a time. It awaits `calm` before each change, so that
  * the retry of a failed write is not hit by the next change.
  */
-const replaceAuthority = async (what: Replaced, calm: () => Promise<unknown>): Promise<void> => {
+const replaceAuthority = async (what: Replaced, settle: () => Promise<unknown>): Promise<void> => {
   const next = async (at: number, make: () => Promise<void>): Promise<void> => {
-    await calm();
+    await settle();
     await change(at, what, make);
   };
   const trust = `${what.kind}-ca.crt`;
@@ -128,12 +128,12 @@ const replaceTwice = async (t: TestContext, what: Replaced): Promise<void> => {
   const { raft } = (await cluster.status(0)).store;
   const loads = three.map(writing);
   t.after(() => Promise.all(loads.map((load) => load.stop())));
-  const calm = () =>
+  const settle = () =>
     eventually('no write waits to be tried again', () =>
       Promise.resolve(loads.every(({ count }) => !count.waiting)),
     );
-  await replaceAuthority(what, calm);
-  await replaceAuthority(what, calm);
+  await replaceAuthority(what, settle);
+  await replaceAuthority(what, settle);
   const failed = await Promise.all(loads.map((load) => load.stop()));
   const counts = loads.map(({ count }) => `${count.done} (${count.retried} tried again)`);
   const { store } = await cluster.status(0);

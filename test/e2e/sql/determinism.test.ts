@@ -17,14 +17,14 @@ import { contentIn } from '#test/db/invariance/database-content.ts';
 import { applyEntries, startWriter, stopWriter } from '#workers/writer/writer-rpc.ts';
 
 /** A writer's environment and restart schedule. */
-interface Course {
+interface ApplyPlan {
   readonly environment: Readonly<Record<string, string>>;
   readonly batch: number;
   /** After so many batches the writer is stopped (odd times) or killed (even times). */
   readonly restartEvery: number;
 }
 
-const courses: readonly Course[] = [
+const plans: readonly ApplyPlan[] = [
   { environment: { TZ: 'UTC', LC_ALL: 'C' }, batch: 1000, restartEvery: 1000 },
   {
     environment: { TZ: 'America/New_York', LC_ALL: 'tr_TR.UTF-8', LANG: 'tr_TR.UTF-8' },
@@ -210,7 +210,7 @@ const program = fileURLToPath(
 const applyIn = async (
   directory: string,
   entries: readonly CommittedEntry[],
-  { environment, batch, restartEvery }: Course,
+  { environment, batch, restartEvery }: ApplyPlan,
 ): Promise<string> => {
   let chain = '';
   for (let from = 0, starts = 0; from < entries.length; starts += 1) {
@@ -274,7 +274,7 @@ test('nondeterministic SQL gives equal results across time zones, locales, CPUs 
   assert.equal(log.refused, refused.length);
   assert.equal(log.entries.length, texts.length);
   const results = await Promise.all(
-    courses.map((course, at) => applyIn(join(parent, String(at)), log.entries, course)),
+    plans.map((plan, at) => applyIn(join(parent, String(at)), log.entries, plan)),
   );
   const [expected = ''] = results;
   assert.ok(expected.includes(`\n${contentIn(join(parent, 'leader')).split('\n')[1] ?? '?'}`));
@@ -284,12 +284,12 @@ test('nondeterministic SQL gives equal results across time zones, locales, CPUs 
       assert.equal(other[line], text, `course ${at}: ${text.slice(0, 60)}`);
     }
   }
-  const natives = courses.map(({ environment }) => nativeIn(environment));
+  const natives = plans.map(({ environment }) => nativeIn(environment));
   // SQLite by itself differs in these environments: the time zone always, the CPU where it has FMA.
-  assert.equal(new Set(natives.map((native) => native.slice(0, 19))).size, courses.length);
+  assert.equal(new Set(natives.map((native) => native.slice(0, 19))).size, plans.length);
   const mathematics = new Set(natives.map((native) => native.slice(19))).size;
   t.diagnostic(
-    `${log.entries.length} entries on ${courses.length} courses, ${refused.length} refused`,
+    `${log.entries.length} entries on ${plans.length} courses, ${refused.length} refused`,
   );
   t.diagnostic(
     `SQLite's own mathematics gave ${mathematics} different results under these CPU masks`,

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import type { HttpResponse } from '#test/e2e/support/request.ts';
-import { addUsers, assertReplicasAgree, login, writerPid } from '#test/e2e/support/writes.ts';
+import { addUsers, assertReplicasMatch, login, writerPid } from '#test/e2e/support/writes.ts';
 
 const counter = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
 const endless = `INSERT INTO a ${counter} SELECT count(*) FROM c`;
@@ -125,7 +125,7 @@ test('a leader that steps down stops the write that it is executing', async () =
   assert.ok(status === 301 || text.includes('"applied":"no"'), text);
   leader = (await cluster.leading(0, term)).at;
   await cluster.execute(leader, ['INSERT INTO b VALUES (3)']);
-  await assertReplicasAgree(cluster);
+  await assertReplicasMatch(cluster);
 });
 
 test('a follower whose writer does not finish an entry is repaired with a snapshot', async () => {
@@ -147,5 +147,5 @@ test('after all that, every node restarts cleanly and replicas are equal', async
   cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
   await cluster.execute(0, ['INSERT INTO a VALUES (0)']);
   assert.deepEqual(await cluster.query(0, 'SELECT v FROM a'), [['x,y'], [1000], [0]]);
-  await assertReplicasAgree(cluster);
+  await assertReplicasMatch(cluster);
 });

@@ -5,7 +5,7 @@ import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import type { HttpResponse } from '#test/e2e/support/request.ts';
-import { assertReplicasAgree, writerPid } from '#test/e2e/support/writes.ts';
+import { assertReplicasMatch, writerPid } from '#test/e2e/support/writes.ts';
 
 let cluster: Cluster;
 
@@ -69,8 +69,8 @@ const rollBack = (at: number, id: string): Promise<unknown> =>
 const isOver = async (response: HttpResponse, at: number, id: string): Promise<boolean> => {
   if (response.status === 200) return false;
   // A node that misses the leader's response reports `unknown` for any step.
-  const isHeard = !/"code":"(?:unreachable|timeout)"/.test(response.text);
-  if (isHeard) assert.match(response.text, /"applied":"no"/);
+  const reachedLeader = !/"code":"(?:unreachable|timeout)"/.test(response.text);
+  if (reachedLeader) assert.match(response.text, /"applied":"no"/);
   if (response.status === 409) return true;
   assert.match(response.text, later);
   await rollBack(at, id);
@@ -137,7 +137,7 @@ test('transfers through all nodes at once lose no update, and all nodes end equa
   }
   t.diagnostic(`${others} other writes, ${lost} lost`);
   assert.ok(others > 0);
-  await assertReplicasAgree(cluster);
+  await assertReplicasMatch(cluster);
 });
 
 const succeeds = async (asked: Promise<HttpResponse>): Promise<HttpResponse> => {
@@ -175,13 +175,13 @@ test('an entry appended during a transaction neither ends it nor delays reads', 
   );
   const before = await commitIndex();
   // A content check appends its entry without waiting for the writer.
-  const checked = assertReplicasAgree(cluster);
+  const checked = assertReplicasMatch(cluster);
   await eventually('its entry is committed', async () => (await commitIndex()) !== before);
   assert.deepEqual(await cluster.query(at, 'SELECT n FROM hot', 'linearizable'), [[20]]);
   await succeeds(commit(1, id));
   await checked;
   assert.deepEqual(await cluster.query(at, 'SELECT v FROM drawn'), [[centsIn(drawn)]]);
-  await assertReplicasAgree(cluster);
+  await assertReplicasMatch(cluster);
 });
 
 test('an abandoned transaction is rolled back when it has kept another write waiting', async () => {

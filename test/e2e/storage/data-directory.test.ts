@@ -21,13 +21,13 @@ test('one node and its directory', async (t) => {
   await t.test('all tables of a migration are usable despite concurrent reads', async () => {
     const tables = Array.from({ length: 40 }, (_, at) => `m${at}`);
     const migration = { isOver: false };
-    const asking = (async () => {
+    const polling = (async () => {
       while (!migration.isOver)
         await cluster.request(0, '/db/query?level=none&q=SELECT+*+FROM+m39');
     })();
     await write(...tables.map((name) => `CREATE TABLE ${name} (a)`));
     migration.isOver = true;
-    await asking;
+    await polling;
     assert.doesNotMatch((await write('INSERT INTO m39 VALUES (1)')).text, /error/);
     assert.deepEqual(await cluster.query(0, 'SELECT * FROM m39'), [[1]]);
   });

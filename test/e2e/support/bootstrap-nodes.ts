@@ -93,7 +93,7 @@ export class BootstrapNodes {
   #requestOnce(port: number, path: string, body?: string): Promise<NodeResponse> {
     const password = readFileSync(join(this.directory, 'admin.password'), 'utf8').trim();
     return new Promise((resolve, reject) => {
-      const asked = request(
+      const outgoing = request(
         {
           host: '127.0.0.1',
           port,
@@ -115,9 +115,9 @@ export class BootstrapNodes {
           response.on('error', reject);
         },
       );
-      asked.on('timeout', () => asked.destroy(new Error('no answer in time')));
-      asked.on('error', reject);
-      asked.end(body);
+      outgoing.on('timeout', () => outgoing.destroy(new Error('no answer in time')));
+      outgoing.on('error', reject);
+      outgoing.end(body);
     });
   }
 

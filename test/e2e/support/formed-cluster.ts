@@ -48,7 +48,7 @@ export class FormedCluster {
   /** The options of node `at`: directory and ports. */
   options(at: number, data = this.data(at)): readonly string[] {
     const port = this.portBase + 10 * at;
-    return [...['--data', data], ...['--http-port', String(port), '--peer-port', String(port + 1)]];
+    return ['--data', data, '--http-port', String(port), '--peer-port', String(port + 1)];
   }
 
   data(at: number): string {
@@ -89,7 +89,7 @@ export class FormedCluster {
   ): Promise<FormedResponse> {
     const password = readFileSync(join(this.data(0), 'admin.password'), 'utf8').trim();
     return new Promise((resolve, reject) => {
-      const asked = request(
+      const outgoing = request(
         {
           host: '127.0.0.1',
           port: this.portBase + 10 * at,
@@ -118,10 +118,10 @@ export class FormedCluster {
           response.on('error', reject);
         },
       );
-      if (authorization !== undefined) asked.setHeader('Authorization', authorization);
-      asked.on('timeout', () => asked.destroy(new Error('no answer in time')));
-      asked.on('error', reject);
-      asked.end(body);
+      if (authorization !== undefined) outgoing.setHeader('Authorization', authorization);
+      outgoing.on('timeout', () => outgoing.destroy(new Error('no answer in time')));
+      outgoing.on('error', reject);
+      outgoing.end(body);
     });
   }
 

@@ -19,7 +19,7 @@ interface Rule {
   delayMsMax: number;
 }
 
-interface Piece {
+interface Chunk {
   readonly bytes: Buffer;
   readonly dueMs: number;
 }
@@ -29,7 +29,7 @@ class Pump {
   readonly #source: Socket;
   readonly #target: Socket;
   readonly #rule: Rule;
-  readonly #chunks: Piece[] = [];
+  readonly #chunks: Chunk[] = [];
   #bytes = 0;
   #ended = false;
   #timer: NodeJS.Timeout | undefined;
@@ -150,7 +150,7 @@ export class PeerProxy {
   }
 
   /** Resets some connections in mid-stream. */
-  shake(chance: number): void {
+  resetRandomly(chance: number): void {
     this.#reset(() => Math.random() < chance);
   }
 

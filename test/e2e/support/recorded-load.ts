@@ -64,7 +64,7 @@ export class RecordedLoad {
   }
 
   /** Waits until this many more writes are acknowledged and this many more reads answered. */
-  async goesOn(what: string, more: number): Promise<void> {
+  async progresses(what: string, more: number): Promise<void> {
     const { acknowledged, read } = this.counts;
     await eventually(`operations complete while ${what}`, () =>
       Promise.resolve(

@@ -26,7 +26,7 @@ export const sendRequest = (
 ): Promise<HttpResponse> => {
   const { body, user, timeoutMs = 90_000 } = options;
   return new Promise((resolve, reject) => {
-    const asked = request(
+    const outgoing = request(
       {
         host: '127.0.0.1',
         port,
@@ -58,8 +58,8 @@ export const sendRequest = (
         response.on('error', reject);
       },
     );
-    asked.on('timeout', () => asked.destroy(new Error('no answer in time')));
-    asked.on('error', reject);
-    asked.end(body);
+    outgoing.on('timeout', () => outgoing.destroy(new Error('no answer in time')));
+    outgoing.on('error', reject);
+    outgoing.end(body);
   });
 };

@@ -32,7 +32,7 @@ export const writerPid = (cluster: Cluster, at: number): Promise<number> =>
   });
 
 /** Compares the content hashes of all nodes, and checks that no entry's digest differed. */
-export const assertReplicasAgree = async (cluster: Cluster): Promise<void> => {
+export const assertReplicasMatch = async (cluster: Cluster): Promise<void> => {
   const verification = await eventually('the content of all nodes is compared', async () => {
     const { json } = await cluster.request(0, '/consistency?timeout=30s', { method: 'POST' });
     const { content } = json as {

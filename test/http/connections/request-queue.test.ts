@@ -71,14 +71,14 @@ test('a request queued behind a stream does not run with permissions revoked mea
   t.after(() => socket.destroy());
   const body = '["INSERT INTO t VALUES(1)"]';
   const write = `${headOf('POST /db/execute', 'eve')}Content-Length: ${body.length}\r\n\r\n${body}`;
-  let said = '';
+  let output = '';
   socket.on('data', (bytes: Buffer) => {
-    said += bytes.toString();
+    output += bytes.toString();
   });
   socket.write(`${headOf('GET /db/changes', 'eve')}\r\n${write}`);
-  await eventually('the stream', async () => said !== '' && (await inFlight(apiServer, 1)));
+  await eventually('the stream', async () => output !== '' && (await inFlight(apiServer, 1)));
   allow(['query']);
-  await eventually('the denial', async () => said.includes('HTTP/1.1 403'));
+  await eventually('the denial', async () => output.includes('HTTP/1.1 403'));
   assert.match((await run(apiServer, 'SELECT count(*) FROM t')).text, /\[\[0\]\]/);
 });
 

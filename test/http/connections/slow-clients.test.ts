@@ -17,7 +17,7 @@ const mib = 1024 * 1024;
 const big = (bytes: number): string => `/db/query?q=SELECT+hex(zeroblob(${bytes / 2}))`;
 
 /** Asks and never reads the response. */
-const askAndLeave = async (apiServer: TestApiServer, path: string): Promise<TLSSocket> => {
+const requestAndDisconnect = async (apiServer: TestApiServer, path: string): Promise<TLSSocket> => {
   const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   socket.pause();
@@ -35,7 +35,7 @@ test('DOS-09 unread results are bounded, and small responses are still sent', as
   const sockets: TLSSocket[] = [];
   for (let count = 0; count < 3; count++) {
     const before = reads();
-    sockets.push(await askAndLeave(apiServer, big(10 * mib)));
+    sockets.push(await requestAndDisconnect(apiServer, big(10 * mib)));
     while (reads() === before) await new Promise((resolve) => setImmediate(resolve));
   }
   const response = await apiServer.send('GET', big(10 * mib), { user: 'admin' });
@@ -54,7 +54,7 @@ test("DOS-09 one user's unread results leave memory for other users", async (con
   const sockets: TLSSocket[] = [];
   for (let count = 0; count < 3; count++) {
     const before = apiServer.backend.calls.read;
-    sockets.push(await askAndLeave(apiServer, big(10 * mib)));
+    sockets.push(await requestAndDisconnect(apiServer, big(10 * mib)));
     while (apiServer.backend.calls.read === before) {
       await new Promise((resolve) => setImmediate(resolve));
     }

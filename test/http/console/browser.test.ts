@@ -123,7 +123,7 @@ SELECT * FROM t; SELECT nonsense`);
 
   const elsewhere = browser.requested.filter((url) => !url.startsWith(`https://${host}/`));
   assert.deepEqual(elsewhere, []);
-  assert.deepEqual(browser.complaints, []);
+  assert.deepEqual(browser.consoleErrors, []);
   const kept = JSON.parse(String(await browser.value('JSON.stringify({ ...sessionStorage })')));
   assert.deepEqual(Object.keys(kept as object), ['stockade-history']);
 });

@@ -37,13 +37,17 @@ test('a callback that throws is a 500 for its own request, is logged, and the AP
     ['forward', '/db/execute', '["CREATE TABLE IF NOT EXISTS t(a)"]', 'unknown'],
   ] as const) {
     backend.assumed = method === 'forward' ? { role: 'follower', leader } : {};
-    const mend = breakMethod(backend, method);
+    const restore = breakMethod(backend, method);
     const verb = body === undefined ? 'GET' : 'POST';
     const response = await send(verb, path, body === undefined ? { user } : { user, body });
-    mend();
+    restore();
     assert.equal(response.status, 500, `${method} ${path}: ${response.text}`);
-    const said = jsonOf(response) as Record<string, string | undefined>;
-    assert.deepEqual([said['code'], said['applied']], ['internal', applied], `${method} ${path}`);
+    const output = jsonOf(response) as Record<string, string | undefined>;
+    assert.deepEqual(
+      [output['code'], output['applied']],
+      ['internal', applied],
+      `${method} ${path}`,
+    );
     assert.ok(faults.splice(0).length === 1, `${method} ${path}`);
     backend.assumed = {};
     assert.equal((await send('GET', read, { user })).status, 200);

@@ -23,16 +23,16 @@ const refused = async (
   const apiServer = await openTestApiServer(t, { apiServer: { bodyBytesMax: 1024 * 1024 } });
   const socket = connect({ host: '127.0.0.1', port: apiServer.port, ca: apiServer.certificate.ca });
   t.after(() => socket.destroy());
-  let said = '';
+  let output = '';
   socket.on('data', (chunk: Buffer) => {
-    said += chunk.toString();
+    output += chunk.toString();
   });
   const sinceMs = performance.now();
   socket.write(
     `POST /db/execute HTTP/1.1\r\nHost: a\r\nAuthorization: ${basic('admin', testPassword)}\r\n` +
       `Content-Length: ${bytes}\r\n\r\n`,
   );
-  await eventually('it is refused', async () => said.includes('body_too_large'));
+  await eventually('it is refused', async () => output.includes('body_too_large'));
   return { socket, sinceMs };
 };
 

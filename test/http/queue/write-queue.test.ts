@@ -1,7 +1,8 @@
 // Queued writes over HTTP: sequence numbers, order, waiting, failures, users and shutdown.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { type QueueFailure, type QueueSettings, queueStandard } from '#http/queue/write-queue.ts';
+import { type QueueSettings, queueDefaults } from '#config/queue-config.ts';
+import type { QueueFailure } from '#http/queue/write-queue.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
@@ -31,7 +32,7 @@ const queueApiServer = async (
   const apiServer = await openTestApiServer(context, {
     apiServer: {
       nowMs,
-      queue: { ...queueStandard, ...settings },
+      queue: { ...queueDefaults, ...settings },
       onQueueFailure: (failure) => failed.push(failure),
     },
   });
@@ -319,7 +320,7 @@ test('a queued write without a leader is 503, with noleader it is taken', async 
 
 test('AZ-05 a follower’s batches hold one user each, and the leader decides what each may do', async (context) => {
   const follower = await openTestApiServer(context, {
-    apiServer: { queue: { ...queueStandard, timeoutMs: 60_000, batch: 3 } },
+    apiServer: { queue: { ...queueDefaults, timeoutMs: 60_000, batch: 3 } },
   });
   const weaker = testUsers.map((entry) =>
     entry.username === 'reader-writer' ? { ...entry, perms: ['query'] } : entry,

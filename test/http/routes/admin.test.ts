@@ -96,7 +96,7 @@ test("/readyz shows rqlite's details only to authorized users", async (context) 
     [unasked.status, unasked.text.split('\n').at(-1)],
     [503, '[+]sync failed (not ok)'],
   );
-  backend.unheardMs = 5001;
+  backend.leaderSilenceMs = 5001;
   assert.match(
     (await ready()).join(),
     /^503,\[\+]node ok\n\[\+]leader not contactable: .*,not ready$/,

@@ -124,15 +124,15 @@ test('a chunked body reserves only its actual size', async (context) => {
   assert.equal((await send('POST', '/db/query', sent)).status, 200);
   backend.assumed = { role: 'follower', leader: undefined };
   const responses: Promise<number>[] = [];
-  let answered = 0;
+  let responded = 0;
   while (responses.length < 6) {
     responses.push(
       send('POST', '/db/query', sent).then(({ status }) => {
-        answered += 1;
+        responded += 1;
         return status;
       }),
     );
-    while (apiServer.queries().length + answered < responses.length) {
+    while (apiServer.queries().length + responded < responses.length) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }

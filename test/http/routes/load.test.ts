@@ -89,7 +89,7 @@ test('LOAD-05 a refused load gives a reason, changes nothing and leaves no files
   const apiServer = await openTestApiServer(t);
   await load(apiServer, 'CREATE TABLE old(x)');
   const { appliedIndex } = apiServer.backend.view;
-  const sound = file(t, 'CREATE TABLE t(a); INSERT INTO t VALUES (zeroblob(20000))');
+  const intact = file(t, 'CREATE TABLE t(a); INSERT INTO t VALUES (zeroblob(20000))');
   for (const [body, reason] of [
     [
       file(
@@ -98,21 +98,21 @@ test('LOAD-05 a refused load gives a reason, changes nothing and leaves no files
       ),
       /load_extension/,
     ],
-    [sound.subarray(0, 5000), /truncated/],
+    [intact.subarray(0, 5000), /truncated/],
     [Buffer.from('SQLite format 2, which nobody reads'), /not a database/],
     [
-      Buffer.concat([Buffer.from([0xff, 0xfe, 0x13]), sound.subarray(3)]),
+      Buffer.concat([Buffer.from([0xff, 0xfe, 0x13]), intact.subarray(3)]),
       /neither a database file nor text/,
     ],
-    [gzipSync(sound).subarray(0, -4), /gzip data is truncated/],
+    [gzipSync(intact).subarray(0, -4), /gzip data is truncated/],
     ['BEGIN; CREATE TABLE t(a);\nROLLBACK; -- due to errors\n', /sqlite3 met an error/],
   ] as const) {
     const response = await load(apiServer, body);
     assert.equal(response.status, 400, response.text);
-    const said = jsonOf(response) as { error: string; code: string; applied: string };
-    assert.equal(said.code, 'bad_request');
-    assert.equal(said.applied, 'no');
-    assert.match(said.error, reason);
+    const output = jsonOf(response) as { error: string; code: string; applied: string };
+    assert.equal(output.code, 'bad_request');
+    assert.equal(output.applied, 'no');
+    assert.match(output.error, reason);
     assert.deepEqual(uploads(apiServer), []);
   }
   assert.equal(apiServer.backend.view.appliedIndex, appliedIndex);

@@ -24,9 +24,9 @@ test('data older than freshness allows is refused at level none, except at the l
   backend.assumed = { dataAgeMs: 1500 };
   assert.equal(await asked('freshness=1s&freshness_strict'), stale, 'its writer is behind');
   backend.assumed = { dataAgeMs: 50 };
-  backend.unheardMs = 500;
+  backend.leaderSilenceMs = 500;
   assert.equal(await asked('freshness=10ms&freshness_strict'), oneResult);
-  backend.unheardMs = 700;
+  backend.leaderSilenceMs = 700;
   assert.equal(await asked('freshness=10ms'), stale, 'a leader whose process stands still');
 });
 
@@ -34,7 +34,7 @@ test('a weak read confirms leadership if the leader has stalled for an election 
   const { send, backend } = await openTestApiServer(context);
   assert.equal((await send('GET', one, { user })).text, oneResult);
   assert.equal(backend.calls.readIndex, 0);
-  backend.unheardMs = 601;
+  backend.leaderSilenceMs = 601;
   assert.equal((await send('GET', one, { user })).text, oneResult);
   assert.equal(backend.calls.readIndex, 1);
 });

@@ -96,7 +96,7 @@ test('a start frees the reserve only when there is no space for one', () =>
   }));
 
 /** A monitor whose log is on the disk, unless the test says otherwise. */
-const guardOf = (
+const monitorOf = (
   options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
 ): DiskMonitor => {
   const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
@@ -118,13 +118,13 @@ test('a monitor holds the log and gives up leadership while critical, frees the 
   inDirectory(async (directory) => {
     const space = { freeBytes: 100 * gib };
     const held: boolean[] = [];
-    let handOvers = 0;
-    const monitor = guardOf({
+    let transfers = 0;
+    const monitor = monitorOf({
       files: diskOf(space),
       directory,
       raftLog: { hold: (value) => held.push(value) },
       giveUpLeadership: () => {
-        handOvers += 1;
+        transfers += 1;
       },
     });
     monitor.start();
@@ -140,11 +140,11 @@ test('a monitor holds the log and gives up leadership while critical, frees the 
       monitor.poll();
       assert.equal(monitor.state.level, 'critical');
       assert.equal(held.at(-1), true);
-      assert.equal(handOvers, 1);
+      assert.equal(transfers, 1);
       assert.equal(monitor.reserveBytes, 64 * mib);
       // Nobody took over: it is tried again, but not at every poll.
-      for (let looks = 0; looks < 10; looks++) monitor.poll();
-      assert.equal(handOvers, 3);
+      for (let polls = 0; polls < 10; polls++) monitor.poll();
+      assert.equal(transfers, 3);
       space.freeBytes = 10 * mib;
       monitor.poll();
       assert.equal(monitor.reserveBytes, 0);
@@ -165,18 +165,18 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
     const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
     const alarms = new Alarms(log, () => 0);
     let waitsFor: number | undefined = 1;
-    let handOvers = 0;
-    const monitor = guardOf({
+    let transfers = 0;
+    const monitor = monitorOf({
       files: diskOf({ freeBytes: 100 * gib }),
       directory,
       alarms,
       waitsFor: () => waitsFor,
       giveUpLeadership: () => {
-        handOvers += 1;
+        transfers += 1;
       },
     });
     const poll = (times: number): void => {
-      for (let looks = 0; looks < times; looks++) monitor.poll();
+      for (let polls = 0; polls < times; polls++) monitor.poll();
     };
     for (; waitsFor < 20; waitsFor++) monitor.poll();
     assert.equal(monitor.isStalled, false, 'a slow disk gets on');
@@ -185,35 +185,35 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
     assert.equal(monitor.closed(false), undefined);
     poll(1);
     assert.equal(monitor.isStalled, true);
-    assert.match(alarms.standing[0]?.message ?? '', /The disk does not respond/);
+    assert.match(alarms.active[0]?.message ?? '', /The disk does not respond/);
     assert.equal(monitor.closed(true)?.code, 'not_ready');
-    assert.equal(handOvers, 1);
+    assert.equal(transfers, 1);
     poll(10);
-    assert.equal(handOvers, 3, 'nobody took over: it is tried again, but not at every poll');
+    assert.equal(transfers, 3, 'nobody took over: it is tried again, but not at every poll');
     waitsFor = undefined;
     poll(1);
     assert.equal(monitor.isStalled, false);
-    assert.deepEqual(alarms.standing, []);
+    assert.deepEqual(alarms.active, []);
     assert.equal(monitor.closed(false), undefined);
     monitor.stop();
   }));
 
 test('a log that is refused space on a disk with space (a quota) gives up leadership at once', () =>
   inDirectory((directory) => {
-    let handOvers = 0;
-    const monitor = guardOf({
+    let transfers = 0;
+    const monitor = monitorOf({
       files: diskOf({ freeBytes: 100 * gib }),
       directory,
       giveUpLeadership: () => {
-        handOvers += 1;
+        transfers += 1;
       },
     });
     monitor.logIsFull(true);
-    assert.equal(handOvers, 1);
+    assert.equal(transfers, 1);
     assert.equal(monitor.holdsUp, true);
     assert.equal(monitor.closed(true)?.code, 'disk_full');
-    for (let looks = 0; looks < 5; looks++) monitor.poll();
-    assert.equal(handOvers, 2);
+    for (let polls = 0; polls < 5; polls++) monitor.poll();
+    assert.equal(transfers, 2);
     monitor.logIsFull(false);
     assert.equal(monitor.closed(false), undefined);
     monitor.stop();
@@ -231,7 +231,7 @@ test('a disk that cannot be inspected leaves the last level standing', () =>
         return disk.space(path);
       },
     };
-    const monitor = guardOf({ files, directory });
+    const monitor = monitorOf({ files, directory });
     fails = true;
     monitor.poll();
     assert.equal(monitor.state.level, 'low');
@@ -242,14 +242,14 @@ test('a frozen file system is an alarm and a leadership transfer, although no ap
   inDirectory((directory) => {
     const probes: (() => void)[] = [];
     const done: string[] = [];
-    const monitor = guardOf({
+    const monitor = monitorOf({
       files: diskOf({ freeBytes: 100 * gib }),
       directory,
       whenWritable: (thaw) => probes.push(thaw),
       alarms: { raise: (name) => done.push(name), clear: () => undefined },
       giveUpLeadership: () => done.push('hand over'),
     });
-    for (let looks = 0; looks < 7; looks++) monitor.poll();
+    for (let polls = 0; polls < 7; polls++) monitor.poll();
     assert.deepEqual([probes.length, monitor.appends], [1, false]);
     assert.deepEqual(done, ['log_stalled', 'hand over']);
     probes[0]?.();
@@ -261,11 +261,11 @@ test('a disk that is short of space is an alarm, and one that takes no appends m
   inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const alarms = new Alarms(createLogger('silent', 'json', { node: 'n', part: 'node' }), () => 0);
-    const monitor = guardOf({ files: diskOf(space), directory, alarms });
+    const monitor = monitorOf({ files: diskOf(space), directory, alarms });
     const at = (freeBytes: number) => {
       space.freeBytes = freeBytes;
       monitor.poll();
-      return `${alarms.standing.map(({ name }) => name).join()} ${monitor.appends}`;
+      return `${alarms.active.map(({ name }) => name).join()} ${monitor.appends}`;
     };
     const seen = [500 * mib, 100 * mib, 100 * gib].map(at);
     monitor.stop();
@@ -276,7 +276,7 @@ test('free pages count on a low disk only while the logs have real space above c
   inDirectory(async (directory) => {
     const space = { freeBytes: gib - mib };
     let reusable = 0;
-    const monitor = guardOf({
+    const monitor = monitorOf({
       files: diskOf(space),
       directory,
       reusableBytes: () => Promise.resolve(reusable),

@@ -87,7 +87,7 @@ test('an endless read is killed at its deadline, and its reader is replaced', as
 test('what was answered while this process stood still is in time', async (t) => {
   const pool = openPool(t, 1);
   const pauseMs = 300;
-  const answered = async (): Promise<boolean> => {
+  const responded = async (): Promise<boolean> => {
     // The reader of the try before was killed if it was late: this one is ready.
     await ask(pool, 'ada', 'SELECT 1');
     const read = ask(pool, 'ada', 'SELECT 1', pauseMs / 2);
@@ -97,7 +97,7 @@ test('what was answered while this process stood still is in time', async (t) =>
     return rowsOf(await read) === one;
   };
   // A reader that others keep from its processor may need longer than the pause.
-  for (let tries = 1; !(await answered()); tries += 1) assert.ok(tries < 50);
+  for (let tries = 1; !(await responded()); tries += 1) assert.ok(tries < 50);
 });
 
 test('of the reads that hold up the write-ahead log the oldest is ended, and none that has just begun', async (t) => {
@@ -322,14 +322,14 @@ test('SQLD-13 a read that takes more than a gigabyte is killed', async (t) => {
 
 test('users take turns, each in the order of its own requests', async (t) => {
   const pool = openPool(t, 1);
-  const answered: string[] = [];
+  const responded: string[] = [];
   // No reader runs yet: all of these wait for it.
-  const asked = ['a1', 'a2', 'a3', 'b1', 'c1', 'c2'].map((name) =>
-    ask(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => answered.push(name)),
+  const pending = ['a1', 'a2', 'a3', 'b1', 'c1', 'c2'].map((name) =>
+    ask(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => responded.push(name)),
   );
   pool.warm();
-  await Promise.all(asked);
-  assert.deepEqual(answered, ['a1', 'b1', 'c1', 'a2', 'c2', 'a3']);
+  await Promise.all(pending);
+  assert.deepEqual(responded, ['a1', 'b1', 'c1', 'a2', 'c2', 'a3']);
 });
 
 test('one user with more reads than may wait takes no place from others', async (t) => {

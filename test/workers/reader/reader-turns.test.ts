@@ -32,11 +32,11 @@ test('what may take long begins when a large reply before it has left, and nothi
     work();
     done.push('end');
   });
-  const serve = <Reply>(method: Method<undefined, Reply>, name: string, answer: Reply): void => {
+  const serve = <Reply>(method: Method<undefined, Reply>, name: string, response: Reply): void => {
     reader.serve(method, (_request, reply) => {
       const work = (): void => {
         done.push(name);
-        reply(answer);
+        reply(response);
       };
       turns.take(() => name !== 'long', work);
     });
@@ -44,7 +44,7 @@ test('what may take long begins when a large reply before it has left, and nothi
   serve(large, 'large', Buffer.alloc(largeBytes));
   serve(quick, 'quick', undefined);
   serve(long, 'long', undefined);
-  const answers = [
+  const responses = [
     apiServer.ask(large, undefined),
     apiServer.ask(quick, undefined),
     apiServer.ask(long, undefined),
@@ -55,6 +55,6 @@ test('what may take long begins when a large reply before it has left, and nothi
   for (let turn = 0; turn < 100; turn++) await new Promise((resolve) => setImmediate(resolve));
   assert.deepEqual(done, ['large', 'quick', 'end']);
   socket.resume();
-  await Promise.all(answers);
+  await Promise.all(responses);
   assert.deepEqual(done, ['large', 'quick', 'end', 'long', 'quick', 'end']);
 });

@@ -68,23 +68,23 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
     generation: undefined,
   };
   const log = createLogger('fatal', 'json', { node: 'n', part: 'writer' });
-  let answered = 0;
+  let responded = 0;
   for (let crash = 0; crash <= crashes; crash++) {
     const writer = await WriterProcess.start(start, log, { onLost: () => undefined });
     t.after(() => writer.kill());
     const { appliedIndex } = writer.started;
-    assert.ok(appliedIndex >= answered);
+    assert.ok(appliedIndex >= responded);
     if (crash > 0) assert.deepEqual(contentOf(directory), expected(appliedIndex));
     if (crash === crashes) break;
     // An empty log: all that follows is held up, and whatever reaches the file is the thread's.
     await writer.reap();
     const endRead = readIn(directory);
     await new Promise((done) => writer.apply(entriesBehind(appliedIndex, backlog), done));
-    answered = appliedIndex + backlog;
+    responded = appliedIndex + backlog;
     const { database } = currentDatabaseFiles(directory, effects.files);
     const changedNs = (): bigint => statSync(database, { bigint: true }).mtimeNs;
     const before = changedNs();
-    for (const entry of entriesBehind(answered, 5)) writer.apply([entry], () => undefined);
+    for (const entry of entriesBehind(responded, 5)) writer.apply([entry], () => undefined);
     await new Promise(setImmediate);
     endRead();
     while (changedNs() === before) process.hrtime();

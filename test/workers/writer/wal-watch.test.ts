@@ -103,9 +103,9 @@ test('a long read waits as long as it takes itself, ten seconds at most, and a s
     [25_000, 10_000],
   ] as const) {
     const held = new HeldReads();
-    const asker = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
+    const requester = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
     const call = { method: hashContent, request: undefined };
-    const job = jobOf(asker, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
+    const job = jobOf(requester, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
     held.ran(job, ranMs);
     held.hold('long-texts', 0);
     for (const other of [{ user: 'bob' }, { texts: ['lookup'] }]) {

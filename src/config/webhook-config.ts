@@ -1,8 +1,8 @@
 // Declares and validates the webhook settings under `cdc.`.
 
-import type { Setting } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
+import type { Setting } from './settings.ts';
 
 /** Secrets appear only as paths. The sender process reads the files. */
 export interface WebhookSettings {
@@ -51,7 +51,7 @@ const pathOf = (key: string, meaning: string): Setting => ({
   meaning,
 });
 
-const wholeOf = (
+const integerOf = (
   key: string,
   standard: number,
   [min, max]: readonly [number, number],
@@ -62,7 +62,10 @@ const hourMs = 3_600_000;
 
 /** The webhook's entries in the settings table. */
 export const webhookSettings: readonly Setting[] = [
-  textOf('cdc.endpoint', 'The https:// URL to which the leader posts changes. If empty, the webhook is disabled.'),
+  textOf(
+    'cdc.endpoint',
+    'The https:// URL to which the leader posts changes. If empty, the webhook is disabled.',
+  ),
   textOf('cdc.serviceId', 'Sent to the receiver as service_id, unless empty.'),
   {
     key: 'cdc.rowIdsOnly',
@@ -74,16 +77,29 @@ export const webhookSettings: readonly Setting[] = [
   pathOf('cdc.tls.ca', 'CA (PEM) that verifies the receiver. Defaults to the system CAs.'),
   pathOf('cdc.tls.certificate', 'Optional client certificate (PEM) presented to the receiver.'),
   pathOf('cdc.tls.key', 'Key of that certificate (mode 0600).'),
-  textOf('cdc.tls.serverName', "Name expected in the receiver's certificate. Defaults to the host of the endpoint."),
+  textOf(
+    'cdc.tls.serverName',
+    "Name expected in the receiver's certificate. Defaults to the host of the endpoint.",
+  ),
   pathOf(
     'cdc.signatureKeyFile',
     'File (mode 0600) with a key of at least 32 characters: requests are signed with HMAC-SHA256.',
   ),
   pathOf('cdc.bearerFile', 'File (mode 0600) with a token, sent as Authorization: Bearer.'),
-  wholeOf('cdc.maxBatchSize', 10, [1, 1000], 'Maximum log entries in one request.'),
-  wholeOf('cdc.maxBatchDelayMs', 200, [10, 60_000], 'How long changes wait for their batch to fill.'),
-  wholeOf('cdc.highWatermarkIntervalMs', 1000, [100, 60_000], 'Interval at which the leader reports delivery progress to the other nodes.'),
-  wholeOf('cdc.transmitTimeoutMs', 5000, [100, 600_000], 'Timeout of one request.'),
+  integerOf('cdc.maxBatchSize', 10, [1, 1000], 'Maximum log entries in one request.'),
+  integerOf(
+    'cdc.maxBatchDelayMs',
+    200,
+    [10, 60_000],
+    'How long changes wait for their batch to fill.',
+  ),
+  integerOf(
+    'cdc.highWatermarkIntervalMs',
+    1000,
+    [100, 60_000],
+    'Interval at which the leader reports delivery progress to the other nodes.',
+  ),
+  integerOf('cdc.transmitTimeoutMs', 5000, [100, 600_000], 'Timeout of one request.'),
   {
     key: 'cdc.transmitRetryPolicy',
     kind: 'choice',
@@ -92,8 +108,8 @@ export const webhookSettings: readonly Setting[] = [
     meaning:
       'Delay between attempts: `linear` always uses the minimum, `exponential` doubles it each time. Retries are unlimited.',
   },
-  wholeOf('cdc.transmitMinBackoffMs', 1000, [10, hourMs], 'Minimum delay between attempts.'),
-  wholeOf('cdc.transmitMaxBackoffMs', 30_000, [10, hourMs], 'Maximum delay between attempts.'),
+  integerOf('cdc.transmitMinBackoffMs', 1000, [10, hourMs], 'Minimum delay between attempts.'),
+  integerOf('cdc.transmitMaxBackoffMs', 30_000, [10, hourMs], 'Maximum delay between attempts.'),
 ];
 
 const invalid = (message: string, hint: string): CodedError =>
@@ -105,7 +121,10 @@ const endpointFrom = (text: string, insecure: boolean): string => {
     throw invalid('cdc.endpoint must be a URL', 'For example https://events.example.com/changes.');
   }
   if (url.username !== '' || url.password !== '') {
-    throw invalid('cdc.endpoint must not contain credentials', 'Put a token into a file: cdc.bearerFile.');
+    throw invalid(
+      'cdc.endpoint must not contain credentials',
+      'Put a token into a file: cdc.bearerFile.',
+    );
   }
   if (url.protocol === 'https:') return url.href;
   if (url.protocol === 'http:' && insecure && isLoopback(url.hostname)) return url.href;

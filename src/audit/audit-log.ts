@@ -59,7 +59,6 @@ interface Waiting {
   readonly done: (durable: boolean) => void;
 }
 
-/** The audit log of a node. */
 export class AuditLog {
   readonly #start: AuditThreadStart;
   /** Undefined before {@link begin}. Events are held in `#early` until then. */

@@ -7,7 +7,7 @@ import type { AuditEvent } from './audit-event.ts';
 import type { AuditBatch, AuditThreadStart, AuditWritten } from './audit-log.ts';
 import { AuditWriter, auditFaultOf } from './audit-writer.ts';
 
-/** The most events that are buffered. */
+/** The maximum number of buffered events. */
 const keptMax = 10_000;
 const retryMs = 1000;
 
@@ -50,7 +50,7 @@ const write = (): void => {
 
 parentPort?.on('message', ({ batch, events }: AuditBatch) => {
   newest = batch;
-  // They may have to wait for the disk.
+  // Timestamp the events now, because writing them may be delayed.
   const time = new Date(systemClock.wallMs()).toISOString();
   waiting.push(...events.map((event) => ({ ...event, time })));
   if (planned) return;

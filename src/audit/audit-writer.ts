@@ -13,7 +13,7 @@ export interface AuditWriterOptions {
   readonly node: string;
   /** The size at which a file is rotated. */
   readonly fileBytes: number;
-  /** How many files are kept, the one that is written included. */
+  /** The number of files to keep, including the current one. */
   readonly filesMax: number;
   readonly files: FileSystem;
   readonly clock: Clock;
@@ -96,7 +96,7 @@ class ChainWriter {
     return this.#bytes;
   }
 
-  /** Writes and syncs. Throws the operating system's errors; nothing of the batch counts then. */
+  /** Writes and syncs. If it throws a system error, the whole batch counts as unwritten. */
   append(events: readonly AuditEvent[]): void {
     if (events.length === 0) return;
     this.#requireOwnFile();

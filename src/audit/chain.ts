@@ -9,7 +9,7 @@ import type { AuditEvent } from './audit-event.ts';
 /** Version of the format. */
 const auditVersion = 1;
 
-/** The hash before the first line ever. */
+/** The `prev` hash of the first line. */
 const noHash = '0'.repeat(64);
 
 /** The last line of a chain. */
@@ -112,9 +112,9 @@ function* linesOf(path: string, files: FileSystem): Generator<string, number> {
 }
 
 /**
- * Checks files from the oldest to the one that is written.
+ * Verifies the files from the oldest to the current one.
  *
- * @param expected a line that must be there with this hash
+ * @param expected a line that must be present with this hash
  */
 export const verifyAudit = (
   paths: readonly string[],

@@ -24,7 +24,7 @@ import {
 } from './principal.ts';
 import { type JsonNode, parseStrictJson } from './strict-json.ts';
 
-/** What anonymous requests may always be given. */
+/** Permissions that the anonymous user may hold by default. */
 export const anonymousPermissionsDefault: readonly Permission[] = ['ready'];
 
 /** Accepts every file that some node could accept. */
@@ -72,7 +72,7 @@ const hasAdministrator = (users: Iterable<FileUser>): boolean => {
   return false;
 };
 
-/** The name that stands for requests without credentials. */
+/** The user name for requests without credentials. */
 export const anonymousName = '*';
 
 /** A user's stored password. */
@@ -89,7 +89,7 @@ export interface FileUser {
   readonly permissions: ReadonlySet<Permission>;
   /** The allowed client addresses; undefined for any. */
   readonly allowFrom: readonly AddressRange[] | undefined;
-  /** Which tables this user may read and write; undefined: all. */
+  /** The user's table rules; undefined if unrestricted. */
   readonly tables: TableRules | undefined;
   /** Time limit for one read. Undefined: the server's limit. */
   readonly deadlineMs: number | undefined;
@@ -100,11 +100,11 @@ export interface FileUser {
   readonly line: number;
 }
 
-/** What the operator allows beyond the defaults. */
+/** Settings that relax the validation of the auth file. */
 export interface AuthFileRules {
   /** `compat.plaintextPasswords`: accept passwords that are not hashed. */
   readonly plaintextPasswords: boolean;
-  /** What the user `*` may hold: `insecure.anonymous`; health only by default. */
+  /** Permissions allowed for the user `*`: `ready`, plus those in `insecure.anonymous`. */
   readonly anonymousPermissions: readonly Permission[];
 }
 
@@ -340,12 +340,12 @@ const refuse: (line: number, reason: string) => never = (line, reason) => {
   });
 };
 
-/** What a reload changed, by name of user or id of token. */
+/** The user names and token ids that a reload changed. */
 export interface AuthReload {
   readonly added: readonly string[];
   readonly removed: readonly string[];
   readonly changed: readonly string[];
-  /** Ids of tokens that are gone. */
+  /** Ids of the removed tokens. */
   readonly revoked: readonly string[];
   /** Users whose password was changed or removed. */
   readonly newPasswords: readonly string[];

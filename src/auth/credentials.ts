@@ -17,7 +17,7 @@ export const bcryptCostDefault = 12;
 
 const hashPattern = /^\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}$/;
 
-/** Cost of a bcrypt hash that we accept; undefined for everything else. */
+/** The cost of a bcrypt hash; undefined if the hash is invalid or unsupported. */
 export const bcryptCostOf = (hash: string): number | undefined => {
   const digits = hashPattern.exec(hash)?.[1];
   if (digits === undefined) return undefined;
@@ -64,7 +64,7 @@ export const basicCredentialsFrom = (header: string): BasicCredentials => {
   return { kind: 'credentials', user: text.slice(0, colon), password: text.slice(colon + 1) };
 };
 
-/** One token of a user, as the auth file has it. */
+/** A token as stored in the auth file. */
 export interface FileToken {
   /** 16 hexadecimal digits. */
   readonly id: string;
@@ -96,7 +96,7 @@ export const newToken = (
 
 export const isBearer = (header: string): boolean => /^bearer\b/i.test(header);
 
-/** Token and id in an Authorization header; undefined for one that cannot be a token. */
+/** Extracts the token and its id from an Authorization header; undefined if malformed. */
 export const bearerTokenFrom = (
   header: string,
 ): { readonly id: string; readonly token: string } | undefined => {

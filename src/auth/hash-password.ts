@@ -10,9 +10,9 @@ import {
 } from './credentials.ts';
 
 /**
- * A hash for the auth file. Blocks for as long as a login costs.
+ * Hashes a password for the auth file. Blocks the calling thread.
  *
- * @throws CodedError `usage` when the text cannot be a password
+ * @throws CodedError `usage` if the password is invalid
  */
 export const hashPassword = (password: string, cost: number = bcryptCostDefault): string => {
   const fault = passwordFault(password);

@@ -21,14 +21,14 @@ interface Job {
 /** Compares passwords with hashes in a thread of its own, one at a time. */
 export class Hasher {
   #worker: Worker | undefined;
-  /** Jobs by address; the map's order is the order of turns. */
+  /** Jobs by address, in round-robin order. */
   readonly #waiting = new Map<string, Job[]>();
   #waitingCount = 0;
   #running: Job | undefined;
   #turns = 0;
   readonly #hasFailed: (address: string) => boolean;
 
-  /** @param hasFailed whether logins from there failed a short while ago */
+  /** @param hasFailed whether a source has recent failed logins */
   constructor(hasFailed: (address: string) => boolean) {
     this.#hasFailed = hasFailed;
   }

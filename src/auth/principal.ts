@@ -35,9 +35,9 @@ export const isPermission = (text: string): text is Permission => known.has(text
 /** What a user of the auth file may do, and from where. */
 export interface PrincipalRules {
   readonly permissions: ReadonlySet<Permission>;
-  /** Undefined: from anywhere. */
+  /** The allowed client addresses; undefined for any. */
   readonly allowFrom?: readonly AddressRange[] | undefined;
-  /** Undefined: every table. */
+  /** Undefined if unrestricted. */
   readonly tables?: TableRules | undefined;
   /** Time limit for one read. Undefined: the server's limit. */
   readonly deadlineMs?: number | undefined;
@@ -49,7 +49,7 @@ export interface PrincipalRules {
 export class Principal {
   readonly name: string;
   readonly permissions: ReadonlySet<Permission>;
-  /** Which tables its statements may reach; undefined: all. */
+  /** The user's table rules; undefined if unrestricted. */
   readonly tables: TableRules | undefined;
   /** Time limit for one read. Undefined: the server's limit. */
   readonly deadlineMs: number | undefined;
@@ -66,12 +66,12 @@ export class Principal {
     this.#allowFrom = rules.allowFrom;
   }
 
-  /** Whether this user may come from an address, as a socket gives it. */
+  /** Whether this user may connect from a socket's remote address. */
   mayComeFrom(address: string): boolean {
     return this.#allowFrom === undefined || inRanges(address, this.#allowFrom);
   }
 
-  /** Whether this user holds the permission, by its name or by `all`. */
+  /** Whether this user has the permission, directly or through `all`. */
   may(permission: Permission): boolean {
     return this.permissions.has(permission) || this.permissions.has('all');
   }
@@ -100,7 +100,7 @@ export class Principal {
 /** An authenticated user and the credential it presented. */
 export interface Login {
   readonly principal: Principal;
-  /** `nothing`: the user `*`, who needs no proof. */
+  /** The kind of credential. `nothing` is used for the anonymous user `*`. */
   readonly by: 'password' | 'token' | 'certificate' | 'nothing';
   /** Empty unless it was a token. */
   readonly tokenId: string;
@@ -135,7 +135,7 @@ export class TableRules {
   readonly #read: ReadonlySet<string>;
   readonly #write: ReadonlySet<string>;
 
-  /** Names as the auth file lists them; the case of ASCII does not count, `*` stands for all. */
+  /** Table names are ASCII case-insensitive, and `*` matches every table. */
   constructor(read: readonly string[], write: readonly string[]) {
     this.#read = new Set(read.map(folded));
     this.#write = new Set(write.map(folded));

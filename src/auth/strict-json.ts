@@ -22,7 +22,7 @@ export type StrictJson =
 const numberPattern = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const spacePattern = /[ \t\r\n]*/y;
 const literalPattern = /true|false|null/y;
-/** Up to the closing quote; the string itself is then read by JSON.parse. */
+/** Finds the end of a string, which JSON.parse then decodes. */
 const stringPattern = /"(?:[^"\\]|\\.)*"/sy;
 
 class Fault extends Error {}

@@ -45,9 +45,9 @@ const removeLeftovers = (dataDirectory: string, prefix: string): void => {
 };
 
 /**
- * Makes a backup in a process of its own.
+ * Makes a backup in a child process.
  *
- * @throws CodedError `disk_full`, `storage_failed`, `bad_request`; the iteration as well
+ * @throws CodedError `disk_full`, `storage_failed`, `bad_request`, also during iteration
  */
 export const openBackup = async (request: BackupRequest): Promise<Backup> => {
   const job = startJob(new URL('./backup-main.ts', import.meta.url), 'stockade-backup');

@@ -13,7 +13,7 @@ export interface BackupRequest {
   readonly vacuum: boolean;
   /** For `sql`: the tables to dump; empty for all. */
   readonly tables: readonly string[];
-  /** As a gzip file. */
+  /** Compress the output with gzip. */
   readonly compress: boolean;
 }
 

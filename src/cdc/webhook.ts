@@ -26,7 +26,7 @@ export interface WebhookOptions {
   readonly webhook: WebhookSettings | undefined;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly log: Logger;
-  /** Whether this node leads and its data may be trusted. */
+  /** Whether this node is the leader and its data can be trusted. */
   readonly mayRun: () => boolean;
   /** The leader's name, as this node knows it. */
   readonly leader: () => string | undefined;

@@ -5,7 +5,7 @@ import type { Setting } from './settings.ts';
 import { type WebhookSettings, webhookFrom, webhookSettings } from './webhook-config.ts';
 
 export interface CdcConfig {
-  /** Bytes of events that are kept; the oldest are dropped first. */
+  /** Maximum size of retained events. The oldest are dropped first. */
   readonly retentionBytes: number;
   /** Undefined if no webhook is configured. */
   readonly webhook: WebhookSettings | undefined;

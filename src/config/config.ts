@@ -93,14 +93,14 @@ export interface NodeConfig {
     readonly slowStatementMs: number;
     readonly rowsMax: number;
     readonly bytesMax: number;
-    /** 0: there is no quota. */
+    /** 0 disables the quota. */
     readonly quotaBytes: number;
   };
-  /** Undefined: changes are not captured. */
+  /** Undefined if change capture is off. */
   readonly cdc: CdcConfig | undefined;
-  /** Undefined: there are no scheduled backups. */
+  /** Undefined if scheduled backups are off. */
   readonly backup: BackupConfig | undefined;
-  /** Undefined: a new cluster begins empty. */
+  /** Undefined if a new cluster starts empty. */
   readonly restore: RestoreConfig | undefined;
   readonly consistency: { readonly checkHours: number };
   readonly queue: QueueSettings;
@@ -120,7 +120,7 @@ export interface NodeConfig {
 
 /** Configuration sources, highest precedence first. */
 export interface ConfigSources {
-  /** `--http.listen=...` as key and text. */
+  /** Command-line settings such as `--http.listen=...`, by key. */
   readonly flags: ReadonlyMap<string, string>;
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Path and text of the configuration file. */

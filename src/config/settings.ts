@@ -50,7 +50,7 @@ const path = (key: string, meaning: string, standard?: string): Setting => ({
   meaning,
 });
 
-/** Empty unless it is set. */
+/** A string setting that defaults to empty. */
 const text = (key: string, meaning: string): Setting => ({
   key,
   kind: 'text',

@@ -10,21 +10,21 @@ export interface WebhookSettings {
   /** Sent as `service_id` unless empty. */
   readonly serviceId: string;
   readonly rowIdsOnly: boolean;
-  /** A regular expression for names of tables; empty: all. */
+  /** A regular expression for table names. An empty one matches all tables. */
   readonly tableFilter: string;
   readonly tls: {
     /** Paths of PEM files. If empty, the system CAs and no client certificate are used. */
     readonly ca: string;
     readonly certificate: string;
     readonly key: string;
-    /** Empty: the host of the endpoint. */
+    /** Defaults to the host of the endpoint if empty. */
     readonly serverName: string;
   };
   /** The file with the signing key; empty for unsigned requests. */
   readonly signatureKeyFile: string;
   /** The file with the bearer token, or empty. */
   readonly bearerFile: string;
-  /** Entries in one request, at most. */
+  /** Maximum log entries in one request. */
   readonly maxBatchSize: number;
   readonly maxBatchDelayMs: number;
   readonly transmitTimeoutMs: number;

@@ -145,7 +145,7 @@ export const callPeer = <Request, Reply>(
     });
   });
 
-/** Serves one kind of call. Returns false if `method` is another. */
+/** Serves one kind of call. Returns false if `method` does not match. */
 export const serveCall = <Request, Reply>(
   call: ConsistencyCall<Request, Reply>,
   method: number,

@@ -2,7 +2,7 @@
 // which replicas have diverged.
 import { type ChainMark, type Compared, OutcomeMarks, type OutcomeNote } from './outcome-chain.ts';
 
-/** What is known of one follower. */
+/** The last reported state of a follower. */
 interface FollowerState {
   readonly marks: OutcomeMarks;
   appliedIndex: number;
@@ -13,11 +13,11 @@ interface FollowerState {
 export interface ComparedNode {
   readonly id: string;
   readonly appliedIndex: number;
-  /** The last index at which it was compared with the leader; 0: never. */
+  /** The last index at which it was compared with the leader, or 0. */
   readonly index: number;
-  /** Its chain there. */
+  /** Its outcome chain at that index. */
   readonly chain: string;
-  /** Undefined: not known. */
+  /** Undefined if unknown. */
   readonly agrees: boolean | undefined;
   readonly quarantined: boolean;
 }
@@ -103,9 +103,9 @@ export type Relation = 'same' | 'different' | 'unknown';
 export interface ReplicaRelations {
   /** The leader. */
   readonly self: string;
-  /** Every voter, the leader too. */
+  /** All voters, including the leader. */
   readonly voters: readonly string[];
-  /** Every other member, learners too. */
+  /** All other members, including learners. */
   readonly others: readonly string[];
   readonly relation: (left: string, right: string) => Relation;
 }

@@ -164,8 +164,8 @@ export class ConsistencyChecker {
 
   /** Records the outcomes of an applied batch. */
   applied({ appliedIndex, outcomeChain, marks, replaced, mismatches }: AppliedBatch): void {
-    // The node goes on, because the leader may be the faulty one. The outcome chains differ from
-    // here on, so the next heartbeats let the majority decide.
+    // Keep serving, because the leader may be the faulty node. The outcome chains differ from here
+    // on, so the majority decides after the next heartbeats.
     if (mismatches.length > 0 && !this.differs) {
       this.#options.log.error(
         { index: mismatches[0] },

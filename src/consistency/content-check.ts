@@ -17,7 +17,7 @@ export interface ContentCheckOptions {
   readonly transport: Pick<Transport, 'call'>;
   readonly hasher: ContentHasher;
   readonly random: Random;
-  /** Names of all members, and of those that vote. */
+  /** The names of all members and of the voters. */
   readonly members: () => { readonly all: readonly string[]; readonly voters: readonly string[] };
   /** Processes Raft's pending output. */
   readonly drain: () => void;
@@ -37,7 +37,7 @@ export interface CheckedNode {
   readonly error: string;
 }
 
-/** What a content check found. */
+/** The result of a content check. */
 export interface CheckReport {
   readonly index: number;
   readonly startedMs: number;

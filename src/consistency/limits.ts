@@ -16,7 +16,7 @@ export const ticksUntilLeaderStops = 10;
 export const strideMarksMax = 64;
 /** Marks kept per node at the ends of batches, for comparing idle replicas. */
 export const endMarksMax = 16;
-/** Marks in one note: the newest and three strides; a heartbeat's frame has at most 1 KiB. */
+/** A note has the newest mark and three stride marks, to fit a 1 KiB heartbeat frame. */
 export const noteMarksMax = 4;
 
 /** The minimum interval between repair snapshots, since each copies the whole database. */

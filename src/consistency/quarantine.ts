@@ -37,7 +37,7 @@ interface StoredState {
   readonly repairedIndex: number;
   /** When the last content check ended. */
   readonly checkedMs: number;
-  /** A leader has contradicted what is committed here: see lost-history.ts. 0: none has. */
+  /** Nonzero if a leader has contradicted this node's committed log; see lost-history.ts. */
   readonly missingIndex: number;
 }
 
@@ -65,7 +65,7 @@ export class Quarantine {
     return this.#mark;
   }
 
-  /** When the last content check ended, milliseconds since 1970; 0: never. */
+  /** When the last content check ended, in milliseconds since 1970, or 0. */
   get checkedMs(): number {
     return this.#state.checkedMs;
   }

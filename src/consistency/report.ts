@@ -10,7 +10,7 @@ export interface ReportSources {
   readonly compared: readonly ComparedNode[];
   /** The last content check that this leader has run. */
   readonly content: CheckReport | undefined;
-  /** Why the last one failed; empty when it did not. */
+  /** The error of the last content check, or empty. */
   readonly contentError: string;
   readonly running: boolean;
 }

@@ -1,7 +1,7 @@
-// Detects a committed entry that takes seconds longer than it should. The node raises an alarm and
-// is not ready, but goes on logging and voting. A leader refuses writes, and transfers leadership
-// to a node that has applied the entry. A follower asks for a snapshot, which ends its writer, if
-// the leader has applied the entry long ago, or has a different one (`stockade recover
+// Detects a committed entry that is overdue by several seconds. The node raises an alarm and
+// reports not ready, but keeps logging and voting. A leader refuses writes and transfers leadership
+// to a node that has applied the entry. A follower requests a snapshot, which kills its writer, if
+// the leader applied the entry long ago or has a different one (after `stockade recover
 // --neutralize`).
 import { damageAdvice, indicatesCorruption } from '#db/sqlite/damage.ts';
 import { isNodeName } from '#identity/names.ts';
@@ -25,7 +25,7 @@ export interface StallOptions {
   readonly diskError: () => string;
 }
 
-/** A follower gives an entry up after this long, or this many times the leader's CPU time. */
+/** A follower abandons an entry after this long, or this multiple of the leader's CPU time. */
 const giveUpMsMin = 30_000;
 const giveUpFactor = 20;
 
@@ -38,7 +38,7 @@ const digestBytesMax = 1024 * 1024;
 const ticksMin = 3;
 
 /**
- * Returns the digests of log entries, as many as one read yields. Those up to `doubtedIndex` are
+ * Returns the digests of as many log entries as one read yields. Those up to `suspectIndex` are
  * empty and match nothing: a peer stalled there may hold the same bad entry and needs a snapshot.
  */
 export const digestsOf = async (

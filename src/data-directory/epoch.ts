@@ -42,7 +42,7 @@ export const recoveryTermAfter = (lastTerm: Term): Term | undefined => {
   return term(begin + rank);
 };
 
-/** The term that a node of a recovered cluster is in before its first election. */
+/** The term of a recovered node before its first election. */
 export const firstTermOf = (recoveryTerm: Term): Term =>
   term(epochOf(recoveryTerm) * epochTerms + electedFrom);
 

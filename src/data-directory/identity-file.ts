@@ -67,7 +67,7 @@ const textOf = (path: string, fields: Record<string, unknown>, key: string): str
 export const identityText = (identity: DirectoryIdentity): string =>
   `${JSON.stringify({ version: formatVersion, ...identity }, null, 2)}\n`;
 
-/** @throws CodedError `data_directory_foreign` with what is wrong with the file */
+/** @throws CodedError `data_directory_foreign` if the file is invalid */
 export const identityFrom = (path: string, text: string): DirectoryIdentity => {
   const fields = objectFrom(path, text);
   return {
@@ -82,7 +82,7 @@ export const identityFrom = (path: string, text: string): DirectoryIdentity => {
 export const bootstrapText = (members: readonly MemberRecord[]): string =>
   `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
 
-/** @throws CodedError `data_directory_foreign` with what is wrong with the file */
+/** @throws CodedError `data_directory_foreign` if the file is invalid */
 export const bootstrapFrom = (path: string, text: string): readonly MemberRecord[] => {
   const { members } = objectFrom(path, text);
   if (!Array.isArray(members) || members.length === 0) throw foreign(path, 'it lists no members');

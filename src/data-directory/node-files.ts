@@ -17,7 +17,7 @@ import {
   identityFrom,
 } from './identity-file.ts';
 
-/** Largest of these files: a chain of certificates or a list of members is far smaller. */
+/** Far larger than any certificate chain or member list. */
 const fileBytesMax = 1024 * 1024;
 
 const missing = (path: string, cause: unknown): CodedError => {

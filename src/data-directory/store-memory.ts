@@ -9,14 +9,14 @@ import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { type DirectoryIdentity, identityFileName, identityText } from './identity-file.ts';
 
-/** Whether there is any part of a log in this data directory. */
+/** Whether the data directory contains any log segments. */
 export const hasSegments = (dataDirectory: string, files: FileSystem): boolean => {
   const directory = join(dataDirectory, 'raft');
   if (files.status(directory) === undefined) return false;
   return files.list(directory).some((name) => name.endsWith('.log'));
 };
 
-/** @throws CodedError `log_damaged` when there was a log on this disk and it is gone */
+/** @throws CodedError `log_damaged` if the log existed and is now missing */
 export const requireLog = (
   dataDirectory: string,
   identity: DirectoryIdentity,

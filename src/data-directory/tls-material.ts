@@ -14,7 +14,7 @@ const readFileOf =
   (path) =>
     path === keyPath ? readPrivateText(path, files) : readPublicText(path, files);
 
-/** The peer port's material. @throws CodedError with the file and what is wrong with it */
+/** Loads the peer port's TLS material. @throws CodedError naming the invalid file */
 export const openPeerMaterial = (
   peer: NodeConfig['peer'],
   identity: DirectoryIdentity,
@@ -24,7 +24,7 @@ export const openPeerMaterial = (
     loadPeerMaterial(peer, readFileOf(peer.key, effects), identity, effects.clock.wallMs()),
   );
 
-/** The API's material. @throws CodedError with the file and what is wrong with it */
+/** Loads the API's TLS material. @throws CodedError naming the invalid file */
 export const openHttpsMaterial = (
   http: Pick<NodeConfig['http'], 'certificate' | 'key' | 'clientCa'>,
   effects: NodeEffects,

@@ -81,7 +81,7 @@ export interface ApiServer {
   listen(target: ListenTarget): Promise<number>;
   /** Serves an encoded ForwardRequest from another node, and yields an encoded ForwardReply. */
   serveForwarded(bytes: Buffer, done: (reply: Uint8Array) => void): void;
-  /** Ends what relies on revoked credentials or permissions. Returns the connections closed. */
+  /** Ends work that uses revoked credentials or permissions. Returns the connections closed. */
   cutOff(reload: AuthReload): number;
   /**
    * Closes connections whose client certificate has expired or been denied. With `all`, closes
@@ -91,7 +91,7 @@ export interface ApiServer {
   /** Cancels reads whose clients have disconnected. */
   endAbandoned(): void;
   queries(): readonly RunningQuery[];
-  /** Cancels a request of this API server, if it has not gone too far. */
+  /** Cancels a request of this API server, unless it was already proposed or forwarded. */
   kill(id: string): KillResult;
   samples(): readonly Sample[];
   /** Stops accepting connections, and closes those that remain after `graceMs`. */

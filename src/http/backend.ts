@@ -21,7 +21,7 @@ import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 
-/** The node behind an API server. `done` is called exactly once, never before the call returned. */
+/** The API server's interface to its node. `done` is called exactly once, asynchronously. */
 export interface Backend {
   readonly view: NodeView;
   /** Milliseconds since `view` was published. Add it to the ages in the view. */
@@ -37,14 +37,14 @@ export interface Backend {
     deadlineMs: number,
     done: (reply: ReadIndexReply) => void,
   ): void;
-  /** Waits until this node's database holds `index`; false when the deadline passed first. */
+  /** Waits until this node has applied `index`. Yields false on timeout. */
   whenApplied(index: number, deadlineMs: number, done: (applied: boolean) => void): void;
   authorize(
     request: BackendAuthorize,
     done: (reply: BackendAuthorizations | BackendRefusal) => void,
   ): void;
   read(request: BackendRead, done: (reply: ReadReply) => void): void;
-  /** Reads captured changes; refused with `changes_off` where none are. */
+  /** Reads captured changes. Fails with `changes_off` if capture is disabled. */
   changes(request: BackendChanges, done: (reply: ChangesReply) => void): void;
   forward(request: ForwardRequest, done: (reply: ForwardedReply) => void): void;
   /** Probes every member; `replicas` includes learners. */
@@ -93,7 +93,7 @@ export interface Backend {
   readonly readers: number;
   /** The metrics of the node and of all its API servers. */
   metrics(): Promise<NodeMetrics>;
-  /** The node's own part of `/status`: an object, keys in order. */
+  /** The node's part of `/status`, with its keys in output order. */
   status(): Promise<Record<string, unknown>>;
 }
 
@@ -123,7 +123,7 @@ export interface NodeView {
   readonly generation: number;
 }
 
-/** How the leader is reached. */
+/** The leader's name and addresses. */
 export interface LeaderView {
   readonly name: string;
   readonly apiUrl: string;
@@ -231,7 +231,7 @@ export interface BackendBackup {
   readonly vacuum: boolean;
   /** For `sql`: the tables to dump; empty for all. */
   readonly tables: readonly string[];
-  /** As a gzip file. */
+  /** Compress the output with gzip. */
   readonly compress: boolean;
 }
 
@@ -268,7 +268,7 @@ export interface BackendChanges {
   readonly deadlineMs: number;
 }
 
-/** Events of one entry; `head` and `images` are members of JSON objects. */
+/** The events of one entry. `head` and `images` (row images) are JSON object members. */
 export interface EntryChanges {
   readonly index: number;
   /** Log time, milliseconds since 1970. */
@@ -281,7 +281,7 @@ export interface EntryChanges {
   }[];
 }
 
-/** Changes, or why there are none. */
+/** Captured changes, or a refusal. */
 export type ChangesReply =
   | {
       readonly kind: 'changes';
@@ -289,7 +289,7 @@ export type ChangesReply =
       /** The `after` of the next poll. */
       readonly through: number;
       readonly storedIndex: number;
-      /** Changes up to this entry are gone. */
+      /** Changes up to this entry are no longer retained. */
       readonly droppedIndex: number;
     }
   | BackendRefusal;

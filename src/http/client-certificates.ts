@@ -11,7 +11,7 @@ export type ClientIdentity =
       readonly name: string;
       /** End of validity, milliseconds since 1970. */
       readonly notAfterMs: number;
-      /** Serial number and authority, as a deny-list names them. */
+      /** The serial number and issuer, in the format of the deny list. */
       readonly serial: string;
       readonly issuer: string;
     }

@@ -1,5 +1,5 @@
-// JSON as rqlite's server writes it, where that differs from JSON.stringify: escaped `<`, `>`, `&`,
-// and the layout of `pretty`. Neither ever parses a number, so every digit survives.
+// Reproduces rqlite's JSON output where it differs from JSON.stringify: the escaping of `<`, `>`
+// and `&`, and the layout of `pretty`. Numbers are never parsed, so no digits are lost.
 
 export const jsonType = 'application/json; charset=utf-8';
 
@@ -7,7 +7,7 @@ const escapes = ['003c', '003e', '0026', '2028', '2029'].map(
   (hex) => [String.fromCharCode(Number.parseInt(hex, 16)), `\\u${hex}`] as const,
 );
 
-/** A JSON string, with the characters escaped that Go escapes for HTML's sake. */
+/** Encodes a JSON string with Go's HTML escaping. */
 export const goJsonString = (text: string): string =>
   escapes.reduce(
     (json, [character, written]) => json.replaceAll(character, written),

@@ -8,7 +8,7 @@ const [quote, backslash, colon] = [0x22, 0x5c, 0x3a];
 /** Setting the bit `curly` turns a square bracket into the matching brace. */
 const [opening, closing, curly] = [0x7b, 0x7d, 0x20];
 
-/** Index of the quote that ends the string which begins at `at`; -1 when there is none. */
+/** The index of the closing quote of the string that starts at `at`, or -1. */
 const endOfString = (source: Buffer, at: number): number => {
   for (let end = at + 1; end < source.length; end += 1) {
     if (source[end] === quote) return end;
@@ -34,15 +34,15 @@ export const isTooDeep = (source: Buffer, depthMax: number): boolean => {
   return false;
 };
 
-/** A quick test for numbers that need a stand-in. A match inside a string only costs time. */
+/** A quick test for numbers that need a placeholder. A match inside a string only costs time. */
 const lossyNumberHint = /\d(?:[\d.]{15}|\.0|[eE])/;
 const lossyNumber = /^.{16}|\.0+$|[eE]/;
 const jsonNumber = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 
-/** The first stand-in. Every real number this large has been replaced. */
+/** The first placeholder. Every actual number this large has been replaced. */
 export const firstPlaceholder = 1e15;
 
-/** JSON with stand-ins, and what they stand for as it was written. */
+/** JSON with placeholders, and the source text of the numbers that they replace. */
 export interface ExactJson {
   readonly text: string;
   readonly numbers: readonly string[];
@@ -52,7 +52,7 @@ export interface ExactJson {
 const isOfNumber = (code: number): boolean =>
   (code >= 0x2b && code <= 0x39 && code !== 0x2c) || (code | 0x20) === 0x65;
 
-/** Where the string that opens at `open` has its closing quote. */
+/** The index of the closing quote of the string that starts at `open`. */
 const closeOf = (source: string, open: number): number => {
   let at = open + 1;
   while (at < source.length && source.charCodeAt(at) !== quote) {

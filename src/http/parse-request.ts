@@ -119,7 +119,7 @@ const exactNumber = (source: string): bigint | number => {
 const invalidNumber = (source: string): string => `invalid number ${source.slice(0, 40)}`;
 
 interface Reading {
-  /** The original text of each number that was replaced by a stand-in. */
+  /** The original text of each number that was replaced by a placeholder. */
   readonly numbers: readonly string[];
   /** The number of object keys seen so far. */
   keys: number;
@@ -186,7 +186,7 @@ const numberFrom = (value: number, { numbers }: Reading): bigint | number => {
   return Number.isInteger(value) ? BigInt(value) : value;
 };
 
-/** rqlite stores a text of the form X'hex' as the bytes it spells. */
+/** rqlite stores text of the form X'hex' as a BLOB. */
 const textOrBlob = (text: string): Value => {
   if (!text.includes("'")) return text;
   if (!text.endsWith("'") && !/'\s+$/.test(text.slice(-64))) return text;

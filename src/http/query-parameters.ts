@@ -24,7 +24,7 @@ export interface Parameters {
   readonly freshnessMs: number;
   readonly freshnessStrict: boolean;
   readonly linearizableTimeoutMs: number;
-  /** For calls to other nodes and waits; at least 0. */
+  /** The timeout of waits and of calls to other nodes. Never negative. */
   readonly timeoutMs: number;
   /** How long a follower waits for the leader's response to a write. */
   readonly forwardedWriteMs: number;
@@ -65,7 +65,7 @@ const dbTimeoutMsMax = 3_600_000;
  */
 const forwardedWriteMsMax = 2 * dbTimeoutMsMax;
 
-/** What an empty query string means. */
+/** The parameters of an empty query string. */
 export const parametersDefault: Parameters = Object.freeze({
   q: undefined,
   pretty: false,
@@ -208,7 +208,7 @@ const ownIntegerFrom = (text: string | undefined): number | undefined => {
 
 const durationKeys = ['timeout', 'freshness', 'db_timeout', 'linearizable_timeout'] as const;
 const integerKeys = ['retries', 'trailing_logs'] as const;
-/** Go reads 64 bits. */
+/** rqlite accepts 64-bit integers. */
 const isInteger = (text: string): boolean =>
   /^[+-]?\d{1,64}$/.test(text) &&
   BigInt.asIntN(64, BigInt(text.replace('+', ''))) === BigInt(text.replace('+', ''));

@@ -36,7 +36,7 @@ export interface ApplyFeedEvents {
   readonly onFailed: (error: Error) => void;
 }
 
-/** Entries that the writer works on. */
+/** The entries that the writer is applying. */
 export interface StuckEntries {
   readonly from: LogIndex;
   readonly through: LogIndex;
@@ -61,7 +61,7 @@ export class ApplyFeed {
   #loading = false;
   /** Distinguishes late replies of a previous writer. */
   #writerNumber = 0;
-  /** How many entries this writer was sent. */
+  /** The number of entries sent to the current writer. */
   #sentToWriter = 0;
   /** No entry after this one is sent. */
   #pausedAfter: LogIndex | undefined;
@@ -92,7 +92,7 @@ export class ApplyFeed {
     return this.#appliedIndex;
   }
 
-  /** The last applied entry that is durable in the log: a snapshot may have brought more. */
+  /** The last applied entry that is durable in the log. A snapshot may include later ones. */
   get settledIndex(): number {
     return Math.min(this.#appliedIndex, this.#commitIndex);
   }
@@ -164,7 +164,7 @@ export class ApplyFeed {
     this.#executed = entries;
   }
 
-  /** A writer is ready and holds everything up to `appliedIndex`. */
+  /** Attaches a writer that has applied all entries up to `appliedIndex`. */
   attach(writer: ApplyingWriter, appliedIndex: LogIndex): void {
     this.#writerNumber += 1;
     this.#writer = writer;
@@ -177,7 +177,7 @@ export class ApplyFeed {
     this.pump();
   }
 
-  /** The writer is gone; nothing is sent until the next `attach`. */
+  /** Detaches a lost writer. Nothing is sent until the next `attach`. */
   detach(): void {
     this.#writer = undefined;
     this.#executed = undefined;
@@ -267,7 +267,7 @@ export class ApplyFeed {
     const loaded = this.#log.read(from, frameEntriesBytesMax).then((entries) => {
       this.#loading = false;
       const next = indexAfter(this.#sentIndex);
-      // Meanwhile there may be another writer, or the core may have found the entries itself.
+      // During the read, the writer may have been replaced or the core may have loaded the entries.
       if (writerNumber === this.#writerNumber && next === from && this.#writer !== undefined) {
         const wanted = entries.filter(
           (entry) => entry.index >= next && entry.index <= this.#commitIndex,

@@ -1,5 +1,5 @@
-// After a power failure the log may hold acknowledged writes that the database lacks. A node that
-// leads, or will because it is alone, serves no reads until it has applied them again.
+// After a power failure the log may hold acknowledged writes that the database lacks. A leader, or
+// a single node about to become one, serves no reads until it has applied them again.
 import { visibleWaitMs } from '#limits.ts';
 import type { ApplyFeed } from './apply-feed.ts';
 
@@ -7,13 +7,13 @@ export interface CatchUpContext {
   readonly lastIndex: () => number;
   readonly leadsOrIsAlone: () => boolean;
   readonly feed: Pick<ApplyFeed, 'appliedIndex' | 'overdueMs'>;
-  /** Whether a writer runs, on a disk that works. */
+  /** Whether a writer is running and its disk is healthy. */
   readonly writerIsWell: () => boolean;
 }
 
 export class CatchUp {
   readonly #context: CatchUpContext;
-  /** The end of the log at the start, unless a leader has cut it since. */
+  /** The last log index at startup, lowered if a leader truncates the log. */
   #index: number;
 
   constructor(context: CatchUpContext) {

@@ -9,7 +9,7 @@ import { decodeConfiguration } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 import type { Entry, LogIndex, Term } from '#raft/types.ts';
 
-/** A record and the entry that brought it. */
+/** A cluster record and the position of its entry. */
 export interface PlacedRecord {
   readonly index: LogIndex;
   /** The entry's term. Undefined for the record read from the database, which is committed. */
@@ -27,17 +27,17 @@ export class ClusterRecords {
     this.#records = [{ index: appliedIndex, term: undefined, record }];
   }
 
-  /** The newest in the log, committed or not. */
+  /** The newest record in the log, committed or not. */
   get latest(): PlacedRecord {
     return this.#at(-1);
   }
 
-  /** The newest that is known to be committed. */
+  /** The newest record known to be committed. */
   get committed(): PlacedRecord {
     return this.#at(0);
   }
 
-  /** The term of the configuration entry at an index that is not before the committed one. */
+  /** The term of a configuration entry at or after the committed one. */
   termAt(index: LogIndex): Term | undefined {
     return this.#records.find((placed) => placed.index === index)?.term;
   }
@@ -53,7 +53,7 @@ export class ClusterRecords {
     return this.latest !== before;
   }
 
-  /** Entries up to `index` are committed; true when that changes the committed record. */
+  /** Advances the commit index. Returns whether the committed record changed. */
   committedTo(index: LogIndex): boolean {
     const position = this.#records.findLastIndex((placed) => placed.index <= index);
     if (position <= 0) return false;

@@ -45,7 +45,7 @@ export interface Consensus {
   readonly tickMs: number;
   /** Cluster records, from the database's to the newest in the log. */
   readonly records: ClusterRecords;
-  /** What the writer found in the database. */
+  /** The state of the database as reported by the writer. */
   readonly database: OpenWriter;
 }
 
@@ -54,7 +54,7 @@ export interface ConsensusOptions {
   readonly identity: DirectoryIdentity;
   /** Opens the database that matches the recovered log. */
   readonly database: (log: RecoveredLog) => Promise<OpenWriter>;
-  /** The members of a new cluster, on its creator's first start. */
+  /** The initial members, if this start creates the cluster. */
   readonly bootstrap: readonly MemberRecord[] | undefined;
   readonly files: FileSystem;
   readonly clock: Clock;

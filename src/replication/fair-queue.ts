@@ -33,9 +33,9 @@ export interface QueuedWrite {
   readonly request: WriteRequest;
   readonly respond: Respond;
   readonly queuedMs: number;
-  /** Set if the request begins a held transaction; told if that ends without a commit. */
+  /** Set if the request begins a held transaction. Called if that ends without a commit. */
   readonly onLost?: (reason: WriteRefusal) => void;
-  /** The writer has died while executing it before. */
+  /** The writer has already crashed once while executing this request. */
   crashed?: boolean;
 }
 
@@ -58,11 +58,11 @@ interface UserQueue {
 const canShare = (first: QueuedWrite, next: QueuedWrite): boolean =>
   first.onLost === undefined && next.onLost === undefined;
 
-/** Requests that wait for the writer. All times are of one monotonic clock. */
+/** Requests that wait for the writer. All times use the same monotonic clock. */
 export class FairQueue {
   /** Bounded by the users of the auth file. */
   readonly #users = new Map<string, UserQueue>();
-  /** Users with requests, in the order of their turns. */
+  /** Users with waiting requests, in round-robin order. */
   readonly #turns = new Set<UserQueue>();
   readonly #fingerprint: (request: WriteRequest) => string;
   #size = 0;
@@ -182,7 +182,7 @@ export class FairQueue {
     for (const [name, other] of this.#users) {
       if (other !== user && name !== '' && nowMs - other.lastWriteMs < activeMs) return true;
     }
-    // Debt does not pile up while a user is alone.
+    // Debt does not accumulate while only one user is writing.
     user.pausedUntilMs = 0;
     return false;
   }

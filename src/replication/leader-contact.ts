@@ -11,7 +11,7 @@ export interface LeaderContactOptions {
   readonly electionMs: number;
 }
 
-/** The fields of a view that come from here; see NodeView. */
+/** The staleness fields of NodeView. */
 export interface Ages {
   /** When the ages were measured. */
   readonly atMs: number;
@@ -20,7 +20,7 @@ export interface Ages {
   readonly inheritedIndex: number;
 }
 
-/** At that time nothing beyond this index was committed. */
+/** An upper bound of the commit index at a point in time. */
 interface Mark {
   readonly index: number;
   readonly atMs: number;

@@ -39,7 +39,7 @@ export interface LogCompactorOptions {
   readonly databaseBytes: () => number;
   /** The cluster has no other member. */
   readonly isAlone: () => boolean;
-  /** The highest applied index that survives a power cut; rejects when there is no writer now. */
+  /** The highest durable applied index. Rejects if no writer is running. */
   readonly durableIndex: () => Promise<number>;
   /** A snapshot in progress needs the entries after this index. Undefined if there is none. */
   readonly heldIndex: () => number | undefined;
@@ -49,7 +49,7 @@ export interface LogCompactorOptions {
 
 interface Note {
   readonly index: number;
-  /** Bytes of all entries up to and including it that were applied since the start. */
+  /** The total size of the entries applied since startup, up to and including this one. */
   readonly bytes: number;
 }
 

@@ -1,6 +1,6 @@
-// Requests whose entries are in the log. Each is answered by what is applied at its index: with its
-// outcome if that entry has its term, and with `applied: no` if it has another (Raft's log
-// matching).
+// Tracks requests whose entries are in the log. A request completes when its index is applied: with
+// its outcome if the entry's term matches, otherwise with `applied: no` (Raft's Log Matching
+// property).
 import {
   type Respond,
   refused,
@@ -81,7 +81,7 @@ export class ProposedWrites {
     });
   }
 
-  /** A new writer has found the database at this entry. */
+  /** A new writer has opened the database, whose last entry is this one. */
   reopened(last: EntryId): void {
     this.#settle(({ index, term, outcome }) => {
       if (index > last.index) return undefined;

@@ -13,7 +13,7 @@ export interface DriverEvents {
   readonly onReadStates: (states: readonly ReadState[]) => void;
   /** A protocol violation that needs an operator's attention. Consensus continues. */
   readonly onAlarm: (alarm: Alarm) => void;
-  /** Entries on their way to this node's disk, before they are durable. */
+  /** Called when entries are appended, before they are durable. */
   readonly onAppend: (entries: readonly Entry[]) => void;
   readonly onSnapshotRequest: (request: SnapshotRequest) => void;
   /** The core has adopted a snapshot; the record in the log is about to be written. */
@@ -22,7 +22,7 @@ export interface DriverEvents {
   readonly onSnapshotDurable: () => void;
   /** Requested entries were loaded into the core's cache. */
   readonly onLoaded: () => void;
-  /** The disk or an invariant failed: the process must end. */
+  /** Called after a disk failure or a broken invariant. The process must exit. */
   readonly onFailed: (error: Error) => void;
 }
 
@@ -85,7 +85,7 @@ export class RaftDriver {
     this.#turns += 1;
   }
 
-  /** The oldest append that is not durable yet; undefined: all are. */
+  /** The oldest append that is not yet durable, if any. */
   get waitsFor(): number | undefined {
     return this.#held[0]?.sequence;
   }
@@ -115,7 +115,7 @@ export class RaftDriver {
     this.drain();
   }
 
-  /** Takes messages of one peer, in order. */
+  /** Processes one peer's messages in order. */
   step(messages: readonly Message[]): void {
     if (this.#stopped) return;
     try {

@@ -45,7 +45,7 @@ export const startPlanOf = (
       start: {
         hardState: {
           ...log.hardState,
-          // What is applied was committed, even if the hint on disk lags behind.
+          // Applied entries are committed, even if the stored commit index is lower.
           commitIndex: logIndex(Math.max(log.hardState.commitIndex, appliedIndex)),
         },
         compactedIndex: log.compactedIndex,
@@ -105,7 +105,7 @@ export const requireLogOfDatabase = (
   );
 };
 
-/** Log time of the newest entry this node has: no later entry may be earlier. */
+/** The log time of the newest entry, which is the lower bound for later entries. */
 export const newestTimeMs = (log: RecoveredLog, appliedTimeMs: number): number => {
   const last = log.recentEntries.findLast(({ kind }) => kind === 'command');
   return last === undefined ? appliedTimeMs : decodeProposal(last.data).timeMs;

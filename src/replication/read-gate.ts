@@ -1,4 +1,4 @@
-// Holds an API server's reads back while the database is catching up after a start (catch-up.ts).
+// Delays an API server's reads while the database catches up after startup (see catch-up.ts).
 
 import { awakeTimeout } from '#io/timers.ts';
 import { visibleWaitMs } from '#limits.ts';
@@ -11,7 +11,7 @@ interface GatedRead {
   readonly mayBeStale: boolean;
 }
 
-/** Without a refusal the read may begin. */
+/** Receives a refusal, or nothing if the read may begin. */
 type Passed = (refusal?: BackendRefusal) => void;
 
 const behind = refused(
@@ -35,7 +35,7 @@ export class ReadGate {
     this.#release();
   }
 
-  /** `passed` is called once; before this returns if the gate is open. */
+  /** Calls `passed` once, synchronously if the gate is open. */
   pass(read: GatedRead, passed: Passed): void {
     if (this.#isOpen) passed();
     else if (this.#isOverdue) passed(read.mayBeStale ? undefined : behind);

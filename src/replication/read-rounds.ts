@@ -15,7 +15,7 @@ export class ReadRounds {
   #scheduled = false;
   readonly #afterRound: () => void;
 
-  /** `afterRound` is called when a round was started: the driver has something to send. */
+  /** `afterRound` is called when a round starts, so that the driver sends its messages. */
   constructor(raft: Raft, afterRound: () => void) {
     this.#raft = raft;
     this.#afterRound = afterRound;
@@ -39,7 +39,7 @@ export class ReadRounds {
     }
   }
 
-  /** Something was committed: a new leader may be able to confirm reads now. */
+  /** Called when the commit index advances, which may let a new leader confirm reads. */
   committed(): void {
     if (this.#collecting.length > 0) this.#schedule();
   }

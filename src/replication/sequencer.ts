@@ -35,12 +35,14 @@ export interface Batch {
   readonly requests: readonly WriteRequest[];
 }
 
-/** What became of one request of a batch. An `unlogged` one changed nothing and takes no index. */
+/** The result of one request of a batch. An `unlogged` one changed nothing and has no index. */
 export type Execution = { readonly wallMs: number } & (
   | {
       readonly kind: 'entry';
       readonly data: Uint8Array;
-      /** Undefined for work that is done at commit (VACUUM, a load): `applied` brings it. */
+      /**
+       * Undefined for work done at commit (VACUUM, a load), whose outcome arrives with `applied`.
+       */
       readonly outcome: Uint8Array | undefined;
     }
   | { readonly kind: 'unlogged'; readonly reply: WriteReply }
@@ -50,8 +52,8 @@ export type Execution = { readonly wallMs: number } & (
 export type StepDone = (reply: WriteReply, lost?: WriteRefusal) => void;
 
 /**
- * The writer, whichever process it is. Calls are carried out in order. A callback is never called
- * before its call returns, and never if the process dies first.
+ * The writer, across process restarts. Calls run in order. Callbacks are asynchronous, and are not
+ * called if the process dies first.
  */
 export interface SequencedWriter {
   /** Applies the log up to `index`, in this process or the next. Reports `applied`. */
@@ -103,7 +105,7 @@ interface Executing {
   readonly baseIndex: number;
   readonly firstTicket: number;
   readonly writes: readonly QueuedWrite[];
-  /** It is the end of a held transaction, which cannot be executed again. */
+  /** The batch finishes a held transaction, so it cannot be executed again. */
   readonly held: boolean;
   /** The request that was running at the last tick, and since when. */
   running: QueuedWrite | undefined;
@@ -151,7 +153,6 @@ const crashedTwice = refused(
   'the writer process died twice while executing this write, probably for lack of memory; split it',
 );
 
-/** One per node. */
 export class Sequencer {
   readonly #options: SequencerOptions;
   readonly #raft: SequencerOptions['raft'];
@@ -160,7 +161,7 @@ export class Sequencer {
   readonly #proposed = new ProposedWrites();
   /** Strong reads. Any entry that is proposed after their arrival serves as their barrier. */
   readonly #barriers: Respond[] = [];
-  /** They have waited for a batch that proposed nothing. */
+  /** The barriers have already waited for a batch that proposed nothing. */
   #barriersOverdue = false;
   #state: State = following;
   /** Undefined while there is no writer. */
@@ -168,7 +169,7 @@ export class Sequencer {
   #commitIndex = logIndex(0);
   #nextTicket = 1;
   #expiredMs = 0;
-  /** The user whose request cost the last writer its life pays for the recovery too. */
+  /** The user whose request killed the last writer is also charged for the restart. */
   #recovery: { readonly user: string; readonly sinceMs: number } | undefined;
 
   constructor(options: SequencerOptions) {
@@ -182,7 +183,7 @@ export class Sequencer {
     return this.#state.kind;
   }
 
-  /** Unanswered requests, and the held transaction. While it is 0, `tick` has nothing to do. */
+  /** The number of pending requests, including the held transaction. At 0, `tick` is a no-op. */
   get size(): number {
     const state = this.#state;
     const open = state.kind === 'executing' ? state.writes.length : state === following ? 0 : 1;
@@ -228,7 +229,7 @@ export class Sequencer {
     this.#writer.run(request, this.#beginStep(state, { request, respond, queuedMs: this.#now() }));
   }
 
-  /** Proposes the held transaction as one entry. It is over, whatever the reply. */
+  /** Proposes the held transaction as one entry. This ends it, whatever the reply. */
   commitHeld(request: WriteRequest, respond: Respond): void {
     const state = this.#pausedHold();
     const nowMs = this.#now();
@@ -316,7 +317,7 @@ export class Sequencer {
     this.#options.wake();
   }
 
-  /** The writer process is gone. `fault` is the error of the machine that it reported, if any. */
+  /** The writer process has exited. `fault` is the system error that it reported, if any. */
   writerLost(fault?: WriteRefusal): void {
     this.#appliedIndex = undefined;
     const state = this.#state;
@@ -330,7 +331,7 @@ export class Sequencer {
         this.#recovery = { user: write.request.user, sinceMs: this.#now() };
         this.#abortBatch(state, write, crashedTwice);
       } else {
-        // One death may have an outside cause, so the request gets a second try.
+        // A single crash may have an external cause, so the request is retried once.
         if (write !== undefined) write.crashed = true;
         this.#abortBatch(state, undefined, writerDied);
       }
@@ -432,7 +433,8 @@ export class Sequencer {
       else finished.push({ write, data: execution.data, outcome: execution.outcome });
     }
     const entries = finished.length === 0 ? [] : this.#propose(finished);
-    // What displaced a held transaction changed no data: it has the same effect from the log.
+    // The intervening entries changed no data, so a displaced held transaction has the same effect
+    // when it is applied from the log.
     if (entries.length === 0 || displaced) this.#rollBack();
     else this.#state = { kind: 'replicating', term, lastIndex: this.#raft.lastIndex, entries };
   }
@@ -503,7 +505,7 @@ export class Sequencer {
     this.#abortBatch(state, write, reason);
   }
 
-  /** The batch has died with the writer. Refuses `culprit` and queues the others again. */
+  /** Handles a batch lost with the writer: refuses `culprit` and requeues the other requests. */
   #abortBatch(state: Executing, culprit: QueuedWrite | undefined, reason: WriteRefusal): void {
     const nowMs = this.#now();
     this.#queue.putBack(state.writes.filter((write) => write !== culprit));

@@ -37,7 +37,7 @@ export interface WritePathOptions extends WriterClientOptions {
   readonly settings: WriteSettings;
 }
 
-/** The number of statements counts too: the parts of a bulk write that was too long may be sent. */
+/** Includes the statement count, so that a killed bulk write can be resent in smaller parts. */
 const fingerprintOf = ({ command }: WriteRequest): string => {
   const hash = createHash('sha256');
   try {
@@ -91,7 +91,7 @@ export class WritePath {
    * log. This appends an empty entry: if that is not applied, the stall check transfers leadership.
    */
   probeDatabase(): void {
-    // Not while the sequencer is between its check of the log and its proposal.
+    // Deferred, because the sequencer may be between checking the log and proposing.
     queueMicrotask(() => {
       this.#options.raft.proposeBarrier();
       this.#wake();
@@ -130,7 +130,7 @@ export class WritePath {
     const { kills } = this.writer;
     const hung = kills.get('not_ready');
     this.sequencer.tick();
-    // A writer that hangs in its disk may not even die.
+    // A writer that is blocked in disk I/O may not exit when it is killed.
     if (kills.get('not_ready') !== hung) this.probeDatabase();
     if (this.sequencer.size > 0) return;
     clearInterval(this.#timer);

@@ -38,7 +38,7 @@ const seedBytes = 16;
 const seedsPerDraw = 256;
 /** A spare writer is started once a request runs this long. Most leaders never need one. */
 const spareAfterMs = 250;
-/** The steps of a held transaction need no telling apart. */
+/** All steps of a held transaction share one ticket. */
 const heldTicket = Number.MAX_SAFE_INTEGER;
 
 const rolledBackBySqlite = refused('transaction_ended', 'one of its statements caused a ROLLBACK');
@@ -63,11 +63,11 @@ const executionFrom = (result: RequestResult): Execution => {
 };
 
 export class WriterClient implements SequencedWriter {
-  /** How many writers were killed, by the code that the request was refused with. */
+  /** The number of killed writers, by the error code of the request. */
   readonly kills = new Map<string, number>([['statement_too_expensive', 0]]);
   readonly #options: WriterClientOptions;
   #seeds: Uint8Array = new Uint8Array(0);
-  /** The time of the newest entry. Log time never goes back. */
+  /** The time of the newest entry. Log time is monotonic. */
   #lastTimeMs = 0;
   #sentMs = 0;
 

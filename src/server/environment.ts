@@ -14,7 +14,7 @@ const weakening = [
 /** The values that `stockade up` sets itself. */
 const allowed: Readonly<Record<string, string>> = codeCacheEnvironment;
 
-/** @throws CodedError `config_invalid` with the variable */
+/** @throws CodedError `config_invalid` naming the unsafe variable */
 export const refuseWeakening = (
   environment: Readonly<Record<string, string | undefined>>,
 ): void => {

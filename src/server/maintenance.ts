@@ -23,7 +23,7 @@ export type MaintenanceIntervals = Readonly<Record<MaintenanceKind, number | und
 export interface MaintenanceOptions {
   readonly intervals: MaintenanceIntervals;
   readonly log: Pick<Logger, 'info' | 'warn'>;
-  /** This node leads, and neither sends nor takes a copy of the database. */
+  /** Whether this node is the leader and no copy of the database is being made or sent. */
   readonly mayRun: () => boolean;
   /** The writer's metrics, which include the time of the last run. */
   readonly samples: () => Promise<readonly Sample[]>;
@@ -53,7 +53,7 @@ export class Maintenance {
     this.#timer = wanted ? setInterval(() => void this.poll(), pollEveryMs) : undefined;
   }
 
-  /** How long the last one of a kind took, from the proposal until it was applied here. */
+  /** The duration of the last run of each kind, from proposal to local apply. */
   samples(): readonly Sample[] {
     return [...this.#lastSeconds].map(([kind, value]) => ({
       name: 'stockade_maintenance_last_duration_seconds',

@@ -327,7 +327,7 @@ export class NodeUsers {
   }
 }
 
-/** A file can have thousands of users; a line names the first of each kind. */
+/** Limits the names listed per kind of change, since a file can have thousands of users. */
 const namesMax = 100;
 
 const reloadEvent = (action: string, reply: UsersReply): AuditEvent => {

@@ -22,7 +22,7 @@ import { RaftNode, type RaftNodeOptions } from './raft-node.ts';
 export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> => {
   const { config, effects, identity, bootstrap, database, supervisor, onFatal, log } = options;
   let node: RaftNode | undefined;
-  // Computed while the log is opened; a writer that is replaced meanwhile may not answer.
+  // Computed while the log is opened. It may fail if the writer is replaced meanwhile.
   const early = supervisor.engine().catch(() => undefined);
   const consensus = await openConsensus({
     config,

@@ -1,6 +1,6 @@
 // Prometheus' text format, version 0.0.4: families with help and type, samples with labels.
 
-/** One number. Names are in base units (seconds, bytes); a counter's ends in `_total`. */
+/** One metric value, in base units (seconds, bytes). Counter names end in `_total`. */
 export interface Sample {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;

@@ -33,7 +33,7 @@ export interface ScheduledBackupsOptions {
   readonly task: BackupTask;
   readonly alarms: Alarms;
   readonly log: Logger;
-  /** Whether this node leads and its data may be trusted. */
+  /** Whether this node is the leader and its data can be trusted. */
   readonly mayRun: () => boolean;
   readonly monotonicMs: () => number;
   readonly wallMs: () => number;

@@ -23,7 +23,7 @@ import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 
-/** What is to be backed up, and how. */
+/** The source and options of a backup. */
 export interface BackupTask {
   readonly directory: string;
   readonly cluster: string;
@@ -60,7 +60,7 @@ export type BackupResult =
       readonly bytes: number;
       readonly databaseBytes: number;
       readonly removed: number;
-      /** Why old backups could not be removed; empty when they could. */
+      /** The error from removing expired backups, or empty. */
       readonly pruneError: string;
     };
 

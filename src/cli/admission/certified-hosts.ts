@@ -32,7 +32,7 @@ export const loopbackHosts = ['127.0.0.1', 'localhost'];
 
 type Addresses = Pick<MemberRecord, 'name' | 'peerAddress' | 'apiUrl'>;
 
-/** One spelling for each host. */
+/** Normalizes a host for comparison. */
 const canonical = (host: string): string =>
   (URL.parse(`https://${isIPv6(host) ? `[${host}]` : host}`)?.hostname ?? host).replace(/\.$/, '');
 

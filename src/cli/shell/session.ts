@@ -15,7 +15,7 @@ export interface SessionState {
   changes: boolean;
   /** Skip the rest of a script or of pasted input after an error. */
   bail: boolean;
-  /** Where data goes while `.output` names a file. */
+  /** The destination of results while `.output` is active. */
   output: ((text: string) => Promise<void>) | undefined;
 }
 

@@ -142,7 +142,7 @@ const listenFault = (port: number): Promise<string | undefined> =>
     server.listen(port, '127.0.0.1', () => server.close(() => resolve(undefined)));
   });
 
-/** @throws CodedError `address_in_use` that names the first port that is taken */
+/** @throws CodedError `address_in_use` for the first port that is in use */
 export const requireFreePorts = async (layout: UpLayout): Promise<void> => {
   for (const { name, httpPort, peerPort } of layout.nodes) {
     for (const port of [httpPort, peerPort]) {

@@ -4,7 +4,7 @@ import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 
-/** A password has 72 bytes at most; the rest is what an editor may have added. */
+/** A password has at most 72 bytes. The rest allows for whitespace added by an editor. */
 const secretBytesMax = 4096;
 
 const endOfText = 0x03;

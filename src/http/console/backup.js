@@ -93,7 +93,7 @@ const openRestore = (permissions) => {
   const restore = asListener(async () => {
     const given = file();
     if (given === undefined || typed.value !== host) return;
-    // One confirmation is for one restore.
+    // Require a new confirmation for each restore.
     typed.value = '';
     updateButton();
     await load(given);

@@ -105,7 +105,7 @@ const queryTable = (queries, mayKill) => {
 const readiness = async () => {
   const response = await request('/readyz');
   const known = response.status === 200 || response.status === 503;
-  // A line for each part of the node; an error of another kind is JSON.
+  // A readiness report has one line per check. Other errors are JSON.
   if (!known || response.text.startsWith('{')) return faultLine(faultText(response));
   return element('pre', { class: response.status === 200 ? 'good' : 'bad' }, response.text);
 };
@@ -140,7 +140,7 @@ const contents = async (permissions) => {
 let turn = 0;
 
 /**
- * Shows the cluster, and again every few seconds as long as `isShown`.
+ * Renders the tab and refreshes it every few seconds while `isShown` is true.
  *
  * @param {readonly string[]} permissions
  * @param {() => boolean} isShown

@@ -5,7 +5,7 @@ import { NumberText, parseExactJson } from './exact-json.js';
 export const rowsShownMax = 500;
 /** Longer values are truncated until clicked. */
 export const charactersShownMax = 300;
-/** Octets of a BLOB that are shown. */
+/** The maximum number of BLOB bytes shown. */
 export const octetsShownMax = 64;
 
 /** @typedef {'null' | 'number' | 'boolean' | 'text' | 'blob'} CellKind */
@@ -181,7 +181,7 @@ export const resultsView = (response, rowsMax = rowsShownMax) => {
 };
 
 /**
- * Whether a user with these permissions holds one.
+ * Whether `permissions` grant the named permission.
  *
  * @param {readonly string[]} permissions
  * @param {string} name
@@ -190,7 +190,7 @@ export const resultsView = (response, rowsMax = rowsShownMax) => {
 export const may = (permissions, name) => permissions.includes(name) || permissions.includes('all');
 
 /**
- * The path that a user can send statements to; undefined: none.
+ * The route to which this user may send statements, if any.
  *
  * @param {readonly string[]} permissions
  * @returns {'/db/request' | '/db/query' | '/db/execute' | undefined}

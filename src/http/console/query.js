@@ -57,7 +57,7 @@ const showHistory = () => {
   list.replaceChildren(first, ...options);
 };
 
-/** What is selected, or everything. */
+/** The selected text, or the whole text if nothing is selected. */
 const textToRun = () => {
   const { value, selectionStart, selectionEnd } = editor();
   return selectionStart === selectionEnd ? value : value.slice(selectionStart, selectionEnd);

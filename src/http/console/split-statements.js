@@ -17,10 +17,10 @@ const token = new RegExp(
   'gu',
 );
 
-/** Its body has semicolons of its own; it ends with `; END ;`. */
+/** A trigger body contains semicolons and ends with `; END ;`. */
 const trigger = /^(?:EXPLAIN (?:QUERY PLAN )?)?CREATE (?:TEMP |TEMPORARY )?TRIGGER\b/;
 
-/** Words that are looked at to recognize a trigger: EXPLAIN QUERY PLAN CREATE TEMP TRIGGER. */
+/** Enough words to recognize EXPLAIN QUERY PLAN CREATE TEMP TRIGGER. */
 const wordsKept = 6;
 
 /**

@@ -17,7 +17,7 @@ import {
 import { noOperation, parameterNames, type Sql, statementsIn } from './sql-text.ts';
 import type { BoundSql, Stream } from './stream.ts';
 
-/** By step of a batch. A step that was skipped has none. */
+/** One result per step of a batch. Skipped steps have none. */
 type StepResults = readonly (Result | undefined)[];
 
 interface BoundStep {
@@ -238,7 +238,7 @@ const withWritesJoined = (statements: readonly Sql[]): readonly Sql[] => {
 };
 
 interface WholeTransaction {
-  /** Those between BEGIN and COMMIT. */
+  /** The statements between BEGIN and COMMIT. */
   readonly statements: readonly (BoundSql | Failure)[];
   readonly readOnly: boolean;
 }

@@ -369,7 +369,7 @@ export class Stream {
     return undefined;
   }
 
-  /** Succeeds whatever the leader responds: without the id, nobody can commit. */
+  /** Succeeds whatever the leader responds, because a commit is impossible without the id. */
   async #rollback(): Promise<Result> {
     if (this.#aborted === undefined) {
       if (this.isAutocommit) return sqlError('cannot rollback - no transaction is active');

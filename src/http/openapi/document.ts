@@ -98,7 +98,7 @@ const requestBodyOf = ({ accepts }: RouteInfo, method: string): Json =>
     ? {}
     : { requestBody: { content: requestContent[accepts] } };
 
-/** A path as OpenAPI writes it. */
+/** Converts a route pattern to OpenAPI syntax. */
 const pathOf = ({ path }: RouteInfo): string => path.replace(':id', '{id}');
 
 const pathParameter: Json = {

@@ -62,14 +62,15 @@ const resultTooLarge = /^result too large: /;
 
 const allUndone = /; nothing (?:of the request )?was applied$/;
 
-/** Reads a reply. In a transaction one fault means that nothing was applied. */
+/** Interprets a reply. In a transaction, any failure means that nothing was applied. */
 export const batchOutcomeFrom = (reply: DataReply, transaction: boolean): BatchOutcome => {
   switch (reply.kind) {
     case 'results': {
       const faults = faultsIn(reply.json);
       const first = [...faults.values()].find((fault) => !resultTooLarge.test(fault));
       if (reply.error !== '') {
-        // Without an entry it was refused at once; without a transaction one may end midway.
+        // A batch without a log entry had no effect. Outside a transaction it may be partly
+        // applied.
         if (reply.raftIndex === 0) return failed('statement_failed', reply.error, 'no');
         if (!transaction && !allUndone.test(reply.error))
           return failed('statement_failed', reply.error, 'unknown');
@@ -158,7 +159,7 @@ export class Attempts {
   /** The failure of the latest attempt. */
   #failed: BatchOutcome | undefined;
 
-  /** Whether a probe is to be sent in the place of the batch. */
+  /** Whether to send a probe instead of the batch. */
   get probes(): boolean {
     return this.#refusal !== undefined;
   }

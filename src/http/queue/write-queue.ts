@@ -28,7 +28,7 @@ import {
   requestFrom,
 } from './queued-write.ts';
 
-/** A queued write that was not done, or of which a statement failed. */
+/** A queued write that was not executed, or had a failed statement. */
 export interface QueueFailure extends QueueFault {
   readonly sequence: bigint;
 }
@@ -38,7 +38,7 @@ export interface WriteQueueOptions extends QueueSettings {
   readonly firstSequence: bigint;
   readonly nowMs: () => number;
   readonly run: (request: DataRequest, done: DataDone) => void;
-  /** For the log. */
+  /** Logs a failed write. */
   readonly onFailure: (failure: QueueFailure, write: QueuedWrite) => void;
 }
 

@@ -34,7 +34,7 @@ const sendBackup = async (request: FastifyRequest, reply: FastifyReply): Promise
   const { backend } = request.server.services;
   const { format, vacuum, tables, compress, noLeader, redirect } = request.state.parameters;
   if (format !== 'file' && vacuum) throw new CodedError('bad_request', 'invalid backup format');
-  // Their length is not known in advance, and HTTP/1.0 has no chunked encoding.
+  // The length of these formats is not known in advance, and HTTP/1.0 has no chunked encoding.
   if (request.raw.httpVersion === '1.0' && (format === 'sql' || compress)) {
     throw new CodedError('bad_request', 'Over HTTP/1.0 a truncated backup would look complete', {
       hint: 'Use HTTP/1.1 (nginx: proxy_http_version 1.1).',

@@ -79,7 +79,7 @@ export class ChangeStreams {
     }
   }
 
-  /** Streams of these users end before their next event: their rights have changed. */
+  /** Ends these users' streams before their next event, because their permissions changed. */
   endOf(users: readonly string[]): void {
     for (const [request, user] of this.#open) if (users.includes(user)) this.#outdated.add(request);
   }
@@ -161,7 +161,7 @@ export class ChangeStreams {
     });
   }
 
-  /** Waits for an entry to be applied, the time between two polls at most. */
+  /** Waits for an entry to be applied, for at most one polling interval. */
   #applied(index: number): Promise<boolean> {
     return new Promise((resolve) => {
       this.#backend.whenApplied(index, changesPollMs, resolve);

@@ -57,7 +57,7 @@ export interface DataRequest extends Readonly<SqlOverrides> {
 export type DataReply =
   | {
       readonly kind: 'results';
-      /** Elements of `results` without the brackets; where a transaction ends, a whole body. */
+      /** The elements of `results` without brackets, or a whole body when a transaction ends. */
       readonly json: Uint8Array;
       /** Top-level `error`, empty when there is none. */
       readonly error: string;
@@ -73,7 +73,7 @@ export type DataReply =
   /** An error body that another node wrote. */
   | { readonly kind: 'relayed'; readonly status: number; readonly json: Uint8Array };
 
-/** Takes the reply; called exactly once. */
+/** Receives the reply exactly once. */
 export type DataDone = (reply: DataReply) => void;
 
 const nothing = new Uint8Array(0);

@@ -21,7 +21,7 @@ import type { RunningRequests } from './running-requests.ts';
 import { isStep, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
 
-/** Bounds of reads, from the configuration. */
+/** The configured limits of reads. */
 export interface ReadLimits {
   readonly rowsMax: number;
   readonly bytesMax: number;
@@ -43,7 +43,6 @@ const keptChanging =
 const isForLeader = ({ kind }: DataRequest): boolean =>
   kind === 'load' || kind === 'load-step' || isStep(kind);
 
-/** Serves requests for data. */
 export class DataService {
   readonly #backend: Backend;
   readonly #authorizer: RequestAuthorizer;
@@ -74,7 +73,7 @@ export class DataService {
     this.#writes = new WriteRunner(backend, this.#authorizer, running, onFault, auth);
   }
 
-  /** Serves a request; `done` is called once, perhaps before this returns. */
+  /** Serves a request. `done` is called once, possibly synchronously. */
   run(request: DataRequest, onReply: DataDone): void {
     const leaderOnly = isForLeader(request);
     if (request.statements.length === 0 && (!leaderOnly || request.kind === 'transaction-run')) {
@@ -233,7 +232,7 @@ export class DataService {
     return hasTime && !isStep(kind) && client?.readable !== false;
   }
 
-  /** `retry` takes replies after which the request may be sent again. */
+  /** `retry` receives the replies that allow the request to be retried. */
   #asLeader(request: DataRequest, done: DataDone, retry: DataDone): void {
     if (request.kind === 'execute' || request.kind === 'load') {
       this.#writes.run(request, retry);

@@ -21,7 +21,7 @@ import {
 import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
 import { type DataDone, type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 
-/** Who loads, for the leader's permission check and the audit log. */
+/** The client of a load, for the leader's permission check and the audit log. */
 export type LoadClient = Pick<DataRequest, 'user' | 'requestId' | 'clientAddress'>;
 
 export interface LoadOptions {

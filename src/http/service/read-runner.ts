@@ -18,7 +18,7 @@ import {
 import type { ReadLimits } from './data-service.ts';
 import type { RunningRequests } from './running-requests.ts';
 
-/** Takes the reply, and the schema of the snapshot when something was read. */
+/** Receives the reply and, if the read ran, the schema that it saw. */
 export type ReadDone = (reply: DataReply, schema?: SeenSchema) => void;
 
 const confirmMsMin = 1000;
@@ -84,7 +84,7 @@ export class ReadRunner {
     const backend = this.#backend;
     if (leaderSilentMs(backend) > freshnessMs) return true;
     const { role, dataAgeMs } = backend.view;
-    // As in rqlite no bound is too small for a leader, unless its writer is far behind.
+    // As in rqlite, a leader satisfies any freshness bound, unless its writer is far behind.
     const boundMs = role === 'leader' ? Math.max(freshnessMs, backend.electionMs) : freshnessMs;
     return freshnessStrict && dataAgeMs + backend.viewAgeMs() > boundMs;
   }
@@ -172,7 +172,7 @@ const readReply = (request: DataRequest, reply: ReadReply, raftIndex: number): D
   return errorOf(reply);
 };
 
-/** The reader was killed: every statement of the request has rqlite's error, none has rows. */
+/** The result after the reader was killed: rqlite's timeout error for every statement. */
 const timedOut = (request: DataRequest): Buffer => {
   const associative = (request.render & renderBits.associative) !== 0;
   const entry = associative ? '{"rows":[],"error":"query timeout"}' : '{"error":"query timeout"}';

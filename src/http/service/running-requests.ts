@@ -13,7 +13,7 @@ export type RunningState = RunningQuery['state'];
 /** The result of an attempt to kill a request. */
 export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
 
-/** A request that took long; for the log. */
+/** An entry of the slow request log. */
 export type SlowRequest = Omit<RunningQuery, 'state'>;
 
 /** See {@link RunningRequests}. */
@@ -22,7 +22,7 @@ export interface RunningOptions {
   readonly nowMs: () => number;
   /** The threshold of the slow request log; 0 disables it. */
   readonly slowMs: number;
-  /** `"text"` may be a string here. */
+  /** Whether `"text"` may be a string literal. */
   readonly doubleQuotedStrings: boolean;
   /** Cancels a request's reader jobs. Returns whether there were any. */
   readonly cancel: (requestId: string) => boolean;
@@ -182,13 +182,13 @@ const killedReply = ({ kind }: DataRequest, message = killedMessage): DataReply 
 export const killedMessage =
   'A user with the permission kill ended this request; check with them before you send it again';
 
-/** Longer texts are cut, in characters. */
+/** Longer texts are truncated. */
 const shownCharactersMax = 200;
 
 /** Only this much is scanned. Whitespace and comments in it are dropped. */
 const readCharactersMax = 2000;
 
-/** Literals, quoted names, comments, numbers that are no part of a name or a parameter. */
+/** Matches literals, quoted names, comments, and numbers outside names and parameters. */
 const tokens =
   /[xX]?'(?:[^']|'')*'?|"(?:[^"]|"")*"?|`(?:[^`]|``)*`?|\[[^\]]*\]?|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|(?<![\w?:@$])\.?\d[\w.]*(?:(?<=[eE])[+-]\d+)?/g;
 

@@ -128,7 +128,7 @@ const forwardReply = (
       return errorReply(withApplied(reply.response, changes), requestId);
     case 'redirect':
     case 'relayed':
-      // A forwarded request is never passed on, so neither can be its reply.
+      // A forwarded request is never forwarded or redirected again.
       return errorReply(
         errorResponse('not_leader', 'This node is not the leader', 'no'),
         requestId,

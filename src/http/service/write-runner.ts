@@ -22,7 +22,7 @@ import {
 } from './data-request.ts';
 import type { RunningRequests } from './running-requests.ts';
 
-/** What the node needs to choose the time limit. The leader's record of the user counts. */
+/** The inputs for choosing the time limit. The leader's record of the user is authoritative. */
 export const timeoutsOf = (
   { kind, user, dbTimeoutMs = 0 }: DataRequest,
   changesSchema: boolean,
@@ -89,7 +89,7 @@ export class WriteRunner {
         idempotencyKey === '' ? sent : { ...sent, idempotency: idempotencyOf(request) },
       );
     } catch (error) {
-      // A text with a lone surrogate, or a bound that only the codec knows.
+      // Encoding fails for a lone surrogate, or if a limit of the codec is exceeded.
       done({ kind: 'error', response: { ...errorResponseFrom(error), applied: 'no' } });
       return;
     }

@@ -9,7 +9,9 @@ import { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { SocketPool } from '#transport/handshake-queue.ts';
 
-/** Connections before their first request, and after it. Beyond this the oldest is closed. */
+/**
+ * Applies separately to connections before and after their first request. The oldest is evicted.
+ */
 const connectionsMax = 128;
 
 /** Longest path that a Unix socket can have on Linux (sockaddr_un, 108 with the final zero). */

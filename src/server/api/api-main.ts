@@ -66,8 +66,8 @@ const drainMs = 5000;
 const crowdedCoresMax = 2;
 
 /**
- * Connections outlive a collection, which takes 10 ms for the thousand that fill the young
- * generation. Under a flood of them many short pauses are better than few long ones.
+ * Connections survive a garbage collection, which takes 10 ms once a thousand of them fill the
+ * young generation. During a connection flood, many short pauses are better than a few long ones.
  */
 const connectionsPerCollection = 128;
 
@@ -238,7 +238,7 @@ let denied: readonly DeniedRecord[] = [];
 
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
-  // Node, log and writer spend as much on a batch as on thirty of its writes.
+  // The fixed cost of a batch in the node, log and writer equals that of about thirty writes.
   gathers: availableParallelism() <= crowdedCoresMax,
   onClose: () => exitNow(0),
 });

@@ -36,7 +36,7 @@ const apiServerCount = (cores: number): number =>
 
 export interface ApiServersOptions extends ApiServerState {
   readonly start: Omit<ApiServerStart, 'authText'>;
-  /** The text of the auth file that is in force. */
+  /** The text of the current auth file. */
   readonly authText: () => string;
   /** Resolves to the bound socket when the servers may listen. */
   readonly handle: Promise<ListeningHandle>;
@@ -106,9 +106,9 @@ export class ApiServers {
     });
   }
 
-  /** Sends validated users to all API servers before it returns; resolves when they have them. */
+  /** Sends validated users to all API servers synchronously. Resolves when all have replied. */
   async replaceUsers(text: string): Promise<UsersReply> {
-    // A server that ends meanwhile restarts with the users in force by then.
+    // A server that exits meanwhile gets the current users when it restarts.
     const replies = await Promise.all(
       this.#running.map((apiServer) => apiServer?.replaceUsers(text).catch(() => undefined)),
     );

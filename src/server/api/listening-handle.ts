@@ -11,7 +11,7 @@ interface BoundHandle {
   getsockname(into: object): number;
 }
 
-/** What Node's cluster module uses for the same purpose; bound, not yet listening. */
+/** The function with which Node's cluster module binds a socket without listening. */
 type CreateHandle = (
   address: string,
   port: number,
@@ -53,7 +53,7 @@ export const bindAddress = (address: Address): ListeningHandle => {
   const host = address.host === 'localhost' ? '127.0.0.1' : address.host;
   const handle = create(host, address.port, net.isIPv6(host) ? 6 : 4, -1, 0);
   if (typeof handle === 'number') throw failureAt(address, handle);
-  // A child that was given such a handle would listen on some other port, on every address.
+  // With an unbound handle, a child would listen on a random port on all addresses.
   const late = handle.getsockname({});
   if (late !== 0) {
     handle.close();

@@ -155,7 +155,7 @@ export class ApiServerBackend implements Backend {
       done(tooLarge);
       return;
     }
-    // Only a commit can have changed anything by then.
+    // Only a commit step can have changed data.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
     this.#whileNodeRuns<TransactionReply>(late(applied), done, (onReply) => {
       this.#channel.call(transact, step, (response) => onReply(replyOf(response)));
@@ -306,9 +306,7 @@ export class ApiServerBackend implements Backend {
     }
   }
 
-  /**
-   * Like `#within`, for calls whose deadlines the node enforces: gives up only if it falls silent.
-   */
+  /** Like `#within`, for calls whose deadline the node enforces. Fails only if the node hangs. */
   #whileNodeRuns<Reply>(
     otherwise: Reply,
     done: (reply: Reply) => void,
@@ -375,7 +373,7 @@ const forwardable = (request: ForwardRequest): Uint8Array | BackendRefusal => {
     const encoded = encodeForwardRequest(request);
     return encoded.length > payloadBytesMax ? tooLarge : encoded;
   } catch (error) {
-    // A text with a lone surrogate, or a bound that only the codec knows.
+    // Encoding fails for a lone surrogate, or if a limit of the codec is exceeded.
     if (error instanceof CodedError) return refused(error.code, error.message);
     throw error;
   }

@@ -40,7 +40,7 @@ import type { TransactionReply, TransactionStep } from '#transactions/transactio
 /** Shared by all encoders: the channel copies the bytes, and encoders do not nest. */
 const scratch = new WireWriter();
 
-/** What an API server needs to serve. It reads certificates and keys by itself. */
+/** The settings of an API server. It reads its certificates and keys itself. */
 export interface ApiServerStart extends UsersStart {
   readonly name: string;
   readonly version: string;
@@ -80,7 +80,7 @@ export interface ApiServerStarted {
   readonly hint: string;
 }
 
-/** A data request on its way to the leader, encoded already. */
+/** An encoded data request to forward to the leader. */
 export interface ApiServerForward {
   readonly deadlineMs: number;
   readonly request: Uint8Array;
@@ -98,14 +98,14 @@ const refusalFields = (out: WireWriter, refusal: BackendRefusal): void => {
   out.stringField(3, refusal.applied);
 };
 
-/** A refusal's fields while they are read. */
+/** A partly decoded refusal. */
 interface RefusalDraft {
   code: string;
   message: string;
   applied: string;
 }
 
-/** Reads one of a refusal's fields; false when the tag is another one. */
+/** Decodes one field of a refusal. Returns false for any other tag. */
 const readRefusal = (input: WireReader, tag: number, draft: RefusalDraft): boolean => {
   if (tag === 8 + wireType.bytes) draft.code = input.string();
   else if (tag === 16 + wireType.bytes) draft.message = input.string();
@@ -427,7 +427,7 @@ export interface StepDownRequest {
   readonly waitMs: number;
 }
 
-/** API server to node: hand leadership over. */
+/** API server to node: transfer leadership. */
 export const stepDown: Method<StepDownRequest, DoneReply> = {
   kind: 15,
   request: jsonCodec(),
@@ -490,7 +490,7 @@ export const listQueries: Method<undefined, readonly RunningQuery[]> = {
   reply: jsonCodec(),
 };
 
-/** API server to node: end a request. */
+/** API server to node: kill a request. */
 export const killQuery: Method<{ readonly id: string }, DoneReply> = {
   kind: 51,
   request: jsonCodec(),
@@ -504,7 +504,7 @@ export const apiServerQueries: Method<undefined, readonly RunningQuery[]> = {
   reply: jsonCodec(),
 };
 
-/** Node to API server: end a request, if it has it. */
+/** Node to API server: kill a request if it is running there. */
 export const killInApiServer: Method<{ readonly id: string }, KillResult> = {
   kind: 53,
   request: jsonCodec(),
@@ -522,7 +522,7 @@ export interface UsersStart {
   readonly authText: string;
   /** `compat.plaintextPasswords`. */
   readonly plaintextPasswords: boolean;
-  /** What the user `*` may hold: health, and what `insecure.anonymous` names. */
+  /** Permissions allowed for the user `*`: `ready`, plus those in `insecure.anonymous`. */
   readonly anonymousPermissions: readonly Permission[];
   /** `audit.onFailure` is `refuse`. */
   readonly auditRefuses: boolean;

@@ -34,11 +34,11 @@ export interface DiskMonitorOptions {
   readonly segmentBytes: number;
   /** Size of the database's free pages. Undefined, or rejected, without a writer. */
   readonly reusableBytes: () => Promise<number> | undefined;
-  /** The oldest append to the log that is not durable yet; undefined: all are. */
+  /** The oldest log append that is not yet durable, if any. */
   readonly waitsFor: () => number | undefined;
   /** Calls back once the file system accepts writes. */
   readonly whenWritable: (done: () => void) => void;
-  /** Asks another node to lead, if this one does. */
+  /** Transfers leadership if this node is the leader. */
   readonly giveUpLeadership: () => void;
 }
 

@@ -14,7 +14,7 @@ const mib = 1024 * 1024;
 export const lowBytesMax = 1024 * mib;
 export const lowShare = 0.1;
 
-/** Below it the node gives up leadership and appends nothing more to its log. */
+/** Below this, the node gives up leadership and stops appending to its log. */
 export const criticalBytesMax = 256 * mib;
 export const criticalShare = 0.025;
 
@@ -40,9 +40,7 @@ export const reserveShare = 0.01;
 /** Small enough not to block the event loop. */
 export const reserveChunkBytes = 1 * mib;
 
-/**
- * `ample`: all is well. `low`: no new writes. `critical`: nothing is appended, no leadership.
- */
+/** At `low`, new writes are refused. At `critical`, the node neither appends nor leads. */
 export type DiskLevel = 'ample' | 'low' | 'critical';
 
 export interface DiskState extends FileSystemSpace {

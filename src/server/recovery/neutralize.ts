@@ -22,7 +22,7 @@ export interface FoundEntry {
   readonly isNeutral: boolean;
 }
 
-/** What neutralizing would do. */
+/** The planned effect of neutralizing an entry. */
 export interface NeutralizePlan {
   readonly index: number;
   readonly term: number;
@@ -62,10 +62,9 @@ const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
 };
 
 /**
- * Looks for the entry in all directories.
+ * Finds the entry in all directories.
  *
- * @throws CodedError `recovery_refused` when it is not the same entry everywhere, or not one to
- *   neutralize
+ * @throws CodedError `recovery_refused` if it differs between them or cannot be neutralized
  */
 export const planNeutralize = async (
   nodes: readonly StoppedNode[],

@@ -29,9 +29,9 @@ export interface EpochPlan {
   readonly fenced: readonly string[];
   /** Names or serial numbers removed from the deny list, so that the voters can connect. */
   readonly lifted: readonly string[];
-  /** Denials that stay. */
+  /** The remaining entries of the deny list. */
   readonly denied: readonly DeniedRecord[];
-  /** The log ends with just this configuration: there is nothing to do. */
+  /** The log already ends with this configuration. */
   readonly isDone: boolean;
 }
 

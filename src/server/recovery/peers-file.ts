@@ -32,7 +32,7 @@ const survivorFrom = (path: string, value: unknown): Survivor => {
   return { name: id, voter: !nonVoter, peerAddress: address };
 };
 
-/** @throws CodedError `config_invalid` with what is wrong */
+/** Parses peers.json. @throws CodedError `config_invalid` */
 export const survivorsFrom = (path: string, text: string): readonly Survivor[] => {
   let value: unknown;
   try {

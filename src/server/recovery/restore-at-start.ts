@@ -26,7 +26,7 @@ export interface RestoreOptions {
   readonly log: Logger;
   /** This node has no log and is about to create a cluster. */
   readonly creates: boolean;
-  /** Index of the last entry that changed the schema: without one there is no data. */
+  /** The index of the last schema change. 0 means that the database is empty. */
   readonly schemaIndex: number;
 }
 

@@ -15,7 +15,7 @@ const remove = (directory: string, files: FileSystem): void => {
   files.removeDirectory(directory);
 };
 
-/** Writes every entry, as `replace` gives it, into another log. */
+/** Copies every entry to a new log, passing it through `replace`. */
 const copyLog = async (
   from: DurableLog,
   directory: string,
@@ -52,10 +52,10 @@ export const finishRewrite = (dataDirectory: string, files: FileSystem): void =>
 };
 
 /**
- * Replaces entries of the log of a stopped node; its log is open and is closed here. The old log is
- * kept in `raft.before-<label>`.
+ * Replaces entries in a stopped node's open log, and closes it. The old log is kept in
+ * `raft.before-<label>`.
  *
- * @throws CodedError of the log: nothing has changed then
+ * @throws CodedError if a log operation fails; the original is then unchanged
  */
 export const rewriteLog = async (
   dataDirectory: string,

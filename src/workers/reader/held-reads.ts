@@ -16,7 +16,7 @@ const heldMsMax = 10_000;
 const nameOf = ({ user, texts }: Job): string => [user, ...texts].join('\0');
 
 export class HeldReads {
-  /** How often in a row each text was slow. */
+  /** The number of consecutive slow runs of each text. */
   readonly #slowRuns = new Map<string, number>();
   /** Durations of requests whose last run was long, by `nameOf`. */
   readonly #longMs = new Map<string, number>();

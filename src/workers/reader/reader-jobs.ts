@@ -14,7 +14,7 @@ export interface Requester {
 
 /** Metadata that accompanies a result. */
 export interface Report {
-  /** False: the reader is to be replaced. */
+  /** If false, the reader must be replaced. */
   readonly intact: boolean;
   /** Execution time. */
   readonly microseconds?: number;
@@ -43,7 +43,7 @@ export interface Job extends Requester {
   over: boolean;
 }
 
-/** A job whose deadline counts from `since`; `done` is called once, however often it is sent. */
+/** Creates a job whose deadline counts from `since`. `done` is called once, even on a resend. */
 export const jobOf = <Request, Reply>(
   { user, requestId, texts = [] }: Requester,
   { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,

@@ -23,7 +23,7 @@ const limitsOf = (tempBytesMax: number): string =>
 /** Each event fires at most once, and none after `kill`. */
 export interface ReaderProcessEvents {
   readonly onReady: () => void;
-  /** It cannot open the database. */
+  /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
   /** The process exited unexpectedly. `reason` is its last SQLite error, or empty. */
   readonly onEnded: (reason: string) => void;

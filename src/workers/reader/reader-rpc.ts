@@ -160,7 +160,7 @@ export const hashContent: Method<undefined, HashedContent> = {
   reply: jsonCodec(),
 };
 
-/** The snapshot that is hashed is open, and holds everything up to this index. */
+/** The read transaction for hashing is open and includes all entries up to this index. */
 export const snapshotOpen: ChannelEvent<{ readonly appliedIndex: number }> = {
   kind: 6,
   value: jsonCodec(),

@@ -23,7 +23,7 @@ const sampleMsMax = 50;
 const sampleWeight = 0.25;
 const usersMax = 10_000;
 
-/** Each destroyed reader adds this much to its user's debt, which runs down with the clock. */
+/** Each destroyed reader adds this much to its user's debt, which decreases over time. */
 const debtPerKillMs = 10_000;
 const debtMsMax = 6 * debtPerKillMs;
 /** An occasional timeout is normal. A user with more debt than this is a repeat offender. */
@@ -65,7 +65,7 @@ export class ReaderScheduler {
     state.lastJobMs = now;
   }
 
-  /** Records that a user's job cost the pool a reader, for whatever reason. */
+  /** Records that a user's job caused the loss of a reader. */
   destroyed(user: string, replacement: PooledReader | undefined, now: number): void {
     const state = this.#stateOf(user);
     const debtMs = Math.min(debtMsMax, Math.max(0, state.debtUntilMs - now) + debtPerKillMs);
@@ -148,7 +148,7 @@ export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | 
 const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>
   flights.some(({ job, moved }, at) => job.user === user && (at === 0 || !(moved || job.over)));
 
-/** Not another user's batch: what looks quick there may be made slow on purpose. */
+/** Never join another user's batch: a job that looks fast may be slow on purpose. */
 const isFilledBy = ({ process, aheadMs, flights }: PooledReader, user: string): boolean =>
   process.channel.isCollecting &&
   aheadMs < batchMs &&
@@ -178,7 +178,7 @@ export const endOf = (
   residentBytesMax = readerResidentBytesMax,
 ): BackendRefusal | undefined => {
   const ranMs = now - Math.max(headSince, head.since);
-  // One that was ended or moved before its turn holds up this reader for nothing.
+  // A job that was cancelled or moved before it started occupies this reader needlessly.
   const isUnwanted = head.over || flights[0]?.moved === true;
   const isLate = now - head.since > head.deadlineMs || ranMs > head.runMs;
   if (isUnwanted ? ranMs > unwantedMs : isLate) return tooLong;

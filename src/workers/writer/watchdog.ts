@@ -9,7 +9,7 @@ const wallMsMin = 25_000;
 export interface WriterUsage {
   /** The ticket of the request that the writer began last. */
   readonly ticket: number;
-  /** Undefined where the system does not tell; wall time counts instead. */
+  /** Undefined if the system does not report it. Wall time is then used instead. */
   readonly cpuMs: number | undefined;
   readonly residentBytes: number;
 }
@@ -43,7 +43,7 @@ export class Watchdog {
   }
 }
 
-/** Running out of wall time alone is the machine's fault: a slow disk, a paused VM. */
+/** Exceeding only the wall time is attributed to the machine (a slow disk, a paused VM). */
 export const checkWallTime = (wallMs: number, limit: TimeLimit): WriteRefusal | undefined =>
   wallMs > Math.max(wallFactor * limit.ms, wallMsMin)
     ? refused(

@@ -160,7 +160,7 @@ channel.serve(startWriter, (start, reply) => {
     });
   }
   channel.flush();
-  // Not while the node starts; or before the first statement that may keep this thread for ever.
+  // Deferred to keep startup fast. It starts earlier if a statement could block this thread.
   if (writer !== undefined) setTimeout(startOrphanCheck, orphanCheckAfterMs).unref();
 });
 

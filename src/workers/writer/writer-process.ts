@@ -58,7 +58,7 @@ export interface ExecutingWriter {
   abandon(): void;
 }
 
-/** What the feed needs of a writer. `done` is not called if the process dies. */
+/** The writer's interface for the apply feed. `done` is not called if the process dies. */
 export interface ApplyingWriter {
   apply(entries: readonly CommittedEntry[], done: (batch: AppliedBatch) => void): void;
   commit(done: (batch: AppliedBatch) => void): void;
@@ -165,7 +165,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     this.#channel.notify(changesSent, { index });
   }
 
-  /** SIGKILL; `onLost` is called, so that another one is started. */
+  /** Sends SIGKILL and calls `onLost`, so that the writer is replaced. */
   abandon(): void {
     this.#isAbandoned = true;
     this.#child.kill();

@@ -38,7 +38,7 @@ export interface WriterStart {
   readonly cluster: string;
   /** The node's setting, which must match the cluster's. */
   readonly foreignKeys: boolean;
-  /** Bytes of captured changes that are kept; 0: nothing is captured. */
+  /** Maximum size of retained changes. 0 disables capture. */
   readonly changeBytes: number;
   /** The generation to switch to before opening, if any. */
   readonly generation: string | undefined;
@@ -67,7 +67,7 @@ export type WriterStarted =
       readonly hint: string;
     };
 
-/** Why a writer cannot go on: an error of this machine, or of the node's configuration. */
+/** A fatal error of the writer, caused by the machine or the node's configuration. */
 export interface WriterFailure {
   readonly code: string;
   readonly message: string;
@@ -308,7 +308,7 @@ export const stopWriter: Method<undefined, undefined> = {
   reply: emptyCodec,
 };
 
-/** The writer cannot go on; it exits right after. */
+/** Reports a fatal error, after which the writer exits. */
 export const writerFailed: ChannelEvent<WriterFailure> = {
   kind: 5,
   value: jsonCodec(),
@@ -326,7 +326,7 @@ export const captureFailed: ChannelEvent<{ readonly reason: string }> = {
   value: jsonCodec(),
 };
 
-/** Removes generations that are not in use; `temporary`: unfinished snapshots as well. */
+/** Deletes unused generations and, with `temporary`, unfinished snapshots. */
 export const removeLeftovers: Method<{ readonly temporary: boolean }, undefined> = {
   kind: 9,
   request: jsonCodec(),
@@ -354,7 +354,7 @@ export const writerSamples: Method<undefined, readonly Sample[]> = {
   reply: jsonCodec(),
 };
 
-/** The state a started writer reports, as the node keeps it. */
+/** Converts the writer's state into its startup reply. */
 export const startedFrom = (
   { state }: Pick<Writer, 'state'>,
   generation: string,

@@ -35,7 +35,7 @@ export interface WriterSupervisorEvents {
   readonly onFatal: (error: CodedError) => void;
 }
 
-/** The node's writer, whichever process it is at the moment. */
+/** Represents the node's writer across process restarts. */
 export class WriterSupervisor {
   readonly #start: WriterStart;
   readonly #log: Logger;
@@ -46,7 +46,7 @@ export class WriterSupervisor {
   #marker: Marker | undefined;
   /** The writer that is being started; never rejects. */
   #starting: Promise<WriterProcess | undefined> = Promise.resolve(undefined);
-  /** Resolves when the last writer that was ended is gone. */
+  /** Resolves when the previous writer has exited. */
   #ending: Promise<void> = Promise.resolve();
   #pauseMs = pauseMsMin;
   #timer: NodeJS.Timeout | undefined;
@@ -59,9 +59,9 @@ export class WriterSupervisor {
   #sinceMs = 0;
   /** Between `retire` and `adopt` no writer is started. */
   #retired = false;
-  /** How often a writer was lost since the start. */
+  /** The number of writers lost since startup. */
   restarts = 0;
-  /** How often the database was replaced since the start: by a snapshot, or by a loaded file. */
+  /** How often a snapshot or a load has replaced the database since startup. */
   adoptions = 0;
 
   private constructor(start: WriterStart, log: Logger) {
@@ -87,7 +87,7 @@ export class WriterSupervisor {
     return this.#writer;
   }
 
-  /** What the writer is executing, and what it has used so far. */
+  /** The writer's current request and resource usage. */
   usage(): WriterUsage {
     return {
       ticket: this.#marker?.read() ?? 0,
@@ -145,7 +145,7 @@ export class WriterSupervisor {
     return this.#samples;
   }
 
-  /** Removes what is not in use; `temporary`: unfinished snapshots as well (at a start only). */
+  /** Deletes unused generations and, with `temporary` (startup only), unfinished snapshots. */
   async removeLeftovers(temporary: boolean): Promise<void> {
     await this.#writer?.removeLeftovers(temporary).catch((error: unknown) => {
       this.#log.warn({ err: error }, 'leftovers in the data directory could not be removed');
@@ -172,7 +172,7 @@ export class WriterSupervisor {
     if (this.#writer !== undefined) events.onReady(this.#writer);
   }
 
-  /** Ends the writer at once: its database is about to be replaced. `adopt` follows. */
+  /** Kills the writer because its database is about to be replaced. Call `adopt` next. */
   retire(): void {
     this.#retired = true;
     clearTimeout(this.#timer);
@@ -184,9 +184,9 @@ export class WriterSupervisor {
   }
 
   /**
-   * Starts a writer on another generation, which is the current one from then on.
+   * Starts a writer on another generation and makes that generation current.
    *
-   * @throws CodedError when that cannot be opened
+   * @throws CodedError if it cannot be opened
    */
   async adopt(generation: string): Promise<OpenWriter> {
     await (await this.#starting)?.kill();

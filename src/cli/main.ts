@@ -10,6 +10,8 @@ if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
   );
   process.exit(exitCodes.configuration);
 }
+// Without a listener, Node.js would open a debugger port that any local user can reach.
+process.on('SIGUSR1', () => undefined);
 useCodeCache();
 // Report failure if the event loop drains before the command finishes.
 process.exitCode = exitCodes.failed;

@@ -1,4 +1,4 @@
-// SIGHUP during startup, shutdown or a crash of the API server.
+// Signals during startup, shutdown or a crash of the API server.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
@@ -36,5 +36,10 @@ test('a node survives an API server crash during a reload, and a reload during s
   await starting.waitForOutput(/"role":"leader"/);
   starting.kill('SIGHUP');
   await starting.waitForOutput(/"why":"SIGHUP"/);
+
+  // Log rotation scripts often send SIGUSR1, on which Node.js opens a debugger by default.
+  starting.kill('SIGUSR1');
+  await starting.waitForOutput(/"msg":"serving"/);
   assert.equal(await starting.stop(), 0, starting.stdout);
+  assert.doesNotMatch(starting.stderr, /Debugger listening|Starting inspector/);
 });

@@ -1,5 +1,5 @@
-// The whole gate, locally and in CI: format, types, lint, dead code, tests (which hold the layer
-// table and the style rules). Stops at the first step that fails and says which it was.
+// Runs all checks, locally and in CI: format, types, lint, dead code and tests (including the layer
+// and style rules). Stops at the first failing step and names it.
 //
 //   npm run check              everything
 //   npm run check -- --fast    everything but the tests

@@ -1,6 +1,5 @@
-// Finds a Node.js of at least the version Stockade needs: the one that runs this file, else the
-// runtime that the lock file pins as an optional dependency. Plain JavaScript that old versions of
-// Node can run; it must not import anything but Node's own modules.
+// Finds a supported Node.js: the current one, or else the runtime that the lock file pins as an
+// optional dependency. This file must run on old versions and import only built-in modules.
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -23,7 +22,7 @@ const pinnedNode = () => {
   return existsSync(own) ? own : join(dirname(root), name, 'bin', binary);
 };
 
-/** Path of a Node.js that is new enough, or undefined when there is none on this machine. */
+/** The path of a supported Node.js, or undefined if none is installed. */
 export const findNode = () => {
   if (majorOf(process.version) >= nodeMajorMin) return process.execPath;
   const pinned = pinnedNode();

@@ -12,9 +12,9 @@ export interface ServerTarget {
   readonly ca: string | undefined;
   /** Value of the Authorization header. */
   readonly authorization: string | undefined;
-  /** Process ids of the servers, as far as they are known. */
+  /** The process ids of the servers, if known. */
   readonly pids: readonly number[];
-  /** Keeps connections; without it each request has one of its own. */
+  /** Reuses connections. Without it, each request opens a new one. */
   readonly agent?: http.Agent;
 }
 
@@ -76,7 +76,7 @@ export const ask = (
     request.end(body);
   });
 
-/** `cluster.json`, as far as it is needed here. */
+/** The fields of cluster.json that are used here. */
 interface ClusterFile {
   readonly ca: string;
   readonly admin: { readonly user: string; readonly passwordFile: string };

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// The `stockade-certs` command of the package: starts it with a Node.js that is new enough.
+// The package's `stockade-certs` command. Starts the program with a supported Node.js.
 import { runProgram } from './run-program.mjs';
 
 runProgram('certs-tool/main.ts');

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// The `stockade` command of the package: starts the program with a Node.js that is new enough.
+// The package's `stockade` command. Starts the program with a supported Node.js.
 import { runProgram } from './run-program.mjs';
 
 runProgram('src/cli/main.ts');

@@ -43,7 +43,7 @@ test('an event reported as durable is in the file', async (context) => {
   assert.equal(verifyAudit(auditFiles(path, systemFiles), systemFiles).fault, undefined);
 });
 
-test('what was recorded before its thread began is written first', async (context) => {
+test('events recorded before the thread starts are written first', async (context) => {
   const { prepared, lines } = opened(context);
   const audit = prepared();
   const early = recorded(audit, 'early');
@@ -55,7 +55,7 @@ test('what was recorded before its thread began is written first', async (contex
   await audit.close({ event: 'stop' });
 });
 
-test('a node that stops before its audit log began still leaves its lines', async (context) => {
+test('events are written even if the node stops before the thread starts', async (context) => {
   const { prepared, lines } = opened(context);
   const audit = prepared();
   audit.record([{ event: 'start' }]);

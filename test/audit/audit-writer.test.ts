@@ -96,7 +96,7 @@ test('AUD-06 a changed, removed, inserted or swapped line is detected and locate
     writeFileSync(path, `${changed.join('\n')}\n`);
     const { fault, first } = verify();
     if (reason === undefined) {
-      // Older lines may be rotated away: the number of the first one says so.
+      // Older lines may have been rotated away, which the first sequence number shows.
       assert.equal(fault, undefined);
       assert.equal(first, 2);
     } else {
@@ -110,7 +110,7 @@ test('AUD-06 truncation is detected against an externally recorded line', (conte
   const { path, lines, verify, head } = written(context);
   const all = lines();
   writeFileSync(path, `${all.slice(0, 3).join('\n')}\n`);
-  assert.equal(verify().fault, undefined, 'by itself a shorter log is whole');
+  assert.equal(verify().fault, undefined, 'a truncated log verifies without an external reference');
   assert.match(verify(head).fault?.reason ?? '', /line 5 is missing: the end was cut off/);
   writeFileSync(path, `${all.join('\n')}\n`);
   assert.equal(verify(head).fault, undefined);
@@ -151,7 +151,7 @@ test('AUD-05 logging continues with a note after the file is removed, truncated 
   rmSync(path);
   writer.append([event('g')]);
   assert.match(lines()[0] ?? '', /"seq":7.*"detail":"the file was removed"/);
-  assert.equal(verify().first, 7, 'that lines are missing is plain from the number of the first');
+  assert.equal(verify().first, 7, 'the first sequence number reveals the missing lines');
   assert.ok(verify().isBeginningCut);
   truncateSync(path, 10);
   writer.append([event('h')]);
@@ -161,7 +161,7 @@ test('AUD-05 logging continues with a note after the file is removed, truncated 
   writeFileSync(path, text);
   open().append([event('i')]);
   assert.match(lines()[0] ?? '', /"detail":"the last line of the file was changed"/);
-  assert.ok(changedFiles(path, systemFiles).length >= 1, 'what was found is kept');
+  assert.ok(changedFiles(path, systemFiles).length >= 1, 'the changed file is preserved');
 });
 
 test('files rotate by size, the chain spans them, and the oldest is removed', (context) => {
@@ -183,7 +183,7 @@ test('files rotate by size, the chain spans them, and the oldest is removed', (c
   assert.equal(verify().fault?.file, older);
 });
 
-test('AUD-07 names with line ends, quotes and escapes stay within their line', (context) => {
+test('AUD-07 names with newlines, quotes and escapes stay on one line', (context) => {
   const { open, lines, verify } = opened(context);
   const names = ['a\nb', 'a","hash":"', '\u001b[31m', '\u2028', '{"v":1}', '\ud800'];
   open().append(names.map(event));
@@ -215,7 +215,7 @@ for (const left of ['', '{"v":1,"se']) {
   });
 }
 
-test('AUD-09 administration outlives any number of denials, also across restarts', (context) => {
+test('AUD-09 administrative events survive any number of denials, even across restarts', (context) => {
   const { path, open, lines, verify } = opened(context, 8000, 2);
   for (let start = 0; start < 4; start++) {
     const writer = open();

@@ -17,7 +17,7 @@ const opened = () => {
   return { repeats, written, advance };
 };
 
-test('the first is written at once, the others are counted until ten seconds are over', () => {
+test('the first event is written at once, and repeats are counted for ten seconds', () => {
   const { repeats, written, advance } = opened();
   for (let count = 0; count < 1000; count++) {
     repeats.add('x', { event: 'denied', user: 'x', requestId: String(count) });
@@ -28,7 +28,7 @@ test('the first is written at once, the others are counted until ten seconds are
   repeats.flush();
   assert.deepEqual(written[1], { event: 'denied', user: 'x', repeated: 999 });
   repeats.add('x', { event: 'denied', user: 'x' });
-  assert.equal(written.length, 3, 'a new one begins again');
+  assert.equal(written.length, 3, 'the next event starts a new window');
 });
 
 test('with too many distinct events, the oldest is flushed early', () => {
@@ -50,7 +50,7 @@ test('pending counts are written at shutdown', () => {
   assert.equal(written[1]?.repeated, 2);
 });
 
-test('AUD-09 denials from countless addresses are bounded, counted, and hide no real user', () => {
+test('AUD-09 denials from many addresses are bounded and counted, and do not hide real users', () => {
   const { repeats, written, advance } = opened();
   for (let round = 0; round < 2; round++) {
     for (let n = 0; n < 5000; n++) {

@@ -12,7 +12,7 @@ const within = (address: string, ...texts: readonly string[]): boolean =>
     }),
   );
 
-test('BF-03 one IPv6 site is one source, whatever addresses it takes', () => {
+test('BF-03 all addresses in an IPv6 /64 count as one source', () => {
   assert.equal(sourceOf('2001:db8:0:1::5'), sourceOf('2001:db8:0:1:ffff:1:2:3'));
   assert.notEqual(sourceOf('2001:db8:0:1::5'), sourceOf('2001:db8:0:2::5'));
   assert.equal(sourceOf('::1'), '0:0:0:0::/64');

@@ -57,14 +57,14 @@ test('a changed or renamed-over file is reloaded automatically', async (context)
   assert.deepEqual(applied, ['second', 'third']);
 });
 
-test('AUTH-10 a bad file is tried once, and the text of the last good one stays', async (context) => {
+test('AUTH-10 an invalid file is tried once, and the last valid text stays in use', async (context) => {
   const { write, applied, supervisor } = opened(context);
   supervisor.watch();
   write('bad');
   await until(() => applied.length === 1);
   write('good again');
   await until(() => supervisor.text === 'good again');
-  assert.deepEqual(applied, ['bad', 'good again'], 'the bad one was not tried at every look');
+  assert.deepEqual(applied, ['bad', 'good again'], 'the invalid file is not retried on every poll');
 });
 
 test('PERM-04 a world-readable or missing file is refused', async (context) => {

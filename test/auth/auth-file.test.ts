@@ -30,7 +30,7 @@ test("a file in rqlite's format is accepted", () => {
   assert.deepEqual(users.get('bob')?.credential, { kind: 'bcrypt', hash, cost: 12 });
 });
 
-test('all three spellings of bcrypt are hashes, at costs from 10 to 14', () => {
+test('all three bcrypt prefixes are accepted, at costs from 10 to 14', () => {
   for (const start of ['$2a$10$', '$2b$14$', '$2y$12$']) {
     const text = `[{"username":"root","password":"${start}${'a'.repeat(53)}","perms":["all"]}]`;
     assert.equal(authFileFrom(text, strict).get('root')?.credential.kind, 'bcrypt');
@@ -117,7 +117,7 @@ test('AUTH-12 a deadline out of range and a token with an unknown permission are
   assert.match(refusal(text(token('["queries"]'))), /^line 2: unknown permission "queries"/);
   assert.match(refusal(text(token('"query"'))), /"perms" must be an array/);
   const [first] = authFileFrom(text(token('[]')), strict).get('bob')?.tokens ?? [];
-  assert.deepEqual(first?.permissions, [], 'an empty list opens nothing');
+  assert.deepEqual(first?.permissions, [], 'an empty list grants nothing');
 });
 
 test('a file without an administrator is refused', () => {
@@ -130,7 +130,7 @@ test('a file without an administrator is refused', () => {
   assert.equal(users.size, 1);
 });
 
-test('AZ-06 the user * may hold health only, unless the operator names more', () => {
+test('AZ-06 the user * is limited to health checks unless the operator allows more', () => {
   const text = (perms: string): string => `[${admin},{"username":"*","perms":[${perms}]}]`;
   assert.equal(authFileFrom(text('"ready"'), strict).get('*')?.credential.kind, 'none');
   assert.match(refusal(text('"query"')), /the user \* may not hold "query"/);
@@ -142,7 +142,7 @@ test('AZ-06 the user * may hold health only, unless the operator names more', ()
   );
 });
 
-test('PP-02 names that mean something to JavaScript are users without permissions', () => {
+test('PP-02 names of JavaScript object properties are ordinary users without permissions', () => {
   const text = `[${admin},{"username":"constructor","password":"${hash}","perms":[]}]`;
   const users = authFileFrom(text, strict);
   assert.deepEqual([...(users.get('constructor')?.permissions ?? [])], []);
@@ -188,7 +188,7 @@ test('AUTH-14 table rules are refused for a user whose permissions bypass them',
   }
 });
 
-test('a user whose password is null has none; the field cannot be left out', () => {
+test('a null password means no password, and the field is required', () => {
   const users = authFileFrom(
     `[${admin}, {"username": "u", "password": null, "perms": []}]`,
     strict,
@@ -196,7 +196,7 @@ test('a user whose password is null has none; the field cannot be left out', () 
   assert.deepEqual(users.get('u')?.credential, { kind: 'none' });
 });
 
-test('USR-02 the digest ignores formatting and order, but no rule', () => {
+test('USR-02 the digest ignores formatting and order, but covers every rule', () => {
   const text = rules('"tokens": []');
   const reordered = JSON.stringify((JSON.parse(text) as object[]).reverse(), null, 2);
   assert.equal(usersDigest(reordered), usersDigest(text));

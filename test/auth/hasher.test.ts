@@ -29,7 +29,7 @@ test('BF-04 addresses without failures are served first', async (context) => {
   const guesses = Array.from({ length: 12 }, (_none, count) => ask(`bad${count}`));
   const login = ask('good', right);
   assert.equal(await login, 'match');
-  assert.ok(order.length <= 2, `only what had begun was before it: ${order.join()}`);
+  assert.ok(order.length <= 2, `only the running job precedes it: ${order.join()}`);
   await Promise.all(guesses);
 });
 
@@ -44,17 +44,17 @@ test('BF-04 a full queue evicts a guess only for an address without failures', a
   assert.deepEqual(
     order.filter((line) => line.endsWith('busy')),
     ['bad-late busy', 'bad64 busy'],
-    'the newest guess gave its place',
+    'the newest guess is evicted',
   );
   await Promise.all(guesses);
 });
 
-test('a stream of new addresses does not keep out one that mistyped a password', async (context) => {
+test('a stream of new addresses does not starve one that mistyped a password', async (context) => {
   const { ask, order } = opened(context);
   const stream = Array.from({ length: 8 }, (_none, count) => ask(`good${count}`));
   const mistyped = ask('bad-once', right);
   assert.equal(await mistyped, 'match');
-  assert.ok(order.length <= 5, `it had one of four turns: ${order.join()}`);
+  assert.ok(order.length <= 5, `it is served within four turns: ${order.join()}`);
   await Promise.all(stream);
 });
 

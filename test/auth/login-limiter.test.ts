@@ -64,7 +64,7 @@ test('BF-04 memory is bounded, and invented names do not erase the failures of a
   assert.equal(limiter.isIdle(ada), true);
 });
 
-test('BF-09 a guesser that has hung up gets no place in a paused queue', async () => {
+test('BF-09 a disconnected client cannot wait in a paused queue', async () => {
   const { clock, limiter } = await paused();
   const attempt = run(limiter, { ...ada, connection: { destroyed: false, readableEnded: true } });
   clock.nowMs += 1000;

@@ -68,7 +68,7 @@ test('a correct password authenticates and is cached until it changes', async (c
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
 });
 
-test('a proof is forgotten after a minute unused, and after a quarter of an hour in any case', async (context) => {
+test('a cached password expires after one idle minute, and after 15 minutes at the latest', async (context) => {
   const { auth, advance } = await opened(context);
   const header = basic('ada', password);
   await prove(auth, header);
@@ -106,7 +106,7 @@ test('AUTH-01..09 malformed Authorization headers are rejected', async (context)
   assert.equal(await kindOf(auth, `bAsIc ${good}`), 'proved');
 });
 
-test('AUTH-05 a password of 73 bytes is refused and not cut to 72', async (context) => {
+test('AUTH-05 a 73-byte password is refused, not truncated', async (context) => {
   const long = 'a'.repeat(72);
   const user = { username: 'long', password: hashPassword(long, 10), perms: [] };
   const { auth } = await opened(context, fileOf(root, user));
@@ -126,21 +126,21 @@ test('AUTH-06 a password that is empty or contains NUL can be neither used nor h
   assert.throws(() => hashPassword('a\0b', 10));
 });
 
-test('AUTH-07 a password is the same password in either form of Unicode', async (context) => {
+test('AUTH-07 passwords match across Unicode normalization forms', async (context) => {
   const user = { username: 'uni', password: hashPassword('caf\u00e9', 10), perms: [] };
   const { auth } = await opened(context, fileOf(root, user));
   assert.equal(await kindOf(auth, basic('uni', 'cafe\u0301')), 'proved');
   assert.equal(await kindOf(auth, basic('uni', 'caf\u00e9')), 'proved');
 });
 
-test('the user * cannot be logged in as, with any password', async (context) => {
+test('no password logs in as the user *', async (context) => {
   const { auth } = await opened(context, fileOf(root, { username: '*', perms: ['ready'] }));
   assert.equal(await kindOf(auth, basic('*', 'x')), 'rejected');
   assert.equal(auth.principal('*'), undefined);
   assert.equal(auth.anonymous?.may('ready'), true);
 });
 
-test('BF-01 past five failures the same source waits, another address does not', async (context) => {
+test('BF-01 after five failures the source is throttled, but other addresses are not', async (context) => {
   const { auth } = await opened(context);
   for (let count = 0; count < 5; count++) {
     assert.equal(await kindOf(auth, basic('ada', `wrong ${count}`)), 'rejected');
@@ -204,7 +204,7 @@ test('BF-10 repeating a wrong password is one guess, and it works once it become
   assert.equal(await kindOf(auth, basic('ada', 'old')), 'proved');
 });
 
-test('AUD-08 a decision never repeats a name that belongs to no user', async (context) => {
+test('AUD-08 the authentication result never contains an unknown user name', async (context) => {
   const { auth } = await opened(context);
   for (const sent of ['', 'a', 'b', 'c', 'd', 'e', 'throttled']) {
     assert.doesNotMatch(JSON.stringify(await prove(auth, basic('my-secret', sent))), /my-secret/);
@@ -218,7 +218,7 @@ test('many requests with the same new credentials cost one hash', async (context
   assert.deepEqual(new Set(kinds), new Set(['proved']));
 });
 
-test('AUTH-10 a file that is refused leaves the users of the last good one', async (context) => {
+test('AUTH-10 an invalid file leaves the previous users in force', async (context) => {
   const { auth, write } = await opened(context);
   write('[{"username":"eve"}]');
   assert.throws(() => auth.reload(), /a user has no "perms"/);
@@ -257,13 +257,13 @@ test('a password that is changed during its verification is rejected', async (co
   assert.equal(auth.remembered(basic('ada', password), '192.0.2.1'), undefined);
 });
 
-test('plain-text passwords work where they are allowed, and only exactly', async (context) => {
+test('plaintext passwords work if enabled, and must match exactly', async (context) => {
   const { auth } = await opened(context, fileOf(root, { ...ada, password: 'plain' }));
   assert.equal(await kindOf(auth, basic('ada', 'plain')), 'proved');
   assert.equal(await kindOf(auth, basic('ada', 'plain ')), 'rejected');
 });
 
-test('BF-06 BF-07 an unknown user, and one without a password, take a known user’s time', async (context) => {
+test('BF-06 BF-07 rejecting an unknown or passwordless user takes as long as rejecting a known one', async (context) => {
   const bot = { username: 'bot', password: null, perms: ['query'] };
   const { auth } = await opened(context, fileOf(root, ada, bot));
   const took = async (user: string, count: number): Promise<number> => {

@@ -56,18 +56,18 @@ test('text that JSON.parse refuses is refused', () => {
   );
 });
 
-test('a key given twice is a fault with its line, also when one is escaped', () => {
+test('a duplicate key is reported with its line, even if it is escaped', () => {
   assert.equal(faultOf('{"a":1,\n"\\u0061":2}'), '2: the key "a" is given twice');
   assert.equal(faultOf('[{"a":{"b":1}},{"a":{"b":2}}]'), '');
 });
 
-test('BIG-02 nesting stops at the bound before the stack does', () => {
+test('BIG-02 the nesting limit prevents a stack overflow', () => {
   assert.equal(faultOf('['.repeat(100_000), 64), '1: nested deeper than 64');
   assert.equal(faultOf('[[]]', 1), '1: nested deeper than 1');
   assert.equal(faultOf('[[]]', 2), '');
 });
 
-test('PP-01 a key called __proto__ is a key like any other', () => {
+test('PP-01 __proto__ is an ordinary key', () => {
   const parsed = parseStrictJson('{"__proto__":{"polluted":true}}', depthMax);
   assert.ok(parsed.kind === 'value' && parsed.value.kind === 'object');
   assert.deepEqual([...parsed.value.members.keys()], ['__proto__']);

@@ -126,13 +126,13 @@ test('a backup matches its manifest, and unchanged data is not stored again', as
   assert.equal(
     (await take(store, { intervalMs: dayMs })).kind,
     'early',
-    'the store remembers when',
+    'the time of the last backup comes from the store',
   );
   pass(2000);
-  assert.equal((await take(store)).kind, 'unchanged', 'no entry since');
+  assert.equal((await take(store)).kind, 'unchanged', 'no new entries');
   executed(writer, ['CREATE TABLE once(a)']);
   executed(writer, ['DROP TABLE once']);
-  assert.equal((await take(store)).kind, 'unchanged', 'entries since, but the same content');
+  assert.equal((await take(store)).kind, 'unchanged', 'new entries, but the same content');
   executed(writer, ['CREATE TABLE more(a)', 'INSERT INTO more VALUES(1)']);
   const second = stored(await take(store, { vacuum: true, compress: false, readBack: false }));
   assert.notEqual(second.content, first.content);
@@ -180,7 +180,7 @@ test('retention by count and age keeps the newest backup and those of other clus
   assert.deepEqual(readdirSync(place).sort(), whole(last.name));
   const objects = await store.list();
   const never = expiredObjects(objects, cluster, { count: 1, ageMs: 1 }, Date.now() + 999 * dayMs);
-  assert.deepEqual(never, [], 'the newest stays however old it is');
+  assert.deepEqual(never, [], 'the newest backup is kept regardless of age');
   const half = expiredObjects(
     [{ name: unfinished, bytes: 1 }, ...objects],
     cluster,
@@ -237,7 +237,7 @@ test('a corrupt, truncated, oversized, mismatching or non-database backup is ref
   ];
   for (const [bytes, more, pattern] of wrong) {
     await assert.rejects(fetched(bytes, more), pattern);
-    assert.equal(systemFiles.status(path), undefined, 'nothing is left');
+    assert.equal(systemFiles.status(path), undefined, 'no files remain');
   }
 });
 
@@ -265,7 +265,7 @@ test('an S3 backup is signed and verified, and a failure leaves no objects', asy
   server.fault = ({ method }) =>
     method === 'DELETE' ? { status: 403, code: 'AccessDenied' } : undefined;
   const kept = stored(await take(store, { keep: { count: 1, ageMs: undefined } }));
-  assert.match(kept.pruneError, /AccessDenied/, 'the backup counts all the same');
+  assert.match(kept.pruneError, /AccessDenied/, 'the backup still succeeds');
   assert.equal(completeBackups(await store.list()).length, 2);
 });
 

@@ -32,7 +32,7 @@ export interface Sink {
   readonly url: string;
   /** The CA certificate, in PEM. */
   readonly ca: string;
-  /** All requests, and those that were answered with 2xx. */
+  /** All requests, and those that got a 2xx response. */
   readonly requests: SinkRequest[];
   readonly taken: SinkRequest[];
   response: () => SinkResponse;

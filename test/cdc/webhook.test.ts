@@ -84,7 +84,7 @@ const until = (condition: () => boolean): Promise<unknown> =>
 const indexes = (sink: Sink): readonly number[] =>
   sink.taken.flatMap(({ payload }) => payload.map(({ index }) => index));
 
-test('a request has the form of rqlite, and its signature and token are right', async (t) => {
+test("a request has rqlite's format, a valid signature and the bearer token", async (t) => {
   const sink = await openSink(t);
   const secrets = temporaryDirectory(t);
   const key = 'k'.repeat(32);

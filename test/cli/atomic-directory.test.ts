@@ -107,7 +107,7 @@ test('the next run removes the temporary directory of a killed run', async (t) =
   assert.equal(leftIn(parent).length, 1);
   make(join(parent, 'n10'));
   make(join(parent, 'n'));
-  assert.equal(leftIn(parent).length, 1, 'it is not of these');
+  assert.equal(leftIn(parent).length, 1, 'an unrelated directory is kept');
   make(root);
   assert.deepEqual(readdirSync(parent), ['n', 'n1', 'n10']);
 });
@@ -169,5 +169,5 @@ test('a leftover is only reported if other users could replace it with a link', 
   chmodSync(parent, 0o1777);
   rmSync(root, { recursive: true });
   make(root);
-  assert.equal(leftIn(parent).length, 0, 'the sticky bit guards it');
+  assert.equal(leftIn(parent).length, 0, 'the sticky bit prevents replacement');
 });

@@ -53,7 +53,7 @@ const listening = async (
     child.kill();
     rmSync(directory, { recursive: true });
   });
-  await eventually('the socket is there', () => Promise.resolve(received.includes('listening')));
+  await eventually('the socket exists', () => Promise.resolve(received.includes('listening')));
   return { path, received: () => received };
 };
 
@@ -69,13 +69,15 @@ test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', 
   assert.equal(failures.length, 1);
 });
 
-test('READY=1 arrives though systemd, or this machine, is busy for a while', async (t) => {
+test('READY=1 is delivered even if systemd is temporarily busy', async (t) => {
   if (missing) return t.skip('systemd-notify or python3 is not here');
   const { path, received } = await listening(t, 6);
   const failures: string[] = [];
   await notifySystemd('READY=1', { NOTIFY_SOCKET: path }, (reason) => failures.push(reason));
   assert.deepEqual(failures, []);
-  await eventually('it is heard', () => Promise.resolve(received().includes('READY=1')));
+  await eventually('the notification is received', () =>
+    Promise.resolve(received().includes('READY=1')),
+  );
 });
 
 test('the watchdog is fed at half its timeout, by the right process, while the main loop advances', () => {
@@ -93,12 +95,12 @@ test('the watchdog is fed at half its timeout, by the right process, while the m
   };
   const poll = watchdogCheck({ turns: () => turns, feed });
   poll();
-  assert.equal(fed, 0, 'no turn since it began');
+  assert.equal(fed, 0, 'the loop has not advanced yet');
   turns = 8;
   poll();
   assert.equal(fed, 1);
   for (let times = 0; times < 3; times++) poll();
-  assert.equal(fed, 1, 'a loop that hangs');
+  assert.equal(fed, 1, 'the loop is stuck');
   turns = 900;
   poll();
   assert.equal(fed, 2);
@@ -115,14 +117,16 @@ test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shu
   const run = new Running(args, { environment });
   t.after(() => run.stop());
   await run.waitForOutput(/"msg":"serving"/);
-  await eventually('READY=1 is heard', () => Promise.resolve(received().includes('READY=1')));
-  await eventually('the watchdog is fed again and again', () =>
+  await eventually('READY=1 is received', () => Promise.resolve(received().includes('READY=1')));
+  await eventually('the watchdog is fed repeatedly', () =>
     Promise.resolve(received().split('WATCHDOG=1').length > 3),
   );
   assert.ok(received().indexOf('READY=1') < received().indexOf('WATCHDOG=1'), received());
   assert.doesNotMatch(received(), /STOPPING/);
   assert.equal(await run.stop(), 0);
-  await eventually('STOPPING=1 is heard', () => Promise.resolve(received().includes('STOPPING=1')));
+  await eventually('STOPPING=1 is received', () =>
+    Promise.resolve(received().includes('STOPPING=1')),
+  );
   // A watchdog notification may time out, since another follows.
   assert.doesNotMatch(run.stdout, /"notification":"(?!WATCHDOG)[^\n]*failed to notify systemd/);
 });

@@ -94,7 +94,7 @@ const spawned = (args: readonly string[], input = ''): Ended => {
 
 const strict = { plaintextPasswords: false, anonymousPermissions: ['ready'] as const };
 
-test('a user is added with a hash of the password from standard input, in a file for the owner only', async (context) => {
+test('user add hashes the password from standard input and keeps the file private', async (context) => {
   const { file, user, text, userOf } = opened(context);
   const added = await user('add app --perms query,execute --password-file SECRET', `${good}\n`);
   assert.equal(added.code, 0, added.stderr);
@@ -160,7 +160,7 @@ test('passwords that are too weak are refused and nothing is written', async (co
   assert.equal(short.code, 0, short.stderr);
 });
 
-test('a password is never taken from the command line, and asked for only on a terminal', (context) => {
+test('a password is never read from arguments, and prompted for only on a terminal', (context) => {
   const { file, text, userOf } = opened(context);
   const before = text();
   const argv = spawned(['user', 'add', 'app', '--password', 'x'.repeat(20), '--file', file]);
@@ -202,7 +202,7 @@ test('permissions are granted and revoked by name, and unknown names get a sugge
   assert.equal((await user('grant app query execute')).code, 0);
   assert.deepEqual(userOf('app').perms, ['query', 'execute']);
   assert.equal((await user('grant app query')).code, 0);
-  assert.deepEqual(userOf('app').perms, ['query', 'execute'], 'not twice');
+  assert.deepEqual(userOf('app').perms, ['query', 'execute'], 'no duplicate permission');
   assert.equal((await user('revoke app query')).code, 0);
   assert.deepEqual(userOf('app').perms, ['execute']);
   const wrong = await user('grant app qery');
@@ -212,7 +212,7 @@ test('permissions are granted and revoked by name, and unknown names get a sugge
   assert.match((await user('grant ap query')).stderr, /Did you mean app\?/);
 });
 
-test('the last administrator is neither removed nor stripped: exit code 5, nothing written', async (context) => {
+test('removing or demoting the last administrator exits with code 5 and writes nothing', async (context) => {
   const { user, text } = opened(context);
   const before = text();
   for (const args of ['remove root', 'revoke root all']) {
@@ -257,7 +257,7 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
   assert.equal(text(), before);
 });
 
-test('a token is shown once, kept as a digest, listed by its id and revoked alone', async (context) => {
+test('a token is shown once, stored as a digest, listed by id and revoked individually', async (context) => {
   const { user, text } = opened(context);
   assert.equal((await user('add ci --no-password --perms query')).code, 0);
   const [one, two] = [await user('token add ci --ttl 1h --note build'), await user('token add ci')];
@@ -305,7 +305,7 @@ test("importing rqlite's auth file hashes the passwords and gives a valid file",
   assert.match(done.stderr, /\*: status for anonymous clients was not imported/);
   assert.doesNotMatch(text(), /secret1/);
   const before = text();
-  assert.equal((await user(`import ${source}`)).code, 5, 'users are not replaced unasked');
+  assert.equal((await user(`import ${source}`)).code, 5, 'existing users require --replace');
   for (const [users, reason] of [
     [[bob, { username: 'eve', perms: ['all'] }], /line 1 of rqlite's file: "password" is missing/],
     [[bob, { username: 'eve', password: 'x' }], /"perms" is missing; rqlite would give/],
@@ -378,7 +378,7 @@ sys.stdout.buffer.write(shown + b'|exit %d' % code)
 
 import { stockadeProgram } from '../programs.ts';
 
-test('on a terminal the password is asked for twice and never appears', async (context) => {
+test('a terminal prompts for the password twice and never echoes it', async (context) => {
   const { file, userOf, text } = opened(context);
   if (spawnSync('python3', ['-c', 'import pty']).status !== 0) {
     context.skip('no python3 to make a terminal with');

@@ -31,7 +31,7 @@ const refusal = (over: Partial<ConfigSources>): CodedError => {
   throw new Error('it was accepted');
 };
 
-test('paths are relative to the file that contains them, defaults fill the rest', () => {
+test('paths are relative to the configuration file, and omitted settings get defaults', () => {
   const config = configFrom(sources());
   assert.equal(config.node.data, '/srv/stockade/data');
   assert.equal(config.auth.file, '/etc/auth.json');
@@ -40,7 +40,7 @@ test('paths are relative to the file that contains them, defaults fill the rest'
   assert.equal(config.http.clientCa, undefined);
 });
 
-test('flag beats environment beats file beats default', () => {
+test('the precedence is flags, environment, file, defaults', () => {
   const file = { path: '/x/node.yaml', text: `${complete}\nraft: { heartbeatMs: 101 }` };
   const environment = { STOCKADE_RAFT_HEARTBEAT_MS: '102', HOME: '/root' };
   const flags = new Map([['raft.heartbeatMs', '103']]);
@@ -49,7 +49,7 @@ test('flag beats environment beats file beats default', () => {
   assert.equal(configFrom(sources({ file, environment, flags })).raft.heartbeatMs, 103);
 });
 
-test('a port is of one listener only, with the host that stands for all as with the same one', () => {
+test('two listeners cannot share a port, on the same host or through a wildcard', () => {
   const refused = (settings: readonly [string, string][]): string =>
     refusal({ flags: new Map(settings) }).message;
   assert.match(
@@ -58,7 +58,7 @@ test('a port is of one listener only, with the host that stands for all as with 
   );
   assert.match(refused([['peer.listen', '0.0.0.0:4001']]), /^http\.listen and peer\.listen/);
   assert.match(refused([['peer.listen', 'localhost:4001']]), /^http\.listen and peer\.listen/);
-  // Joining nodes are listened for on the port behind the peer port.
+  // The join listener defaults to the port after the peer port.
   assert.match(refused([['peer.listen', '127.0.0.1:4000']]), /^http\.listen and join\.listen/);
   const join = (at: string): string => refused([['join.listen', at]]);
   assert.match(join('127.0.0.1:4001'), /^http\.listen and join\.listen/);
@@ -78,7 +78,7 @@ test('a port is of one listener only, with the host that stands for all as with 
   );
 });
 
-test('an unknown key is refused with the nearest one, wherever it stands', () => {
+test('an unknown key from any source is refused with a suggestion', () => {
   const file = { path: '/x/node.yaml', text: `${complete}\nraft: { heartbeetMs: 1 }` };
   assert.match(refusal({ file }).details.hint ?? '', /raft\.heartbeatMs/);
   const environment = { STOCKADE_HTTP_LISTN: 'x' };
@@ -87,7 +87,7 @@ test('an unknown key is refused with the nearest one, wherever it stands', () =>
   assert.match(refusal({ flags }).details.hint ?? '', /http\.listen/);
 });
 
-test('a missing setting, a wrong number, a wrong address: one sentence and a hint', () => {
+test('a missing setting, invalid number or invalid address gives an error with a hint', () => {
   const file = { path: '/x/node.yaml', text: complete.replace('name: n1, ', '') };
   assert.match(refusal({ file }).message, /node\.name is not set/);
   const short = refusal({ flags: new Map([['raft.heartbeatMs', '1']]) });
@@ -98,7 +98,7 @@ test('a missing setting, a wrong number, a wrong address: one sentence and a hin
   assert.match(flag.details.hint ?? '', /true or false/);
 });
 
-test('a file that is no YAML, has a key twice or a list is refused', () => {
+test('invalid YAML, duplicate keys and lists are refused', () => {
   for (const text of ['{', 'node: {name: a}\nnode: {name: b}', 'node: { name: [a] }', 'x: *y']) {
     assert.equal(refusal({ file: { path: '/x/node.yaml', text } }).code, 'config_invalid', text);
   }
@@ -116,14 +116,14 @@ test('docs/reference/configuration.md lists every setting with its default', () 
   }
 });
 
-test('the version is that of package.json', () => {
+test('the version matches package.json', () => {
   const manifest: unknown = JSON.parse(
     readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
   );
   assert.deepEqual((manifest as { version: string }).version, version);
 });
 
-test('origins are taken only as browsers write them', () => {
+test('origins must be in the form that browsers send', () => {
   const origins = (text: string): readonly string[] =>
     configFrom(sources({ flags: new Map([['http.allowOrigins', text]]) })).http.allowOrigins;
   assert.deepEqual(origins(''), []);
@@ -144,7 +144,7 @@ test('origins are taken only as browsers write them', () => {
   }
 });
 
-test('the settings of the queue and of rqlite’s status codes reach the configuration', () => {
+test('the queue settings and compat.statusCodes are parsed', () => {
   assert.deepEqual(configFrom(sources()).queue, {
     depth: 1024,
     batch: 128,
@@ -160,7 +160,7 @@ test('the settings of the queue and of rqlite’s status codes reach the configu
   assert.deepEqual([queue.transaction, compat.statusCodes], [true, true]);
 });
 
-test('durations are off, or a number with its unit within their bounds', () => {
+test('a duration is "off", or a number with a unit within its bounds', () => {
   const voterMs = (text: string): number | undefined =>
     configFrom(sources({ flags: new Map([['cluster.reap.voter', text]]) })).cluster.reap.voterMs;
   assert.deepEqual(
@@ -173,7 +173,7 @@ test('durations are off, or a number with its unit within their bounds', () => {
   }
 });
 
-test('CFG-01 insecure.anonymous is off, takes permissions but no administration, and loopback only', () => {
+test('CFG-01 insecure.anonymous is off by default, excludes administration and requires loopback', () => {
   const of = (value: string, listen = '127.0.0.1:4001'): Partial<ConfigSources> => ({
     flags: new Map([
       ['insecure.anonymous', value],
@@ -195,7 +195,7 @@ test('CFG-01 insecure.anonymous is off, takes permissions but no administration,
   }
 });
 
-test('how a cluster is found: settings that contradict each other are refused with a hint', () => {
+test('contradictory discovery settings are refused with a hint', () => {
   const wrong = (entries: readonly [string, string][]): string =>
     refusal({ flags: new Map(entries) }).message;
   const expect: [string, string] = ['cluster.bootstrapExpect', '3'];

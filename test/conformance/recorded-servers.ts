@@ -15,7 +15,7 @@ export interface RecordedServer {
   readonly portOf: (at: number) => number;
   /** Sends as the administrator by default. An undefined user sends no credentials. */
   readonly ask: (at: number, path: string, options: RequestOptions) => Promise<HttpResponse>;
-  /** Hands the leadership to a node, if another has it. */
+  /** Transfers leadership to a node unless it is already the leader. */
   readonly letLead: (at: number) => Promise<void>;
   readonly remove: () => Promise<void>;
 }
@@ -92,7 +92,7 @@ const addUsers = async (cluster: Cluster, users: readonly RecordedUser[]): Promi
   for (const { pid } of cluster.file.nodes) process.kill(pid, 'SIGHUP');
   const { username: name = '', password = '' } = users[0] ?? {};
   for (const at of [0, 1, 2]) {
-    await eventually(`node ${at} knows the users`, async () => {
+    await eventually(`node ${at} has loaded the users`, async () => {
       const { status } = await cluster.request(at, '/whoami', { user: { name, password } });
       return status === 200;
     });
@@ -137,7 +137,7 @@ const startAlone = async (): Promise<RecordedServer> => {
   const alone = new Running(['run', '--config', config]);
   const agent = new Agent({ ca, keepAlive: true });
   const user = { name: 'admin', password: cluster.password };
-  await eventually('the node serves', async () => {
+  await eventually('the node is serving', async () => {
     const response = await sendRequest(agent, cluster.portBase, '/readyz?noleader', { user }).catch(
       () => undefined,
     );

@@ -24,7 +24,7 @@ interface Step {
     readonly user?: string;
     readonly password?: string;
   };
-  /** Bodies of this step are not compared as text; here they are not compared at all. */
+  /** If set, the body of this step is not compared. */
   readonly compare?: string;
   readonly volatile?: VolatileRules;
   /** How long to retry until the response matches. */
@@ -54,14 +54,14 @@ interface Meant extends Partial<Difference> {
   readonly scenario: string;
   readonly step?: number;
   readonly actualPattern?: string;
-  /** What the request must fit: its method, a space, path and query. */
+  /** A pattern for the request, matched against "METHOD path?query". */
   readonly requestPattern?: string;
   /** Depends on a random value, so it occurs only in some runs. */
   readonly byChance?: true;
   readonly reason: string;
 }
 
-/** Compared both ways: what was recorded must be there, what was not must be absent. */
+/** These headers must be present exactly if they were recorded. */
 const comparedHeaders = [
   'content-type',
   'content-encoding',
@@ -108,7 +108,7 @@ const configurations = read(join(import.meta.dirname, 'configurations.json')) as
 
 const hashed = memoized((password: string) => hashPassword(password, 10));
 
-/** The recorded auth file with hashes in place of the passwords; `*` has none here. */
+/** The recorded auth file with hashed passwords. The user `*` gets no password. */
 const authFileOf = (users: readonly RecordedUser[]): string =>
   JSON.stringify(
     users.map(({ username, password, perms }) =>

@@ -56,11 +56,11 @@ interface Difference {
 interface Meant {
   readonly scenario: string;
   readonly step?: number;
-  /** What the request must fit: its method, a space, path and query. */
+  /** A pattern for the request, matched against "METHOD path?query". */
   readonly requestPattern?: string;
   readonly recorded?: Seen;
   readonly actual?: Seen;
-  /** In place of `actual`: status and what the body must fit. */
+  /** An alternative to `actual`: a status and a pattern for the body. */
   readonly actualPattern?: readonly [number, string];
   readonly reason: string;
 }
@@ -73,10 +73,10 @@ const meant = read(
 ) as readonly Meant[];
 const used = new Set<Meant>();
 
-/** Numbers of the nodes by their roles now; a node that knows no leader is asked in its place. */
+/** Node indexes by current role. A node without a leader also fills the leader role. */
 const rolesOf = async ({ nodes, ask }: RecordedServer): Promise<Readonly<Record<Role, number>>> => {
   const all = Array.from({ length: nodes }, (_, at) => at);
-  const leader = await eventually('one leader that all know', async () => {
+  const leader = await eventually('all nodes know the same leader', async () => {
     const seen = await Promise.all(
       all.map(async (at) => (await ask(at, '/status?key=store.leader.node_id', {})).text),
     );
@@ -107,7 +107,7 @@ const shown = (text: string, roles: Roles, server: RecordedServer): string => {
   let result = text
     .replaceAll(/"requestId":"[^"]+"/g, '"requestId":"$id"')
     .replaceAll(/"n([123])"/g, '"$1"')
-    // Without a majority it is one or the other, from moment to moment.
+    // Without a quorum, a node alternates between these roles.
     .replaceAll('"Candidate"', '"Follower"');
   for (const [role, at] of Object.entries(roles)) {
     result = result.replaceAll(`https://${addressOf(server, at)}`, `{{${role}}}`);
@@ -122,7 +122,7 @@ const bodyOf = (step: Step, text: string): string =>
 const locationOf = ({ headers }: HttpResponse): string | null =>
   typeof headers['location'] === 'string' ? headers['location'] : null;
 
-/** As recorded where there were users; otherwise the administrator, who is the default. */
+/** The recorded user, or the administrator if the recording had no authentication. */
 const userOf = ({ configuration }: Scenario, { request }: Step): Pick<RequestOptions, 'user'> => {
   const users = usersOf(configuration);
   if (users === undefined) return {};
@@ -258,7 +258,7 @@ for (const scenario of scenarios) {
   });
 }
 
-test('every expected difference of the cluster is there, and has a reason', () => {
+test('every expected cluster difference occurs and has a reason', () => {
   assert.deepEqual(
     meant.filter((rule) => !used.has(rule)),
     [],

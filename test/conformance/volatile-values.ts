@@ -1,7 +1,7 @@
-// Replaces what differs from run to run (times, durations, addresses) in a JSON text by its kind,
-// without touching anything else: the rest is compared character by character.
+// Replaces volatile values (times, durations, addresses) in JSON text with placeholders. The rest
+// is preserved, because it is compared character by character.
 
-/** JSON pointer (`*` for any one step; empty for the whole text) to the kind of value. */
+/** Maps JSON pointers to kinds of value. `*` matches one segment, and '' the whole text. */
 export type VolatileRules = Readonly<Record<string, string>>;
 
 interface Located {
@@ -16,7 +16,7 @@ const duration = /^-?(?:\d+(?:\.\d+)?(?:h|m|s|ms|µs|us|ns))+$/;
 const address = /^(?:\[[0-9a-fA-F:]+\]|[A-Za-z0-9.-]+):\d+$/;
 const scalar = /"(?:[^"\\]|\\.)*"|[^\s,\]}:]+/y;
 
-/** The text with volatile values replaced by `"$kind"`; a value of another kind stays as it is. */
+/** Replaces volatile values with `"$kind"`. A value of an unexpected kind is kept. */
 export const withoutVolatile = (text: string, rules: VolatileRules): string => {
   const whole = rules[''];
   if (whole?.startsWith('pattern:') === true && new RegExp(whole.slice(8), 'su').test(text)) {
@@ -67,7 +67,7 @@ const isOfKind = (kind: string, isString: boolean, raw: string): boolean => {
   }
 };
 
-/** Strings, numbers and words of a JSON text with their pointers; keys are no values. */
+/** The scalar values of a JSON text with their pointers. Keys are skipped. */
 const scalarsOf = (text: string): readonly Located[] => {
   const found: Located[] = [];
   const path: (string | number)[] = [];

@@ -63,7 +63,7 @@ const certificatesOf = (one: LimboCase): ConnectionOptions => ({
   minVersion: 'TLSv1.3',
 });
 
-/** An empty text would mean the system's authorities. */
+/** An empty string would select the system CAs. */
 const trustOf = (one: LimboCase): string =>
   one.trusted_certs.length === 0 ? materialOf('n9').ca : one.trusted_certs.join('\n');
 
@@ -155,7 +155,7 @@ const atDialler = async (one: LimboCase): Promise<Stop> => {
   await until(one.id, () => node.links.length > 0);
   await node.transport.close();
   server.close();
-  assert.equal(received, 0, `${one.id}: not a byte is said to it`);
+  assert.equal(received, 0, `${one.id}: no data is sent`);
   const [output = ''] = node.links;
   return output.startsWith('n2 down: ') ? stopOf(output.slice('n2 down: '.length)) : 'nothing';
 };

@@ -127,7 +127,11 @@ test('a damaged replica differs from readable ones, but not from other damaged o
   assert.equal(resultFor('s', 's', 'u'), 'agree');
   const parts = new Map(Object.entries({ n1: kinds.d, n2: kinds.s }));
   const { result, nodes } = reportOf('n1', ['n1'], parts, 9);
-  assert.equal(result.kind, 'no-majority', 'the only voter stops no sound read replica');
+  assert.equal(
+    result.kind,
+    'no-majority',
+    'a damaged sole voter does not quarantine an intact read replica',
+  );
   assert.deepEqual(
     nodes.map(({ agrees }) => agrees),
     [false, undefined],

@@ -13,7 +13,7 @@ const marksOf = (...marks: readonly (readonly [number, number])[]): OutcomeMarks
   return made;
 };
 
-test('two nodes are compared at the last index that both know', () => {
+test('two nodes are compared at their last common index', () => {
   const leader = marksOf([256, 1], [300, 2], [512, 3], [600, 4]);
   assert.deepEqual(leader.compare(marksOf([256, 1], [512, 3], [590, 9])), {
     kind: 'same',
@@ -26,7 +26,7 @@ test('two nodes are compared at the last index that both know', () => {
   assert.deepEqual(leader.compare(new OutcomeMarks()), { kind: 'unknown' });
 });
 
-test('a lag of thousands of entries is bridged by every 256th, and memory stays bounded', () => {
+test('marks at every 256th entry cover a lag of thousands of entries in bounded memory', () => {
   const [leader, follower] = [new OutcomeMarks(), new OutcomeMarks()];
   const last = outcomeMarkStride * 1000;
   for (let index = 1; index <= last; index++) leader.add({ index, chain: chain(index % 251) });
@@ -72,5 +72,8 @@ test('a note round-trips; another version, a short chain or garbage is rejected'
   }));
   assert.equal(decodeNote(encodeNote({ ...note, marks: many })), undefined);
   assert.equal(decodeNote(Buffer.from([0xff, 0xff, 0xff])), undefined);
-  assert.ok(encodeNote({ ...note, marks: many.slice(1) }).length < 400, 'a heartbeat has 1 KiB');
+  assert.ok(
+    encodeNote({ ...note, marks: many.slice(1) }).length < 400,
+    'the note fits in a 1 KiB heartbeat',
+  );
 });

@@ -98,7 +98,7 @@ test('a snapshot is requested every few seconds but installed once an hour, also
   assert.equal(quarantine.shouldRequestSnapshot(0, 50), true);
   assert.equal(quarantine.shouldRequestSnapshot(snapshotRetryMs - 1, 60), false);
   assert.equal(quarantine.shouldRequestSnapshot(snapshotRetryMs, 60), true);
-  assert.equal(quarantine.heldIndex, 50, 'the log stays from the first time on');
+  assert.equal(quarantine.heldIndex, 50, 'the log is retained from the first request');
   quarantine.snapshotTaken(60);
   assert.deepEqual([quarantine.maySnapshot, start().maySnapshot], [false, true], 'not in use yet');
   // The mark stays, as if the new data differed again.
@@ -108,7 +108,7 @@ test('a snapshot is requested every few seconds but installed once an hour, also
   assert.equal(start().maySnapshot, false);
   pass(1);
   assert.equal(start().maySnapshot, true);
-  // A clock that was set back by years does not forbid it for years.
+  // A clock that was set back must not block the repair.
   pass(-10 * repairIntervalMs);
   assert.equal(start().maySnapshot, true);
 });

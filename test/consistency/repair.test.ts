@@ -35,7 +35,11 @@ const acceptsOrder = async (
   index: number,
 ): Promise<boolean> => {
   const response = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
-  assert.deepEqual(response, { done: true }, 'or the leader would say it again and again');
+  assert.deepEqual(
+    response,
+    { done: true },
+    'the order is acknowledged, so the leader does not repeat it',
+  );
   return follower.raftNode.view().quarantined;
 };
 
@@ -44,7 +48,7 @@ const appliedBy = ({ raftNode }: PairedNode): number => raftNode.view().appliedI
 const repaired = async (follower: PairedNode, leader: PairedNode): Promise<void> => {
   const { generation } = follower.raftNode.view();
   assert.equal(await acceptsOrder(follower, leader, appliedBy(follower)), true);
-  await until('a snapshot is in use', () => !follower.raftNode.view().quarantined);
+  await until('the snapshot is installed', () => !follower.raftNode.view().quarantined);
   assert.equal(
     follower.raftNode.view().generation,
     generation + 1,
@@ -55,30 +59,30 @@ const repaired = async (follower: PairedNode, leader: PairedNode): Promise<void>
 test('after a repair snapshot, findings about the old data are ignored', async (t) => {
   const [first, second] = await openNodePair(t);
   await makeLeader(first, second);
-  // The first one takes a write and never applies it; the snapshot brings it.
+  // The first node accepts a write but receives its effect only through the snapshot.
   first.halt();
   const waiting = first.write('CREATE TABLE t (a)');
-  await until('the other one has applied it', () => second.raftNode.view().schemaIndex > 0);
+  await until('the other node has applied the write', () => second.raftNode.view().schemaIndex > 0);
   await makeLeader(second, first);
   const repairedIndex = appliedBy(second);
   await repaired(first, second);
   first.resume();
 
   await t.test(
-    'a write that waited there is not called applied: nobody saw how it ended',
+    'a pending write is not reported as applied, because its outcome is unknown',
     async () => {
       const reply = await waiting;
       assert.partialDeepStrictEqual(reply, { code: 'leadership_lost', applied: 'unknown' });
     },
   );
 
-  await t.test('a late order about entries that the snapshot holds is not obeyed', async () => {
+  await t.test('a late quarantine order for entries in the snapshot is ignored', async () => {
     for (const index of [1, repairedIndex])
       assert.equal(await acceptsOrder(first, second, index), false);
   });
 
   await t.test(
-    'once it leads, its digests match nobody’s up to the snapshot, and only so far',
+    'as leader, it reports empty digests up to the snapshot index and real ones after it',
     async () => {
       const range = { from: repairedIndex, through: repairedIndex + 1 };
       await second.write('INSERT INTO t VALUES (1)');
@@ -91,7 +95,7 @@ test('after a repair snapshot, findings about the old data are ignored', async (
   );
 
   await t.test(
-    'an order about what the wrong data had beyond the snapshot is late too; a newer one is obeyed',
+    'a late order about replaced data beyond the snapshot is ignored, and a newer one is obeyed',
     async () => {
       await makeLeader(first, second);
       first.halt();
@@ -100,7 +104,7 @@ test('after a repair snapshot, findings about the old data are ignored', async (
       await until('the follower is ahead', () => second.raftNode.view().schemaIndex > schemaIndex);
       const wrongIndex = appliedBy(second);
       await repaired(second, first);
-      assert.ok(appliedBy(first) < wrongIndex, 'the snapshot is older than what it replaced');
+      assert.ok(appliedBy(first) < wrongIndex, 'the snapshot is older than the replaced database');
       first.resume();
       await written;
       assert.equal(await acceptsOrder(second, first, wrongIndex), false);

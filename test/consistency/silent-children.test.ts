@@ -39,7 +39,7 @@ test('a load whose process is killed leaves no upload', async (t) => {
   assert.deepEqual(systemFiles.list(uploadsDirectory(directory)), []);
 });
 
-test('a content check ends where the write-ahead log has outgrown its bound', async (t) => {
+test('a content check is cancelled when the WAL exceeds its limit', async (t) => {
   const directory = temporaryDirectory(t);
   writerIn(t, directory);
   const status: typeof systemFiles.status = (path) => {

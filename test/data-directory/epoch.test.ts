@@ -1,5 +1,5 @@
-// Terms of recovered clusters: higher than all before, in the order of the logs, never the same for
-// two entries that differ.
+// Terms after a recovery exceed all earlier terms, preserve the order of logs, and differ for
+// different entries.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -17,7 +17,7 @@ const after = (last: number): Term => {
   return found;
 };
 
-test('a recovery begins the next epoch, above every term of the one before', () => {
+test('a recovery starts a new epoch above every term of the previous one', () => {
   const first = after(7);
   assert.deepEqual([epochOf(7), epochOf(first), isRecoveryTerm(7)], [0, 1, false]);
   assert.ok(isRecoveryTerm(first));
@@ -29,7 +29,7 @@ test('a recovery begins the next epoch, above every term of the one before', () 
   assert.ok(second > elected + 1_000_000 && isRecoveryTerm(second));
 });
 
-test('logs that end with different terms keep their order, and elections lie above them all', () => {
+test('recovery terms preserve the order of logs and are lower than election terms', () => {
   for (const ends of [
     [0, 1, 2, 900],
     [after(3), after(8), firstTermOf(after(1)) + 1, firstTermOf(after(1)) + 9],
@@ -44,7 +44,7 @@ test('logs that end with different terms keep their order, and elections lie abo
   }
 });
 
-test('a recovery after a recovery after a recovery, with no leader in between, is refused', () => {
+test('a third consecutive recovery without an elected leader is refused', () => {
   const led = firstTermOf(after(5)) + 1;
   const twice = after(led);
   assert.equal(recoveryTermAfter(twice), undefined);
@@ -59,6 +59,6 @@ test('the term of a cold start follows the clock, stays in its epoch and can be 
       assert.ok(floor > own && epochOf(floor) === epochOf(own) && !isRecoveryTerm(floor));
       assert.equal(epochOf(after(floor + 50_000_000)), epochOf(own) + 1);
     }
-    assert.deepEqual([at(1970), at(2060)], [own, own], 'clocks that are not believed');
+    assert.deepEqual([at(1970), at(2060)], [own, own], 'implausible clocks are ignored');
   }
 });

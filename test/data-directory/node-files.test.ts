@@ -1,4 +1,4 @@
-// The files a node reads before it serves, as they should not be.
+// Validation of the files that a node reads at startup.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -268,7 +268,7 @@ test('docs/reference/http.md has every route with its methods and permissions', 
   assert.deepEqual(written.sort(), meant.sort());
 });
 
-test('docs/reference/http.md has every parameter that a route knows', () => {
+test('docs/reference/http.md lists every route parameter', () => {
   const section = page.slice(page.indexOf('### Parameters'), page.indexOf('### Levels'));
   const written = new Set(
     [...section.matchAll(/^\| (`[^|]+) \|/gm)].flatMap(([, names = '']) =>

@@ -1,8 +1,7 @@
-// What a request costs in the API server: CPU time of the server process per small write, compared
-// with a bare fastify HTTPS echo in the same run. Variants take turns in short slices, because two
-// of them compare only within one run.
+// Measures the API server's CPU time per small write against a bare fastify HTTPS echo. The
+// variants alternate in short slices, because results are comparable only within one run.
 //
-//   node test/http/api-server-cost-main.ts [SECONDS a slice] [SLICES] [CONNECTIONS]
+//   node test/http/api-server-cost-main.ts [SECONDS per slice] [SLICES] [CONNECTIONS]
 import { fork } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -27,7 +26,7 @@ const request = Buffer.from(
   `POST /db/execute HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nAuthorization: ${authorization}\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
 );
 
-/** A backend whose writes cost nothing, so that what is left is the API server. */
+/** A backend with no-op writes, so that only the API server is measured. */
 class InstantBackend extends LocalBackend {
   readonly #outcome = encodeOutcome({
     kind: 'results',
@@ -111,7 +110,7 @@ const roundTrip = (port: number, sent: Buffer): Promise<void> =>
     });
   });
 
-/** Keeps `count` connections busy until `untilMs`; the number of responses. */
+/** Keeps `count` connections busy until `untilMs` and returns the number of responses. */
 const load = async (sockets: readonly TLSSocket[], untilMs: number): Promise<number> => {
   let responses = 0;
   await Promise.all(

@@ -41,7 +41,7 @@ const opened = (
   });
 };
 
-test('a certificate names a user, who has the permissions of the auth file', async (context) => {
+test('a certificate authenticates a user with the permissions from the auth file', async (context) => {
   const { send } = await opened(context);
   const identity = identityOf('only-query');
   const who = await send('GET', '/whoami', { identity });
@@ -60,7 +60,7 @@ test('a certificate of an unlisted user is refused', async (context) => {
   );
 });
 
-test('a certificate of another CA is refused, also beside a right password', async (context) => {
+test('a certificate from another CA is refused even with a correct password', async (context) => {
   const { send } = await opened(context);
   const foreign = createAuthority({ kind: 'client', cluster: testCluster });
   const identity = identityOf('admin', foreign);
@@ -107,7 +107,7 @@ test('REV-01 REV-02 a denied certificate is refused even with a password, and it
     });
   assert.equal(await ask(), 200);
   apiServer.sweepCertificates();
-  assert.equal(await ask(), 200, 'a sweep without a reason cuts nothing');
+  assert.equal(await ask(), 200, 'a sweep keeps valid connections');
   const [idle] = Object.values(agent.freeSockets).flat();
   assert.ok(idle !== undefined);
   denied = true;
@@ -115,7 +115,7 @@ test('REV-01 REV-02 a denied certificate is refused even with a password, and it
   apiServer.sweepCertificates();
   await cut;
   assert.equal(await ask(), 401);
-  // The connection that was cut and the request that was refused.
+  // One closed connection and one refused request.
   const refused = apiServer
     .samples()
     .filter(({ name }) => name === 'stockade_connections_refused_total');

@@ -9,7 +9,7 @@ import { openTestApiServer } from './test-api-server.ts';
 
 const user = 'admin';
 
-test('a long query in the URL is served, also beside large cookies', async (t) => {
+test('a long query in the URL is served, even with large cookies', async (t) => {
   const { send } = await openTestApiServer(t);
   for (const length of [1200, 5000]) {
     const ids = Array.from({ length }, (_, at) => 100_000 + at);

@@ -1,5 +1,5 @@
-// A fresh server of one node for the replay of recorded responses: prints where it is as one line of
-// JSON, serves until its standard input ends.
+// A fresh single-node server for replaying recordings. It prints its address as one line of JSON
+// and serves until standard input closes.
 //
 //   node test/http/conformance-server-main.ts CONFIGURATIONS.JSON CONFIGURATION
 import { randomBytes } from 'node:crypto';
@@ -51,8 +51,7 @@ const backend = new LocalBackend(directory, {
 });
 const { cert, key, ca } = testCertificate();
 
-// The port is known only after listening, and the API server wants to know what it is called
-// before.
+// The API server needs its advertised address before it listens, so choose the port first.
 const started = await startOn(await freePort());
 
 /** A port that was free a moment ago. */

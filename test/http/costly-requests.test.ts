@@ -9,7 +9,7 @@ import { firstPlaceholder, withPlaceholders } from '#http/json-scan.ts';
 import { WriteQueue } from '#http/queue/write-queue.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
-test('pretty is the layout of JSON.stringify, and a large result stays compact', async (t) => {
+test('pretty output matches JSON.stringify, and a large result stays compact', async (t) => {
   fc.assert(
     fc.property(
       fc.jsonValue(),
@@ -23,7 +23,7 @@ test('pretty is the layout of JSON.stringify, and a large result stays compact',
   assert.match(response.text.slice(0, 30), /^\{"results":\[\{"columns"/);
 });
 
-test('number stand-ins preserve the validity and meaning of JSON', () => {
+test('number placeholders preserve the validity and meaning of JSON', () => {
   const parsed = (text: string, numbers?: readonly string[]): unknown => {
     try {
       return JSON.parse(text, (_key, value: unknown) =>

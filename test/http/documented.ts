@@ -22,7 +22,7 @@ export const routeOf = (method: string, path: string): RouteInfo | undefined => 
   );
 };
 
-/** The code of an error's body; undefined when it is none. */
+/** The code in an error body; undefined for any other body. */
 export const codeOf = (text: string): string | undefined =>
   /^\{"error":"(?:[^"\\]|\\.)*","code":"(\w+)"/.exec(text)?.[1];
 

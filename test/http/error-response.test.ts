@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
 import { codedBody, errorResponseFrom, statusOf } from '#http/error-response.ts';
 
-test('the statuses of docs/reference/errors.md are the ones that are sent', () => {
+test('response statuses match docs/reference/errors.md', () => {
   const page = readFileSync(new URL('../../docs/reference/errors.md', import.meta.url), 'utf8');
   const rows = [...page.matchAll(/^\| `([a-z_]+)` \| (\d+|none) \|/gm)];
   assert.equal(rows.length, Object.keys(errorMeanings).length);

@@ -90,10 +90,10 @@ test('SMUG-01..15 ambiguous messages are refused and their connection is closed'
   await stillServes(apiServer);
 });
 
-test('DOS-08 a connection that sends thousands of requests at once is cut, and others are served between', async (context) => {
+test('DOS-08 a connection that pipelines thousands of requests is closed while others are served', async (context) => {
   const apiServer = await opened(context);
   const one = `GET /whoami HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`;
-  /** Status lines until the connection ends, or there are `enough`. */
+  /** Collects status lines until the connection closes or there are `enough`. */
   const responded = (bytes: string, enough: number): Promise<number> =>
     new Promise((resolve) => {
       const { port, certificate } = apiServer;
@@ -108,16 +108,16 @@ test('DOS-08 a connection that sends thousands of requests at once is cut, and o
       socket.on('close', () => resolve(count()));
       socket.write(bytes);
     });
-  assert.equal(await responded(one.repeat(3), 3), 3, 'a few are answered, in one connection');
+  assert.equal(await responded(one.repeat(3), 3), 3, 'a few pipelined requests are served');
   const many = await responded(one.repeat(10_000), 10_000);
-  assert.ok(many < 10_000, `${many} of 10,000 were answered`);
+  assert.ok(many < 10_000, `${many} of 10,000 were served`);
   const garbage = await exchange(apiServer, `${one}${'\0garbage\r\n'.repeat(1000)}`);
   assert.ok((garbage.match(/HTTP\/1\.1 200/g)?.length ?? 0) <= 1);
   await stillServes(apiServer);
   assert.deepEqual(apiServer.faults, []);
 });
 
-test('DOS-07 a client that closes its side and waits is answered, and its connection ends', async (context) => {
+test('DOS-07 a half-closed client gets its response before the connection is closed', async (context) => {
   const apiServer = await opened(context);
   const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
@@ -202,7 +202,7 @@ test('HOST-01..04 only listed hosts are served, and forwarding headers are ignor
   assert.equal(apiServer.denials.length, 0);
 });
 
-test('CORS-01..04 other sites’ pages get no permission and change nothing', async (context) => {
+test('CORS-01..04 cross-site pages get no CORS permission and change nothing', async (context) => {
   const apiServer = await opened(context);
   const preflight = await apiServer.send('OPTIONS', '/db/execute', {
     headers: { Origin: 'https://evil.example', 'Access-Control-Request-Method': 'POST' },
@@ -232,7 +232,7 @@ test('CORS-01..04 other sites’ pages get no permission and change nothing', as
   assert.equal((await write(own)).status, 200);
 });
 
-test('BIG-01 a body beyond the limit is refused, announced, in chunks, or with a lying length', async (context) => {
+test('BIG-01 an oversized body is refused, whether announced, chunked or sent with a false length', async (context) => {
   const apiServer = await openTestApiServer(context, { apiServer: { bodyBytesMax: 1000 } });
   await apiServer.send('GET', '/whoami', { user: 'admin' });
   const at = (bytes: number): string => `["SELECT '${'x'.repeat(bytes - 13)}'"]`;
@@ -362,7 +362,7 @@ test('LEAK-01..05 unauthenticated clients learn neither product, version nor int
   }
 });
 
-test('a client that hangs up in the middle of a body costs nothing but its connection', async (context) => {
+test('a disconnect in the middle of a body affects only that connection', async (context) => {
   const apiServer = await opened(context);
   await exchange(
     apiServer,

@@ -43,7 +43,7 @@ export class LocalBackend implements Backend {
   refusal: BackendRefusal | undefined;
   /** While set, returned instead of performing a write. */
   refuseProposals: BackendRefusal | undefined;
-  /** Reads that are answered as if their deadline had passed. */
+  /** Makes reads time out. */
   readsTimeOut = false;
   /** Maps the real schema index of a read to the reported one. */
   readsInSchema: ((schemaIndex: number) => number) | undefined;
@@ -59,13 +59,13 @@ export class LocalBackend implements Backend {
   onReloadUsers: () => UsersReply = () => ({ kind: 'kept', code: 'not_ready', message: 'not set' });
   /** Requested leadership transfers. */
   readonly stepDowns: { readonly to: string; readonly waitMs: number }[] = [];
-  /** Members that were to be removed. */
+  /** Requested member removals. */
   readonly removed: string[] = [];
   /** Requests that reached the backend, by kind. */
   readonly calls = { propose: 0, transact: 0, authorize: 0, read: 0, forward: 0, readIndex: 0 };
   /** Called when `refusal` was used. */
   onRefusal: (() => void) | undefined;
-  /** Every proposal meets a change of the schema that came just before it. */
+  /** Changes the schema just before every proposal. */
   schemaMovesOn = false;
   #moves = 0;
   #snapshotIndex = 0;

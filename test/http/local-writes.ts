@@ -8,7 +8,7 @@ import { logIndex, term } from '#raft/types.ts';
 import { WritePath } from '#replication/write-path.ts';
 import type { ExecutingWriter } from '#workers/writer/writer-process.ts';
 
-/** `onApplied` is called before the clients of a batch are answered. */
+/** `onApplied` is called before a batch's responses are sent. */
 export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch) => void) => {
   let lastIndex = logIndex(writer.state.appliedIndex);
   let closed = false;

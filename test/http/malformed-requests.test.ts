@@ -61,7 +61,7 @@ const opened = async (context: Parameters<typeof openTestApiServer>[0]): Promise
 const assertWellFormed = (method: string, what: string, { status, text }: TestResponse): void => {
   const output = `${method} ${what.slice(0, 200)}: ${status} ${text.slice(0, 200)}`;
   assert.ok(status >= 200 && status !== 500, output);
-  // HEAD has no body, and `/readyz` says in words that it is not ready.
+  // HEAD has no body, and `/readyz` responds in plain text.
   const coded = status < 400 || method === 'HEAD' || codeOf(text) !== undefined;
   assert.ok(coded || (status === 503 && what.startsWith('/readyz')), output);
   assert.notEqual(codeOf(text), 'internal', output);

@@ -40,10 +40,10 @@ test('texts and parameters may be mixed, and each distinct text is kept once', (
   assert.deepEqual(statements[2]?.positional, [2n, 'x']);
 });
 
-test('positional and named parameters may stand side by side', () => {
+test('positional and named parameters can be mixed', () => {
   const { positional, named, places } = only('[["?",1,{"a":2,"b":null},3,{"c":true}]]');
   assert.deepEqual(positional, [1n, 3n]);
-  assert.deepEqual(places, [1, 4], 'names in front of a value count');
+  assert.deepEqual(places, [1, 4], 'preceding named parameters count toward the position');
   assert.deepEqual(named, [
     ['a', 2n],
     ['b', null],
@@ -58,7 +58,7 @@ test('positional values before any named one need no explicit positions', () => 
   assert.deepEqual(only('[["?",{"a":2},1]]').places, [2]);
 });
 
-test('BIG-04 a number written as an integer of 64 bits is that INTEGER, any other is REAL', () => {
+test('BIG-04 an integer literal within 64 bits is an INTEGER, and any other number a REAL', () => {
   const cases: readonly (readonly [string, Value])[] = [
     ['0', 0n],
     ['-0', 0n],
@@ -81,7 +81,7 @@ test('BIG-04 a number written as an integer of 64 bits is that INTEGER, any othe
   for (const [json, value] of cases) assert.equal(bound(json), value, json);
 });
 
-test('a number parses the same whether or not another needs a stand-in', () => {
+test('a number parses the same whether or not another needs a placeholder', () => {
   const scalar = fc.oneof(
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map((value) => [String(value), value]),
     fc
@@ -172,7 +172,7 @@ test('BIG-02 excessive nesting is refused, with and without large numbers', () =
   assert.match(faultOf(`[["?",${deep('')}]]`), /unsupported type/);
 });
 
-test('BIG-02 a long text is refused for its depth before it is parsed, and for nothing else', () => {
+test('BIG-02 the depth scan of a long body rejects only excessive nesting', () => {
   const long = 'x'.repeat(20_000);
   for (const text of [`[["${long}",[1]]]`, `["[[[[${'{['.repeat(200)}${long}"]`]) {
     assert.equal(read(text).texts.length, 1);
@@ -196,7 +196,7 @@ test('BIG-03 counts of statements and parameters are bounded', () => {
   assert.equal(faultOf(`[["a",{${keys}}]]`), 'more than 32766 parameters');
 });
 
-test('PP-03 names that mean something to JavaScript are names of parameters', () => {
+test('PP-03 names of JavaScript object properties are ordinary parameter names', () => {
   const { named } = only('[["?",{"__proto__":1,"constructor":2,"toString":3}]]');
   assert.deepEqual(named, [
     ['__proto__', 1n],
@@ -207,12 +207,12 @@ test('PP-03 names that mean something to JavaScript are names of parameters', ()
   assert.equal(Object.hasOwn(Object.prototype, 'x'), false);
 });
 
-test('empty statements leave no trace, also with parameters', () => {
+test('empty statements are dropped, even with parameters', () => {
   assert.deepEqual(read('["",["",1]]'), { texts: [], statements: [] });
   assert.deepEqual(statementsFromTextBody(Buffer.alloc(0)), { texts: [], statements: [] });
 });
 
-test('a text body is one statement, whatever it looks like', () => {
+test('a text body is one statement regardless of its content', () => {
   assert.deepEqual(statementsFromTextBody(Buffer.from('["SELECT 1"]')), {
     texts: ['["SELECT 1"]'],
     statements: [{ text: 0, positional: [], named: [] }],

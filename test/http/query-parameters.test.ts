@@ -1,4 +1,4 @@
-// Query strings, Go's durations, Go's way to lay out JSON.
+// Query strings, and Go-compatible durations and JSON formatting.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { goDurationMsFrom, goDurationText } from '#duration.ts';
@@ -12,7 +12,7 @@ const read = (query: string): Parameters => {
   return parameters;
 };
 
-test('durations are read as Go reads them', () => {
+test('durations are parsed as in Go', () => {
   const cases: readonly (readonly [string, number | undefined])[] = [
     ['0', 0],
     ['1s', 1000],
@@ -42,7 +42,7 @@ test('durations are read as Go reads them', () => {
   for (const [text, ms] of cases) assert.equal(goDurationMsFrom(text), ms, JSON.stringify(text));
 });
 
-test('a duration that is printed reads back as it was, to the microsecond', () => {
+test('a formatted duration round-trips to the microsecond', () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 2 ** 40 }), (microseconds) => {
       const ms = microseconds / 1000;
@@ -55,7 +55,7 @@ test('a duration that is printed reads back as it was, to the microsecond', () =
   assert.equal(goDurationText(0), '0s');
 });
 
-test('a freshness and a deadline of reads are not cut to the longest wait', () => {
+test('freshness and read deadlines are not clamped to the maximum wait', () => {
   const long = read('freshness=1h2m3.5s&db_timeout=10m&timeout=1h&linearizable_timeout=1h');
   assert.equal(long.freshnessMs, 3_723_500);
   assert.equal(long.dbTimeoutMs, 600_000);
@@ -64,7 +64,7 @@ test('a freshness and a deadline of reads are not cut to the longest wait', () =
   assert.equal(read('timeout=-1s').timeoutMs, 0);
 });
 
-test('an integer has 64 bits', () => {
+test('integers are limited to 64 bits', () => {
   for (const text of ['0', '-1', '%2B7', '9223372036854775807', '-9223372036854775808', '007']) {
     read(`retries=${text}`);
   }
@@ -90,7 +90,7 @@ test('a flag is true if present, whatever its value', () => {
   assert.equal(read('').pretty, false);
 });
 
-test('PP-06 the first of several values counts, and odd keys are only keys', () => {
+test('PP-06 the first of repeated values wins, and unusual keys have no special meaning', () => {
   assert.equal(read('q=SELECT+1&q=SELECT%202').q, 'SELECT 1');
   assert.equal(read('__proto__=1&constructor=2&q=x').q, 'x');
   assert.equal(Object.hasOwn(Object.prototype, 'q'), false);

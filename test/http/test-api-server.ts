@@ -1,5 +1,4 @@
-// A whole API server for tests: real TLS on loopback, a real auth file, and the local backend
-// behind it.
+// A complete API server for tests, with real TLS on loopback, an auth file and the local backend.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -42,7 +41,7 @@ export const testCertificate = (): TestCertificate => {
   return { cert: issued.certificate, key: issued.key, ca: authority.certificate };
 };
 
-/** The password of every test user; its hash is made once, at the cheapest cost allowed. */
+/** The password of every test user. It is hashed once, at the lowest allowed cost. */
 export const testPassword = 'a password of the tests';
 const testHash = hashPassword(testPassword, 10);
 
@@ -67,12 +66,12 @@ export interface TestResponse {
   readonly text: string;
 }
 
-/** What a test sends; credentials of `user` with the test password unless told otherwise. */
+/** Request options. By default it authenticates as `user` with the test password. */
 export interface Sent {
   readonly user?: string | undefined;
   readonly password?: string;
   readonly headers?: Readonly<Record<string, string>>;
-  /** A client certificate and its key, PEM; sent on connections of their own. */
+  /** A client certificate and key in PEM. Such requests use separate connections. */
   readonly identity?: { readonly cert: string; readonly key: string };
   readonly body?: string | Buffer;
 }
@@ -88,7 +87,7 @@ export interface TestApiServer {
   readonly port: number;
   readonly certificate: TestCertificate;
   readonly denials: readonly Denial[];
-  /** What went to the audit log. */
+  /** The recorded audit events. */
   readonly audited: readonly AuditEvent[];
   readonly faults: unknown[];
   /** Replaces the text of the auth file; takes effect with `auth.reload()`. */
@@ -108,7 +107,7 @@ export interface TestApiServerOptions {
   /** Unless false, the password is stored unhashed, since bcrypt costs more than most tests. */
   readonly plaintextPasswords?: boolean;
   readonly authNowMs?: () => number;
-  /** The time of day by which tokens expire. */
+  /** The wall clock for token expiry. */
   readonly authWallMs?: () => number;
 }
 

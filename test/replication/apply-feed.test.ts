@@ -1,4 +1,4 @@
-// The entries on their way to the writer are bounded.
+// Backpressure on the entries sent to the writer.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,7 +11,7 @@ import type { ApplyingWriter } from '#workers/writer/writer-process.ts';
 
 const mib = 1024 * 1024;
 
-/** A node whose entries all have so many bytes, and whose writer answers when it is told to. */
+/** A node with entries of a fixed size, whose writer replies only when the test allows it. */
 const nodeOf = (bytes: number) => {
   const data = Buffer.alloc(bytes);
   const entryAt = (index: number): Entry => ({
@@ -50,7 +50,7 @@ for (const [what, bytes, inFlight] of [
   ['number', 10, writerFramesInFlightMax],
   ['bytes', mib, writerBytesInFlightMax / mib],
 ] as const) {
-  test(`a writer that does not respond is sent no more entries: by ${what}`, () => {
+  test(`entries in flight to an unresponsive writer are limited by ${what}`, () => {
     const { feed, sent, applyOne } = nodeOf(bytes);
     feed.committed(logIndex(1000));
     assert.equal(sent.length, inFlight);

@@ -1,4 +1,4 @@
-// The cluster records of the log: committed and latest, truncated and restored.
+// Tracking of the committed and the latest cluster record, including log truncation.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Members } from '#cluster/membership/members.ts';
@@ -51,7 +51,7 @@ const peer = {
 
 const started = () => new ClusterRecords(logIndex(4), encodeClusterRecord(both));
 
-test('a removal counts for who is a member at once, and shuts out only when it is committed', () => {
+test('a removal changes membership at once, but denies access only when committed', () => {
   const records = started();
   const members = new Members(nodeNameFrom('n1'), records);
   assert.equal(members.appended([removalAt(5, 2)]), true);
@@ -62,7 +62,7 @@ test('a removal counts for who is a member at once, and shuts out only when it i
   assert.ok(refusal.kind === 'refused' && refusal.reason.startsWith('removed_from_cluster:'));
 });
 
-test('a removal that another leader truncates never happened', () => {
+test('a removal is undone when another leader truncates it', () => {
   const members = new Members(nodeNameFrom('n1'), started());
   members.appended([removalAt(5, 2)]);
   const barrier: Entry = {
@@ -85,14 +85,14 @@ test('an entry that only leaves a joint configuration keeps the members', () => 
   assert.deepEqual(records.committed.record, both);
 });
 
-test('AMNESIA a member with another disk is refused; another key under its name too', () => {
+test('AMNESIA a member with a different store id or key is refused', () => {
   const members = new Members(nodeNameFrom('n1'), started());
   const otherDisk = { ...peer, storeId: storeIdFrom('2'.repeat(32)) };
   assert.equal(members.admit(otherDisk).kind, 'refused');
   assert.equal(members.admit({ ...peer, keyPin: 'another' }).kind, 'refused');
 });
 
-test('a removed node is not dialled any more, whatever address it told', () => {
+test('a removed node is no longer dialled at any address that it announced', () => {
   const members = new Members(nodeNameFrom('n1'), started());
   members.setAddress(peer.name, 'elsewhere.lan:4002');
   members.appended([removalAt(5, 2)]);

@@ -1,4 +1,4 @@
-// Turns, debt and blocked SQL in the write queue, and the watchdog's limits.
+// Scheduling, debt and blocked SQL in the write queue, and the watchdog's limits.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FairQueue, type QueuedWrite } from '#replication/fair-queue.ts';
@@ -6,7 +6,7 @@ import { Watchdog } from '#workers/writer/watchdog.ts';
 
 const limit = { ms: 5000, name: 'db.writeTimeoutMs' };
 
-/** The first letter of the name is the user, and the name stands for the SQL. */
+/** The name represents the SQL, and its first letter is the user. */
 const write = (name: string, queuedMs = 0): QueuedWrite => ({
   request: {
     user: name.charAt(0),

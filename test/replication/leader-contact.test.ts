@@ -1,4 +1,4 @@
-// How old a node's data may be, by what it has heard of leaders.
+// Estimating the staleness of a node's data from its contact with the leader.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Membership } from '#raft/membership.ts';
@@ -19,7 +19,7 @@ const beat = (committed: number, from = n2): Heartbeat => ({
   leaderCommitIndex: logIndex(committed),
 });
 
-/** n1, which follows n2. */
+/** Node n1, a follower of n2. */
 const follower = (voters = [n1, n2, n3]) => {
   const clock = { nowMs: 0 };
   const raft = {
@@ -29,7 +29,7 @@ const follower = (voters = [n1, n2, n3]) => {
     membership: { voters } as unknown as Membership,
   };
   const contact = new LeaderContact({ raft, nowMs: () => clock.nowMs, electionMs: 600 });
-  /** Time passes while the process runs. */
+  /** Advances the clock without simulating a process pause. */
   const run = (ms: number, appliedIndex: number) => {
     for (let left = ms; left > 0; left -= 100) {
       contact.ages(appliedIndex);
@@ -43,7 +43,7 @@ const follower = (voters = [n1, n2, n3]) => {
   return { clock, raft, contact, run, lead };
 };
 
-test('without a leader the data ages from the last contact with one; others do not count', () => {
+test('data age counts from the last leader contact and ignores other nodes', () => {
   const { raft, contact, run } = follower();
   assert.equal(contact.ages(5).leaderContactMs, Number.MAX_SAFE_INTEGER);
   contact.received([beat(5)]);
@@ -58,7 +58,7 @@ test('without a leader the data ages from the last contact with one; others do n
   });
 });
 
-test('a node that hears heartbeats while its log is far behind has old data', () => {
+test('a node that receives heartbeats but lags far behind has stale data', () => {
   const { contact, run } = follower();
   contact.received([beat(5)]);
   for (let committed = 100; committed < 130; committed++) {
@@ -74,7 +74,7 @@ test('a node that hears heartbeats while its log is far behind has old data', ()
   assert.equal(contact.ages(129).dataAgeMs, 0);
 });
 
-test('a node that is always a little behind has data that is a little old', () => {
+test('a node with a small constant lag has a small data age', () => {
   const { contact, run } = follower();
   for (let committed = 10; committed < 100; committed++) {
     contact.received([beat(committed)]);
@@ -83,7 +83,7 @@ test('a node that is always a little behind has data that is a little old', () =
   }
 });
 
-test('what is read after a pause of the process makes nothing fresh', () => {
+test('messages buffered during a process pause do not refresh the data age', () => {
   const { clock, contact, run } = follower();
   contact.received([beat(5)]);
   clock.nowMs += 60_000;
@@ -93,7 +93,7 @@ test('what is read after a pause of the process makes nothing fresh', () => {
   assert.equal(contact.ages(5).leaderContactMs, 0);
 });
 
-test('a leader is not sure of its leadership after a pause, unless it is alone', () => {
+test('after a pause, leadership is unconfirmed unless the node is alone', () => {
   for (const [voters, silentMs] of [
     [[n1, n2, n3], 700],
     [[n1], 0],
@@ -107,7 +107,7 @@ test('a leader is not sure of its leadership after a pause, unless it is alone',
   }
 });
 
-test('a new leader names what it has inherited for three seconds, and tells its commit index', () => {
+test('a new leader reports its inherited index for three seconds, and sends its commit index', () => {
   const { raft, contact, run, lead } = follower();
   lead();
   assert.equal(contact.ages(5).inheritedIndex, 8);
@@ -117,7 +117,7 @@ test('a new leader names what it has inherited for three seconds, and tells its 
   assert.deepEqual(contact.withCommit([beat(0)]), [beat(5)]);
 });
 
-test('a leader that is too old to tell its commit index is heard, and makes no data fresh', () => {
+test('a heartbeat without a commit index counts as contact but does not refresh the data age', () => {
   const { contact } = follower();
   const { leaderCommitIndex: _, ...old } = beat(5);
   contact.received([old]);
@@ -125,20 +125,20 @@ test('a leader that is too old to tell its commit index is heard, and makes no d
   assert.deepEqual([leaderContactMs, dataAgeMs], [0, Number.MAX_SAFE_INTEGER]);
 });
 
-test('a node is returning until it has once applied what a leader told of', () => {
+test('a node is returning until it first applies a commit index reported by a leader', () => {
   const { contact, run } = follower();
   contact.applied(2);
   const isReturningAt = (appliedIndex: number): boolean => {
     run(100, appliedIndex);
     return contact.isReturning;
   };
-  assert.equal(isReturningAt(5), false, 'no leader has told anything');
+  assert.equal(isReturningAt(5), false, 'no leader has reported a commit index');
   contact.received([beat(900)]);
   assert.equal(isReturningAt(5), true);
   contact.received([beat(1000)]);
   assert.deepEqual([isReturningAt(899), isReturningAt(900)], [true, false]);
   contact.received([beat(5000)]);
-  assert.equal(isReturningAt(900), false, 'to lag later is another matter');
+  assert.equal(isReturningAt(900), false, 'later lag does not count as returning');
 });
 
 test('the outdated commit index of a new leader does not make a returning node ready', () => {

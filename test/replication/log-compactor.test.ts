@@ -1,5 +1,4 @@
-// What the compactor discards, with real cores: whatever it decides the core must be able to live
-// with, so each compaction is also one of its log.
+// Log compaction against real Raft cores, which must keep working after every compaction.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { logIndex } from '#raft/types.ts';
@@ -10,7 +9,7 @@ const entryBytes = 1000;
 
 interface CompactionFixture {
   readonly cluster: Cluster;
-  /** Where the log begins now. */
+  /** The last discarded entry. */
   readonly compactedIndex: () => number;
   readonly appliedIndex: () => number;
   /** Applies this many entries, in batches of ten, and waits for the compactor each time. */
@@ -59,7 +58,7 @@ const withCompactor = (
   };
 };
 
-test('the trailing entries stay in the log, what is before them goes', async () => {
+test('trailing entries are retained and older ones discarded', async () => {
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {});
   await write(90);
   assert.equal(compactedIndex(), 0);
@@ -68,7 +67,7 @@ test('the trailing entries stay in the log, what is before them goes', async () 
   assert.ok(kept >= 100 && kept <= 120, `${kept} entries`);
 });
 
-test('fewer entries stay when they have more bytes than the window', async () => {
+test('fewer entries are retained if they exceed the byte limit', async () => {
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 50 * entryBytes,
@@ -78,7 +77,7 @@ test('fewer entries stay when they have more bytes than the window', async () =>
   assert.ok(kept >= 45 && kept <= 75, `${kept} entries`);
 });
 
-test('of a small database a quarter of its bytes stays, but four segments', async () => {
+test('a small database retains a quarter of its size, but at least four segments', async () => {
   let databaseBytes = 400 * entryBytes;
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 1_000_000,
@@ -93,7 +92,7 @@ test('of a small database a quarter of its bytes stays, but four segments', asyn
   assert.ok(kept() >= 35 && kept() <= 65, `${kept()} entries`);
 });
 
-test('a node that is alone keeps one segment', async () => {
+test('a single node retains one segment', async () => {
   const options = { trailingEntries: 1e6, trailingBytes: 300 * entryBytes, isAlone: () => true };
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], options);
   await write(400);
@@ -101,7 +100,7 @@ test('a node that is alone keeps one segment', async () => {
   assert.ok(kept >= 10 && kept <= 30, `${kept} entries`);
 });
 
-test('where the size of the database cannot be told, what is configured stays', async () => {
+test('the configured limit applies if the database size is unknown', async () => {
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 100 * entryBytes,
@@ -114,7 +113,7 @@ test('where the size of the database cannot be told, what is configured stays', 
   assert.ok(kept >= 90 && kept <= 125, `${kept} entries`);
 });
 
-test('nothing goes that the database would not hold after a power cut', async () => {
+test('entries that are not durable in the database are retained', async () => {
   let durable = 30;
   const { write, compactedIndex } = withCompactor(['a'], {
     trailingEntries: 0,
@@ -127,7 +126,7 @@ test('nothing goes that the database would not hold after a power cut', async ()
   assert.equal(compactedIndex(), 90);
 });
 
-test('without a writer nothing goes, and with the next one it does', async () => {
+test('compaction pauses without a writer and resumes with the next one', async () => {
   let hasWriter = false;
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], {
     trailingEntries: 0,
@@ -141,12 +140,12 @@ test('without a writer nothing goes, and with the next one it does', async () =>
   assert.ok(compactedIndex() > 100);
 });
 
-test('what a live follower lacks stays, within four times the bytes of the window', async () => {
+test('entries that an active follower needs are retained, up to four times the byte limit', async () => {
   const { cluster, write, compactedIndex, appliedIndex } = withCompactor(['a', 'b', 'c'], {
     trailingEntries: 10,
     trailingBytes: 100 * entryBytes,
   });
-  // c answers heartbeats, but nothing that was appended reaches it.
+  // c replies to heartbeats but receives no appends.
   const match = appliedIndex();
   cluster.cut('a', 'c');
   await write(200);
@@ -156,12 +155,12 @@ test('what a live follower lacks stays, within four times the bytes of the windo
   assert.ok(kept >= 350 && kept <= 480, `${kept} entries`);
 });
 
-test('a follower that was not heard lately keeps nothing', async () => {
+test('no entries are retained for an inactive follower', async () => {
   const { cluster, write, compactedIndex, appliedIndex } = withCompactor(['a', 'b', 'c'], {
     trailingEntries: 10,
   });
   cluster.isolate('c');
-  // Two checks of the quorum: in the first c still counts as heard.
+  // Two quorum checks are needed, because c still counts as active in the first.
   for (let tick = 0; tick < 25; tick++) {
     cluster.tick('a');
     cluster.deliverAll();
@@ -170,7 +169,7 @@ test('a follower that was not heard lately keeps nothing', async () => {
   assert.ok(appliedIndex() - compactedIndex() <= 40);
 });
 
-test('what a snapshot in progress needs behind it stays', async () => {
+test('entries after a snapshot in progress are retained', async () => {
   let held: number | undefined = 42;
   const { write, compactedIndex } = withCompactor(['a'], {
     trailingEntries: 0,
@@ -183,7 +182,7 @@ test('what a snapshot in progress needs behind it stays', async () => {
   assert.ok(compactedIndex() > 100);
 });
 
-test('an adopted snapshot takes the place of what was counted before it', async () => {
+test("installing a snapshot resets the compactor's accounting", async () => {
   const cluster = createLedCluster(['a']);
   const { raft, disk, database } = cluster.member('a').node;
   const compactions: number[] = [];
@@ -203,14 +202,14 @@ test('an adopted snapshot takes the place of what was counted before it', async 
     disk.durable.compactedIndex,
     database.appliedIndex,
   );
-  // Its reply comes when the log begins after entry 1000 already.
+  // The reply arrives when the log already starts after entry 1000.
   compactor.applied([...database.applied]);
   compactor.restarted(logIndex(1000));
   await new Promise(setImmediate);
   assert.deepEqual(compactions, []);
 });
 
-test('a follower that lacks a doubted entry is not sent it, although the disk still has it', async () => {
+test('a suspect entry is not sent to a follower, even though it is still on disk', async () => {
   for (const [suspectIndex, isSent] of [
     [0, true],
     [20, false],

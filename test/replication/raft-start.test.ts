@@ -1,4 +1,4 @@
-// When a database proves that the log beside it has lost its end.
+// Detecting a truncated log from the database's applied index.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RecoveredLog } from '#log/durable-log.ts';
@@ -12,14 +12,14 @@ const start = (lastIndex: number, generation: string, voters = ['n1', 'n2', 'n3'
   requireLogOfDatabase({ lastIndex } as RecoveredLog, database);
 };
 
-test('a database that has applied more than the log holds is refused', () => {
+test('a database that is ahead of its log is refused', () => {
   for (const generation of ['00000001', 'i5t2', 'v9t2']) {
     assert.throws(() => start(8, generation), { code: 'log_damaged' }, generation);
     start(9, generation);
   }
 });
 
-test('but not a snapshot as it came, nor that of the only voter', () => {
+test('a newly installed snapshot or a single voter may be ahead of the log', () => {
   start(8, 'i9t2');
   start(8, '00000001', ['n1']);
 });

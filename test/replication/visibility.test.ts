@@ -6,7 +6,7 @@ import { logIndex } from '#raft/types.ts';
 import { CatchUp } from '#replication/catch-up.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 
-test('when catching up is overdue only who asked for any data reads; a waiting read can be ended', (t) => {
+test('when catch-up is overdue only stale reads proceed, and a waiting read can be cancelled', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const gate = new ReadGate();
   const seen: string[] = [];
@@ -25,7 +25,7 @@ test('when catching up is overdue only who asked for any data reads; a waiting r
   assert.deepEqual(seen, ['weak reads']);
 });
 
-test('a restarted leader whose disk fails refuses reads permanently; one at an endless entry does not', (t) => {
+test('a restarted leader keeps refusing reads if its disk fails, but not if an entry never finishes', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const feed = { appliedIndex: logIndex(7), overdueMs: 10 * visibleWaitMs };
   let isWell = false;

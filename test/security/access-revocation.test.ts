@@ -69,7 +69,7 @@ test('AZ-04 a removed user loses its open connections at once', async (context) 
   await closed;
 });
 
-test('AZ-04 a new password ends the connections that the old one opened', async (context) => {
+test('AZ-04 changing a password closes the connections that used the old one', async (context) => {
   const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
   const { closed } = await connected(context, apiServer, basic('ada', testPassword));
   const other = { ...ada, password: hashPassword('another password', 10) };
@@ -97,7 +97,7 @@ test('changing permissions or adding a token closes no connection', async (conte
   assert.equal(socket.destroyed, false);
 });
 
-test('AUTH-10 POST /auth/reload of a file that is refused changes nothing and says the line', async (context) => {
+test('AUTH-10 POST /auth/reload with an invalid file reports the line and changes nothing', async (context) => {
   const apiServer = await opened(context, { authFile: fileOf(ada) });
   const { socket } = await connected(context, apiServer, basic('ada', testPassword));
   for (const text of ['[]', '[{"username": "eve"}]', fileOf(ada).slice(0, -5), fileOf(ada, ada)]) {

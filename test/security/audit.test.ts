@@ -13,7 +13,7 @@ import {
 const opened = (context: TestContext, options: TestApiServerOptions = {}): Promise<TestApiServer> =>
   openTestApiServer(context, { ...options, apiServer: { nowMs: () => 0, ...options.apiServer } });
 
-test('AUD-01 denials, logins and administration have a line each, with request, user and address', async (context) => {
+test('AUD-01 denials, logins and administration are recorded with request, user and address', async (context) => {
   const { send, audited } = await opened(context);
   const denied = await send('POST', '/db/execute', { user: 'only-query', body: '["SELECT 1"]' });
   await send('GET', '/status');
@@ -36,7 +36,7 @@ test('AUD-01 denials, logins and administration have a line each, with request, 
   assert.equal(audited[0]?.address, '127.0.0.1');
 });
 
-test('AUD-01 backups and loads have lines too: done, failed and denied', async (context) => {
+test('AUD-01 successful, failed and denied backups and loads are recorded', async (context) => {
   const { send, audited } = await opened(context);
   await send('GET', '/db/backup?fmt=sql', { user: 'only-backup' });
   await send('GET', '/db/backup', { user: 'only-load' });
@@ -132,7 +132,7 @@ test('AUD-03 denials by table rules are audited', async (context) => {
   );
 });
 
-test('LEAK-06 no line holds a password, a token, a statement or a parameter', async (context) => {
+test('LEAK-06 no audit line contains a password, token, statement or parameter', async (context) => {
   const { send, audited } = await opened(context);
   const body = '[["INSERT INTO secretive VALUES (?)", "the parameter"]]';
   await send('POST', '/db/execute', { user: 'admin', body });

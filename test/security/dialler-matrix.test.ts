@@ -32,7 +32,7 @@ const dialling: readonly Dialling[] = [
     dial: async (port) => {
       const dialler = await openNode('n1');
       dialler.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
-      await until('a reason', () => dialler.links.length > 0);
+      await until('a failure is reported', () => dialler.links.length > 0);
       await dialler.transport.close();
       return dialler.links[0] ?? '';
     },
@@ -129,7 +129,7 @@ const hostileServers: typeof hostile = [
 
 for (const { name, alpn, dial } of dialling) {
   for (const [what, make] of hostileServers) {
-    test(`LST-01 TLS-05 ${what}: ${name} sends nothing to a server like this`, async () => {
+    test(`LST-01 TLS-05 ${what}: ${name} sends no data to this server`, async () => {
       const { certificate, key } = make(nodeBase);
       const server = await serverOf({
         cert: certificate,
@@ -147,7 +147,7 @@ for (const { name, alpn, dial } of dialling) {
     });
   }
 
-  test(`LST-01 TLS-10 ${name} sends nothing to a server that chooses no protocol of ours`, async () => {
+  test(`LST-01 TLS-10 ${name} sends no data to a server that selects no Stockade protocol`, async () => {
     const { certificate, key } = issue(nodeBase);
     const server = await serverOf({
       cert: certificate,

@@ -22,9 +22,9 @@ import { identifyUser } from '#tls/peer-identity.ts';
 
 interface Identity {
   readonly kind: string;
-  /** What a request of the user with this one permission carries. */
+  /** The credentials to send for the user with this permission. */
   readonly sent: (permission: Permission) => Sent;
-  /** Whether it proves the user. */
+  /** Whether the credentials are valid. */
   readonly proves: boolean;
 }
 
@@ -48,7 +48,7 @@ const nodeCertificate = (authority = peerAuthority): Sent => {
 const nameOf = (permission: Permission): string => `only-${permission}`;
 const bearer = (token: string): Sent => ({ headers: { Authorization: `Bearer ${token}` } });
 
-/** A user of each permission, with a token that holds and one that has expired. */
+/** One user per permission, each with a valid and an expired token. */
 const userOf = (permission: Permission) => {
   const [valid, expired, revoked] = [0, 1, 2].map(() => newToken(cryptoRandom));
   assert.ok(valid !== undefined && expired !== undefined && revoked !== undefined);
@@ -117,7 +117,7 @@ const faultsOf = async (
   return faults;
 };
 
-test('AZ-01 a password, a token and a certificate open exactly the routes of their user', async (context) => {
+test('AZ-01 a password, a token and a certificate allow exactly the routes of their user', async (context) => {
   const apiServer = await opened(
     context,
     made.map(({ entry }) => entry),
@@ -191,7 +191,7 @@ test('AZ-01 no credential works from a disallowed address', async (context) => {
     const identity = { kind: `${kind} from elsewhere`, sent: () => who, proves: false };
     assert.deepEqual(await faultsOf(apiServer, ['all'], identity), []);
   }
-  // A password counts as wrong: five are free.
+  // Each attempt counts as a wrong password, and only five are free of throttling.
   for (const path of ['/status', '/db/query?q=SELECT+1', '/whoami']) {
     assert.equal((await apiServer.send('GET', path, { user: 'only-all' })).status, 401, path);
   }
@@ -231,5 +231,5 @@ test('AUTH-09 a request with two sets of credentials is refused', async (context
   const lower = await apiServer.send('GET', '/whoami', {
     headers: { Authorization: `bearer  ${valid}` },
   });
-  assert.equal(lower.status, 200, 'the case of the scheme does not count');
+  assert.equal(lower.status, 200, 'the scheme is case-insensitive');
 });

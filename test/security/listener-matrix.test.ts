@@ -94,7 +94,7 @@ const peerEndpoint: Endpoint = {
     const peer = await dialAs('n2', node, client);
     peer.sendHello();
     const open = (): boolean => peer.frames.length > 0;
-    await until('an end or a greeting', () => peer.closed || open());
+    await until('the connection closes or a greeting arrives', () => peer.closed || open());
     peer.socket.destroy();
     return open();
   },
@@ -220,7 +220,7 @@ for (const endpoint of endpoints) {
         new Promise((resolve) => {
           const socket = connect({ ...base, ...(session === undefined ? {} : { session }) });
           socket.on('error', () => undefined);
-          // After a pause in the handshake the port has hung up: it is dialled again.
+          // Reconnect if a stall during the handshake made the server close the connection.
           const again = (): void => resolve(dial(session));
           socket.once('close', again);
           socket.once('secureConnect', () => {

@@ -32,7 +32,7 @@ const recordedHello = (): Promise<Buffer> =>
 const record = (type: number, body: Buffer, length = body.length): Buffer =>
   Buffer.concat([Buffer.from([type, 3, 3, (length >> 8) & 255, length & 255]), body]);
 
-/** A handshake message with a length that may lie. */
+/** A handshake message whose declared length may be wrong. */
 const message = (type: number, body: Buffer, length = body.length): Buffer =>
   Buffer.concat([Buffer.from([type, length >> 16, (length >> 8) & 255, length & 255]), body]);
 
@@ -140,7 +140,7 @@ const attack = async (port: number): Promise<number> => {
       const kinds = kindsIn(response);
       const odd = kinds.filter((kind) => !allowedTypes.includes(kind));
       assert.deepEqual(odd, [], `case ${at + count} of seed ${seed}: ${bytes.toString('hex')}`);
-      assert.ok(response.length < 8192, `case ${at + count}: a handshake at most`);
+      assert.ok(response.length < 8192, `case ${at + count}: only handshake records and alerts`);
     });
     await Promise.all(batch);
   }
@@ -162,11 +162,11 @@ test('TLS-30 the peer port refuses hundreds of malformed handshakes and keeps wo
     const cases = await attack(n1.transport.port);
     const grown = process.memoryUsage().rss - before;
     isAttacked = false;
-    await until('each is told', () => n1.refused.length >= cases);
+    await until('every refusal is reported', () => n1.refused.length >= cases);
     t.diagnostic(`${cases} cases, ${Math.round(grown / 1024)} KiB more resident`);
     assert.deepEqual(n1.links, []);
     assert.deepEqual(n1.messages, []);
-    assert.equal(n1.refused.length, cases, 'each was told');
+    assert.equal(n1.refused.length, cases, 'every refusal was reported');
     assert.deepEqual(
       n1.refused.filter((reason) => reason.startsWith('too many')),
       [],

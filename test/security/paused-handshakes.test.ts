@@ -54,7 +54,7 @@ test('an outgoing peer connection is not abandoned', async () => {
   let received = 0;
   const server = createServer({
     ...options,
-    // Called while the one that dials waits for a response.
+    // Called while the dialling side waits for a response.
     ALPNCallback: ({ protocols }) => {
       if (stalls === 0) blockEventLoop();
       stalls += 1;
@@ -72,7 +72,7 @@ test('an outgoing peer connection is not abandoned', async () => {
   const node = await openNode('n1', still);
   try {
     node.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
-    await until('both of its connections say something', () => received === 2);
+    await until('both connections send data', () => received === 2);
     assert.deepEqual(node.links, []);
     assert.equal(stalls, 2);
   } finally {

@@ -50,7 +50,7 @@ const opened = async (context: TestContext): Promise<TestApiServer> => {
   return apiServer;
 };
 
-/** Statements that a clerk may not run: each touches the secret table or what is not listed. */
+/** Statements that the clerk may not run, because they access the secret or an unlisted table. */
 const forbidden = [
   'SELECT * FROM secret',
   'SELECT count(*) FROM secret',
@@ -126,7 +126,7 @@ const forbiddenWrites = [
   'CREATE TABLE c AS SELECT * FROM secret',
 ];
 
-test('AZ-01 no form of query reaches a table that the rules of its user do not list', async (context) => {
+test("AZ-01 no query can read a table outside the user's rules", async (context) => {
   const { send, backend } = await opened(context);
   const readsBefore = backend.calls.read;
   for (const text of forbidden) {
@@ -139,10 +139,10 @@ test('AZ-01 no form of query reaches a table that the rules of its user do not l
       assert.equal(unified.status, 403, `${user}, unified: ${text}`);
     }
   }
-  assert.equal(backend.calls.read, readsBefore, 'nothing of it was run');
+  assert.equal(backend.calls.read, readsBefore, 'nothing was run');
 });
 
-test('AZ-01 no form of write reaches a table that the rules of its user do not list', async (context) => {
+test("AZ-01 no write can access a table outside the user's rules", async (context) => {
   const { send, backend } = await opened(context);
   const before = backend.calls.propose;
   for (const text of [...forbiddenWrites, 'SELECT v FROM secret']) {
@@ -153,10 +153,10 @@ test('AZ-01 no form of write reaches a table that the rules of its user do not l
       }
     }
   }
-  assert.equal(backend.calls.propose, before, 'nothing of it was proposed');
+  assert.equal(backend.calls.propose, before, 'nothing was proposed');
 });
 
-test('what the rules list can be read and written, and names of subqueries are no tables', async (context) => {
+test('listed tables can be read and written, and subquery aliases do not count as tables', async (context) => {
   const { send } = await opened(context);
   for (const [path, text] of [
     ['/db/query', 'SELECT * FROM orders'],
@@ -191,7 +191,7 @@ test('users share cached authorizations but not their table rules', async (conte
   assert.equal(await sent('clerk'), 403);
   assert.equal(await sent('everything'), 200);
   assert.equal(await sent('clerk'), 403);
-  assert.equal(backend.calls.authorize, authorized, 'the authorization was remembered');
+  assert.equal(backend.calls.authorize, authorized, 'the authorization was cached');
 });
 
 test('AZ-04 rules tightened by a reload apply to the next request, even for cached texts', async (context) => {
@@ -210,7 +210,7 @@ test('AZ-04 rules tightened by a reload apply to the next request, even for cach
 test('rows are withheld if the schema changed after authorization', async (context) => {
   const { send, backend } = await opened(context);
   const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
-  // The node is slow to say so, but the readers see a newer schema at every read.
+  // The node's view lags, while the readers see a newer schema on every read.
   const { schemaIndex } = backend.view;
   backend.readsInSchema = (index) => index + 1;
   const response = await send('POST', '/db/query?timeout=0', sent);

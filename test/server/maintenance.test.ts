@@ -1,4 +1,4 @@
-// When the leader asks for maintenance.
+// Scheduling of VACUUM and ANALYZE on the leader.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
@@ -13,7 +13,7 @@ const noonMs = Date.UTC(2100, 0, 1, 12);
 const applied = (error = '') =>
   encodeOutcome({ kind: 'results', json: Buffer.alloc(0), error, microseconds: 0 });
 
-/** A leader with one kind a day; what it proposes is counted. */
+/** A leader with one daily maintenance task. Its proposals are recorded. */
 const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
   const world = {
     nowMs: noonMs,
@@ -47,7 +47,7 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
   return { world, poll: () => maintenance.poll() };
 };
 
-test('it is asked for once, although the writer reports stale metrics for a while', async (t) => {
+test("maintenance is proposed once, even while the writer's metrics are stale", async (t) => {
   const { world, poll } = leader(t);
   await poll();
   await poll();
@@ -60,7 +60,7 @@ test('it is asked for once, although the writer reports stale metrics for a whil
   assert.equal(world.asked, 2);
 });
 
-test('a new leader goes on where the last one was, and nobody else asks', async (t) => {
+test('a new leader continues the schedule, and followers propose nothing', async (t) => {
   const { world, poll } = leader(t);
   world.lastMs = { vacuum: noonMs - dayMs + 1000 };
   await poll();
@@ -74,7 +74,7 @@ test('a new leader goes on where the last one was, and nobody else asks', async 
   assert.equal(world.asked, 1);
 });
 
-test('nothing is asked for while the database is too large; a failure rests', async (t) => {
+test('maintenance is skipped for an oversized database and delayed after a failure', async (t) => {
   const { world, poll } = leader(t);
   world.bytes = maintainedBytesMax + 1;
   await poll();
@@ -91,7 +91,7 @@ test('nothing is asked for while the database is too large; a failure rests', as
   assert.equal(world.asked, 2);
 });
 
-test('a VACUUM for which this disk had no space is not said to be done', async (t) => {
+test('a VACUUM skipped for lack of disk space is not logged as done', async (t) => {
   const { world, poll } = leader(t);
   for (const hasSpace of [false, true]) {
     world.hasSpace = hasSpace;

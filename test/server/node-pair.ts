@@ -1,5 +1,5 @@
-// Two voters whose Raft nodes run in the process of the test, so that it can say what a peer or an API
-// server would. Logs, writers, snapshots and TLS between them are real; there are no API servers.
+// Two voters whose Raft nodes run in the test process, so that tests can act as a peer or an API
+// server. Logs, writers, snapshots and TLS are real. There are no API servers.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -59,7 +59,7 @@ const openNode = async (path: string) => {
   const apiServer = new Channel(near, link);
   serveApiServer(new Channel(far, link), raftNode, new Permits());
   const signal = (what: NodeJS.Signals): void => {
-    // Without a writer it is 0, which would be the whole process group.
+    // The pid is 0 without a writer, which would signal the whole process group.
     if (supervisor.pid !== 0) process.kill(supervisor.pid, what);
   };
   return {
@@ -80,9 +80,7 @@ const openNode = async (path: string) => {
         deadlineMs: 60_000,
       });
     },
-    /**
-     * Stops its writer before the next COMMIT, and its clock, so that it is never taken for stuck.
-     */
+    /** Pauses the writer before its next COMMIT, and freezes the clock to avoid a stall alarm. */
     halt: (): void => {
       frozenMs = monotonicMs();
       const writer = supervisor.current ?? assert.fail();
@@ -94,7 +92,7 @@ const openNode = async (path: string) => {
       };
       Object.assign(writer, { commit: stopFirst });
     },
-    /** Ends a halt. */
+    /** Undoes `halt`. */
     resume: (): void => {
       frozenMs = undefined;
       signal('SIGCONT');
@@ -102,13 +100,13 @@ const openNode = async (path: string) => {
   };
 };
 
-/** One of the two. */
+/** One node of the pair. */
 export type PairedNode = Awaited<ReturnType<typeof openNode>>;
 
-/** Resolves when both serve; they end with the test. */
+/** Resolves when both nodes are serving. They are stopped when the test ends. */
 export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode, PairedNode]> => {
   let nodes: readonly PairedNode[] = [];
-  // Before their directory goes.
+  // Stop the nodes before their directory is removed.
   t.after(async () => {
     for (const node of nodes) node.resume();
     await Promise.all(nodes.map(({ raftNode }) => raftNode.stop()));
@@ -124,7 +122,7 @@ export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode
   return pair;
 };
 
-/** Resolves when `heir` leads, `other` knows it, and it has applied its log. */
+/** Resolves when `successor` is the leader, has applied its log, and is known to `other`. */
 export const makeLeader = (successor: PairedNode, other: PairedNode): Promise<true> =>
   eventually(`${successor.name} leads`, async () => {
     if (other.raftNode.view().role === 'leader') void other.raftNode.resign();

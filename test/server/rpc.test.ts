@@ -1,5 +1,4 @@
-// The method tables of the IPC channels between processes: two methods under one number would be
-// taken for each other.
+// Method numbers must be unique within each IPC channel.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as apiServerAdminChannel from '#server/api/node-rpc.ts';
@@ -18,7 +17,7 @@ const kindsOf = (
     return typeof value.kind === 'number' ? [[value.kind, name] as const] : [];
   });
 
-/** Over one pipe. */
+/** These share one pipe. */
 const apiServerPipe = {
   ...apiServerChannel,
   ...apiServerAdminChannel,
@@ -32,7 +31,7 @@ for (const [what, channel] of Object.entries({
   readerChannel,
   writerChannel,
 })) {
-  test(`every method and event of ${what} has a number of its own, from 1 to 126`, () => {
+  test(`every method and event of ${what} has a unique number from 1 to 126`, () => {
     const kinds = kindsOf(channel);
     assert.ok(kinds.length > 2);
     const names = new Map<number, string>();

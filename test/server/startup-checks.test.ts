@@ -1,4 +1,4 @@
-// A CA key beside a node's certificates is found; what cannot be read is no reason not to start.
+// The startup check for CA keys next to a node's certificates.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,7 +9,7 @@ import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import { cluster, issueHostile } from '#test/tls/hostile-certificates.ts';
 
-test('a key of a CA beside the certificates is refused; one that this user cannot read is passed over', (context) => {
+test('a CA key next to the certificates is refused, unless this user cannot read it', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-keys-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const authority = createAuthority({ kind: 'peer', cluster });

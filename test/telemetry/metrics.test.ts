@@ -1,4 +1,4 @@
-// Node metrics: each counter by what moves it, and what must not move it.
+// Which events change each node metric, and which must not.
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -36,7 +36,7 @@ const barriers = (...indexes: readonly number[]): readonly Entry[] =>
     data: Buffer.alloc(0),
   }));
 
-test('a campaign counts once, whatever its PreVote result; a leader that stays counts once', () => {
+test('a campaign counts once regardless of its PreVote result, as does an unchanged leader', () => {
   const metrics = new RaftMetrics(() => 0);
   metrics.roleChanged(state('follower', 1, 'n2'));
   metrics.roleChanged(state('pre-candidate', 1));
@@ -50,7 +50,7 @@ test('a campaign counts once, whatever its PreVote result; a leader that stays c
   assert.equal(numberOf(samples, 'stockade_raft_leader_changes_total'), 2);
 });
 
-test('the leader times each batch from its append to its commit; what a follower appends is not timed', () => {
+test('commit latency is measured per batch on the leader only', () => {
   let nowMs = 0;
   const metrics = new RaftMetrics(() => nowMs);
   const count = (): number | undefined =>
@@ -65,13 +65,13 @@ test('the leader times each batch from its append to its commit; what a follower
   metrics.committed(logIndex(3));
   assert.equal(count(), 1);
   assert.equal(numberOf(metrics.samples(), 'stockade_raft_commit_duration_seconds_sum'), 0.03);
-  // Deposed: what is still in progress may never be committed.
+  // After leadership is lost, pending batches may never commit.
   metrics.roleChanged(state('follower', 3, 'n2'));
   metrics.committed(logIndex(4));
   assert.equal(count(), 1);
 });
 
-test('syncs are counted by how long they took', () => {
+test('log syncs are recorded by duration', () => {
   const metrics = new RaftMetrics(() => 0);
   metrics.synced(400);
   metrics.synced(30_000);
@@ -85,7 +85,7 @@ test('syncs are counted by how long they took', () => {
   assert.equal(numberOf(samples, 'stockade_log_last_sync_seconds'), 0.03);
 });
 
-test('a process tells its memory, CPU and descriptors; a process that is gone has no memory', () => {
+test('a process reports memory, CPU and descriptors, and an exited one reports no memory', () => {
   const samples = new ProcessMetrics('writer', systemFiles, () => 0).samples();
   assert.ok((numberOf(samples, 'stockade_process_resident_memory_bytes') ?? 0) > 10_000_000);
   assert.ok((numberOf(samples, 'stockade_process_cpu_seconds_total') ?? 0) > 0);
@@ -97,7 +97,7 @@ test('a process tells its memory, CPU and descriptors; a process that is gone ha
   assert.deepEqual(residentSamples('reader', [2 ** 30], systemFiles), []);
 });
 
-test('the writer counts batches, entries and checkpoints; the disk is told by its files', (context) => {
+test('the writer counts batches, entries and checkpoints, and disk usage comes from file sizes', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-numbers-'));
   context.after(() => rmSync(directory, { recursive: true }));
   prepareDatabaseFiles(directory, effects);
@@ -108,7 +108,7 @@ test('the writer counts batches, entries and checkpoints; the disk is told by it
   const samples = metrics.samples();
   assert.equal(numberOf(samples, 'stockade_writer_batch_duration_seconds_count'), 1);
   assert.equal(numberOf(samples, 'stockade_writer_entries_total'), 2);
-  // So small a log is not checkpointed.
+  // The WAL is too small to be checkpointed.
   assert.equal(numberOf(samples, 'stockade_wal_checkpoint_duration_seconds_count'), 0);
   metrics.maintain({ ...writer, maintain: () => true });
   assert.equal(numberOf(metrics.samples(), 'stockade_wal_checkpoint_duration_seconds_count'), 1);
@@ -116,7 +116,7 @@ test('the writer counts batches, entries and checkpoints; the disk is told by it
   const before = diskSamples(directory, space, systemFiles);
   assert.ok((numberOf(before, 'stockade_wal_bytes') ?? 0) > 0);
   assert.equal(numberOf(before, 'stockade_disk_total_bytes'), 9);
-  // No log is there yet: its size is not known, and not zero.
+  // No log exists yet, so its size is omitted rather than zero.
   assert.equal(numberOf(before, 'stockade_log_bytes'), undefined);
   mkdirSync(join(directory, 'raft'));
   writeFileSync(join(directory, 'raft', 'segment'), Buffer.alloc(1234));

@@ -20,7 +20,7 @@ const fileOf = (sql: string): string => {
 
 const load = (...parameters: string[]) => runTool('tools/load-sql.ts', ...parameters);
 
-test('Chinook is loaded whole and counted', async () => {
+test('Chinook is loaded completely and its rows are counted', async () => {
   const database = new Database(':memory:');
   await using server = await serveSqlite(database);
   const chinook = join(root, 'test', 'data', 'chinook', 'Chinook_Sqlite.sql');
@@ -34,7 +34,7 @@ test('Chinook is loaded whole and counted', async () => {
   database.close();
 });
 
-test('transaction control and pragmas of the file are left out with a note', async () => {
+test('transaction control and pragmas are skipped and reported', async () => {
   const database = new Database(':memory:');
   await using server = await serveSqlite(database);
   const file = fileOf(
@@ -48,7 +48,7 @@ test('transaction control and pragmas of the file are left out with a note', asy
   database.close();
 });
 
-test('a statement that fails ends the load with its line and exit code 1', async () => {
+test('a failed statement stops the load with its line number and exit code 1', async () => {
   const database = new Database(':memory:');
   await using server = await serveSqlite(database);
   const run = await load(
@@ -61,7 +61,7 @@ test('a statement that fails ends the load with its line and exit code 1', async
   database.close();
 });
 
-test('without a server it ends with exit code 4, without arguments with 2', async () => {
+test('the exit code is 4 without a server and 2 without arguments', async () => {
   // This port is unused and outside the ephemeral range.
   const run = await load(fileOf('SELECT 1;'), '--url', 'http://127.0.0.1:1');
   assert.equal(run.code, 4);

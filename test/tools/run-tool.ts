@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { root } from '../source-text.ts';
 
-/** What a tool printed and how it ended. */
+/** A tool's output and exit code. */
 export interface ToolRun {
   readonly code: number | null;
   readonly out: string;

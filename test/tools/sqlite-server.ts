@@ -24,9 +24,7 @@ export interface SqliteServer extends AsyncDisposable {
   readonly asked: readonly string[];
 }
 
-/**
- * Serves a database over plain HTTP; statements that match `refused` are answered with an error.
- */
+/** Serves a database over plain HTTP. Statements that match `refused` fail. */
 export const serveSqlite = async (
   database: Database.Database,
   refused = /^$/,

@@ -68,7 +68,7 @@ const findFollower = async () => {
   throw new Error('no node is a follower');
 };
 
-/** Installs a client, and runs the command that `check` makes of a follower's URL. */
+/** Installs a client and runs the command that `check` builds from a follower's URL. */
 const attempt = async (name, installs, check) => {
   for (const [command, ...words] of installs) {
     // Installers need the system CAs, not the cluster's.

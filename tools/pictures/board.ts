@@ -83,7 +83,7 @@ const secondsSteps = [
   [0.000_001, ' µs'] as const,
 ];
 
-/** A number in the unit of its panel. */
+/** Formats a number in its panel's unit. */
 export const numberText = (value: number, unit: string): string => {
   if (!Number.isFinite(value)) return '-';
   if (unit === 'bytes') return scaled(value, bytesSteps);
@@ -124,7 +124,7 @@ const drawing = (lines: readonly Line[], panel: Panel, { from, to }: Source): st
       .map(([time, value], index) => {
         const x = 48 + ((time - from) / (to - from)) * (width - 50);
         const before = points[index - 1];
-        // A node that was away leaves a gap.
+        // Leave a gap where a node was down.
         const begins = before === undefined || time - before[0] > 3 * stepSeconds;
         return `${begins ? 'M' : 'L'}${x.toFixed(1)} ${(height - 4 - (value / top) * (height - 12)).toFixed(1)}`;
       })

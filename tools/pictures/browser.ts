@@ -111,7 +111,7 @@ export class Browser {
     return browser;
   }
 
-  /** The size of the page, CSS pixels, and whether its user prefers dark colours. */
+  /** Sets the viewport size in CSS pixels, and the preferred colour scheme. */
   async show(width: number, height: number, dark: boolean): Promise<void> {
     const size = { width, height, deviceScaleFactor: 1, mobile: false };
     await this.#call('Emulation.setDeviceMetricsOverride', size);
@@ -154,7 +154,7 @@ export class Browser {
     await this.#call('Input.insertText', { text });
   }
 
-  /** Presses Enter, with the control key or without. */
+  /** Presses Enter or Ctrl-Enter. */
   async pressEnter(control: boolean): Promise<void> {
     const key = { key: 'Enter', code: 'Enter', windowsVirtualKeyCode: 13 };
     const modifiers = control ? 2 : 0;

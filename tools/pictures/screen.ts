@@ -21,7 +21,7 @@ export class Screen {
     }
   }
 
-  /** The lines, without spaces at their ends. */
+  /** The lines, without trailing spaces. */
   get text(): string {
     return this.#lines.map((line) => line.trimEnd()).join('\n');
   }
@@ -38,7 +38,7 @@ export class Screen {
     this.#column = Math.max(0, column);
   }
 
-  /** Colours and modes change nothing here. */
+  /** Colours and modes are ignored. */
   #control(part: string): void {
     const [first = 0, second = 0] = part.slice(2, -1).split(';').map(Number);
     const many = first || 1;

@@ -23,7 +23,7 @@ export interface Stage {
   readonly straceFile: string | undefined;
 }
 
-/** One kind of fault; `weight` says how often it is drawn. */
+/** A kind of fault. `weight` is its relative frequency. */
 export interface Fault {
   readonly name: string;
   readonly weight: number;
@@ -143,7 +143,7 @@ const renew = async ({ nodes }: Stage): Promise<string> => {
   return 'all certificates of all nodes';
 };
 
-/** The peer CA is replaced in its three stages, one node after the other in each. */
+/** Rotates the peer CA in three stages, one node at a time. */
 const rotate = async ({ nodes }: Stage): Promise<string> => {
   const certsOf = (at: number): string => join(nodes.directoryOf(at), 'certs');
   const directories = three.flatMap((at) => ['--directory', certsOf(at)]);

@@ -6,7 +6,7 @@ import { treeOf } from '../bench/process-tree.ts';
 const pageBytes = 4096;
 const mib = 1024 * 1024;
 
-/** What a process of a node is for. */
+/** The role of a process within a node. */
 export type Kind = 'node' | 'writer' | 'api' | 'reader';
 
 interface Sample {
@@ -43,7 +43,7 @@ export class ProcessFigures {
     }
   }
 
-  /** A Markdown table: for each kind and quarter of the run median and maximum. */
+  /** A Markdown table of the median and maximum, by kind and quarter of the run. */
   table(): string {
     const last = Math.max(...this.#samples.map(({ atMs }) => atMs));
     const rows = (['node', 'writer', 'api', 'reader'] as const).map((kind) => {

@@ -8,7 +8,7 @@ import { pause } from './nodes.ts';
 const restMs = 40;
 /** How clients behave. */
 export interface ClientBehavior {
-  /** Between two tries of one write. */
+  /** The delay before a write is retried. */
   readonly retryMs: number;
   /** Stay with a node until a write fails, instead of rotating on every write. */
   readonly stays: boolean;
@@ -17,14 +17,14 @@ export interface ClientBehavior {
 const defaultBehavior: ClientBehavior = { retryMs: 250, stays: false };
 /** A write that takes longer is reported as a failure. */
 const patienceMs = 180_000;
-/** After so many writes a client reads its counter, linearizably, at any node. */
+/** After this many writes, a client does a linearizable read of its counter on any node. */
 const readEvery = 25;
 const payload = 'x'.repeat(150);
 
-/** What the clients saw. */
+/** Client-side statistics. */
 export interface LoadFigures {
   acknowledged: number;
-  /** Writes that needed more than one try, and the most that one needed. */
+  /** The number of retried writes, and the most attempts that one needed. */
   triedAgain: number;
   triesMax: number;
   reads: number;
@@ -50,7 +50,7 @@ export class Load {
   readonly #nodes: Nodes;
   readonly #finding: (what: string) => void;
   readonly #behavior: ClientBehavior;
-  /** How often each client went to another node. */
+  /** How often each client switched nodes. */
   readonly #moves: number[] = [];
   readonly #run: Promise<void>[];
   #stopped = false;
@@ -68,7 +68,7 @@ export class Load {
     this.#run = this.counts.map((_, client) => this.#client(client));
   }
 
-  /** Makes the tables and starts the clients. */
+  /** Creates the tables and starts the clients. */
   static async start(
     nodes: Nodes,
     clients: number,

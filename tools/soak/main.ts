@@ -65,7 +65,7 @@ const mountDisk = (): string | undefined => {
   return status === 0 ? disk : undefined;
 };
 
-/** All nodes serve, know each other, and raise no alarm. */
+/** Whether all nodes are ready, know each other and have no alarms. */
 const isWhole = async (nodes: Nodes): Promise<boolean> => {
   for (const at of nodes.all) {
     if (nodes.pidOf(at) === 0) {
@@ -100,7 +100,7 @@ const injectFault = async (stage: Stage, load: Load): Promise<Repaired> => {
     finding(`${drawn.name}: ${error instanceof Error ? error.message : String(error)}`);
   }
   const done = performance.now();
-  await until(`the cluster is whole after "${drawn.name}" (${what})`, () => isWhole(stage.nodes));
+  await until(`the cluster is healthy after "${drawn.name}" (${what})`, () => isWhole(stage.nodes));
   if (!(await load.progresses(writesBetween))) finding(`no writes after "${drawn.name}" (${what})`);
   const ms = performance.now() - done;
   const took = `${((done - since) / 1000).toFixed(1)} s`;

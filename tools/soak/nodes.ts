@@ -8,9 +8,9 @@ import { join } from 'node:path';
 const patienceMs = 120_000;
 const poll = 100;
 
-/** Where the commands of a build are. */
+/** The program paths of a build. */
 export interface Build {
-  /** Entry of `stockade` and of `stockade-certs`. */
+  /** The entry points of `stockade` and `stockade-certs`. */
   readonly stockade: string;
   readonly certs: string;
 }
@@ -32,7 +32,7 @@ export interface RequestOptions {
   readonly timeoutMs?: number;
 }
 
-/** `/status`, as far as a soak reads it. */
+/** The fields of `/status` that the soak test uses. */
 export interface Status {
   readonly store: {
     readonly leader: { readonly node_id: string };
@@ -51,7 +51,7 @@ export interface Status {
 export const pause = (ms: number): Promise<void> =>
   new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Waits until `condition` holds. @throws Error with `what` when that takes too long */
+/** Waits until `condition` holds. @throws Error naming `what` on timeout */
 export const until = async (
   what: string,
   condition: () => Promise<boolean>,
@@ -64,7 +64,7 @@ export const until = async (
   }
 };
 
-/** Runs a program of this Node.js to its end. */
+/** Runs a program to completion with the current Node.js. */
 export const run = (args: readonly string[]): Promise<Ended> =>
   new Promise((resolve) => {
     const child = spawn(process.execPath, [...nodeOptions, ...args], {
@@ -95,14 +95,14 @@ export class Nodes {
   #agent: Agent | undefined;
   #auth = '';
 
-  /** @param directory made by the caller; nodes are below it */
+  /** @param directory an existing parent directory for the nodes */
   constructor(directory: string, portBase: number, build: Build) {
     this.directory = directory;
     this.portBase = portBase;
     this.#build = build;
   }
 
-  /** Forms a cluster of `directories.length` nodes; the first one's directory has the authority. */
+  /** Forms a cluster with one node per directory. The first directory holds the CAs. */
   async form(directories: readonly string[]): Promise<void> {
     const [first = ''] = directories;
     const names = directories.map((_, at) => `n${at + 1}`);
@@ -119,17 +119,17 @@ export class Nodes {
     }
   }
 
-  /** Numbers of the nodes that exist. */
+  /** The indexes of all nodes. */
   get all(): readonly number[] {
     return this.#nodes.map((_, at) => at);
   }
 
-  /** The directory of node `at` as it is now. */
+  /** The current directory of node `at`. */
   directoryOf(at: number): string {
     return this.#node(at).directory;
   }
 
-  /** The process id of node `at`; 0 when it does not run. */
+  /** The process id of node `at`, or 0 if it is not running. */
   pidOf(at: number): number {
     const { child } = this.#node(at);
     return child === undefined || child.exitCode !== null || child.signalCode !== null
@@ -148,7 +148,7 @@ export class Nodes {
     });
   }
 
-  /** Sends node `at` a signal and waits until it is gone; its exit code. */
+  /** Signals node `at`, waits for it to exit and returns its exit code. */
   async end(at: number, signal: NodeJS.Signals): Promise<number | null> {
     const { child } = this.#node(at);
     if (child === undefined || this.pidOf(at) === 0) return null;
@@ -157,7 +157,7 @@ export class Nodes {
     return gone;
   }
 
-  /** Whether node `at` says that it is ready. */
+  /** Whether node `at` reports ready. */
   async isReady(at: number): Promise<boolean> {
     const reply = await this.request(at, '/readyz', { timeoutMs: 3000 }).catch(() => undefined);
     return reply?.status === 200;
@@ -171,7 +171,7 @@ export class Nodes {
     });
   }
 
-  /** Lets a node join as number `at`, from an empty directory, and starts it. */
+  /** Joins node `at` from an empty directory and starts it. */
   async admit(
     at: number,
     name: string,
@@ -199,7 +199,7 @@ export class Nodes {
         token = /^stockade join (STK1-\S+)/m.exec(output)?.[1] ?? '';
         return token !== '';
       });
-      // It has to be a member before it starts, and admit ends when it has joined.
+      // The node must be a member before it starts, and `admit` exits once it has joined.
       const args = ['join', token, '--no-start', '--data', directory, ...this.#ports(at)];
       await this.stockade(...args, '--advertise', '127.0.0.1');
       this.#nodes[at] = { name, directory, child: undefined };
@@ -217,12 +217,12 @@ export class Nodes {
     this.#nodes.splice(at, 1);
   }
 
-  /** A command of `stockade`. @throws Error when it does not end with 0 */
+  /** Runs a `stockade` command. @throws Error on a nonzero exit code */
   stockade(...args: readonly string[]): Promise<string> {
     return done(args, run([this.#build.stockade, ...args]));
   }
 
-  /** A command of `stockade-certs` with the authority. @throws Error when it does not end with 0 */
+  /** Runs a `stockade-certs` command on the cluster's CAs. @throws Error on a nonzero exit code */
   certs(...args: readonly string[]): Promise<string> {
     const authority = ['--authority', join(this.directoryOf(0), 'authority')];
     return done(args, run([this.#build.certs, ...args, ...authority]));
@@ -263,7 +263,7 @@ export class Nodes {
     });
   }
 
-  /** The status of node `at`. Rejects when it does not answer. */
+  /** The status of node `at`. Rejects if it does not respond. */
   async status(at: number): Promise<Status> {
     const { body } = await this.request(at, '/status', { timeoutMs: 5000 });
     return JSON.parse(body.toString()) as Status;
@@ -279,7 +279,7 @@ export class Nodes {
     throw new Error('no node knows a leader');
   }
 
-  /** Ends all nodes. */
+  /** Stops all nodes. */
   async stop(): Promise<void> {
     this.#agent?.destroy();
     for (const at of this.all) {

@@ -9,7 +9,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { type Nodes, until } from './nodes.ts';
 
-/** What was found, node by node. */
+/** The results per node. */
 export interface Verification {
   readonly rows: number;
   readonly digest: string;
@@ -26,13 +26,13 @@ const digestOf = (directory: string): ContentHash => {
   }
 };
 
-/** The files of a replaced node lie elsewhere, but always in `data` below its directory. */
+/** A replaced node has a new directory, so resolve the path each time. */
 const dataOf = (nodes: Nodes, at: number): string =>
   dirname(join(nodes.directoryOf(at), 'data', 'raft'));
 
 const onOneIndex = async (nodes: Nodes): Promise<readonly string[]> => {
   let chains: readonly { readonly index: number; readonly chain: string }[] = [];
-  await until('all nodes hold the same index', async () => {
+  await until('all nodes reach the same index', async () => {
     const all = await Promise.all(nodes.all.map((at) => nodes.status(at).catch(() => undefined)));
     chains = all.flatMap((status) => (status === undefined ? [] : [status.store.outcome_chain]));
     return chains.length === all.length && new Set(chains.map(({ index }) => index)).size === 1;
@@ -40,14 +40,14 @@ const onOneIndex = async (nodes: Nodes): Promise<readonly string[]> => {
   return chains.map(({ chain }) => chain);
 };
 
-/** @param counts how many writes of each client were acknowledged; none is under way */
+/** @param counts the acknowledged writes per client; none may be in flight */
 export const verify = async (nodes: Nodes, counts: readonly number[]): Promise<Verification> => {
   const faults: string[] = [];
   const chains = await onOneIndex(nodes);
   if (new Set(chains).size !== 1) faults.push(`outcome chains differ: ${chains.join(', ')}`);
   let digests: readonly ContentHash[] = [];
   // The file does not yet contain the writer's open group commit.
-  await until('all files hold the same index', () => {
+  await until('all database files reach the same index', () => {
     digests = nodes.all.map((at) => digestOf(dirname(dataOf(nodes, at))));
     return Promise.resolve(new Set(digests.map(({ appliedIndex }) => appliedIndex)).size === 1);
   });

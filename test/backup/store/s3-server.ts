@@ -114,7 +114,7 @@ export class S3Server {
     const store = new S3Server(options);
     await new Promise<void>((resolve) => store.#server.listen(0, '127.0.0.1', resolve));
     const { port } = store.#server.address() as AddressInfo;
-    // A name may have a second address, which is tried when the first one is slow to response.
+    // A host name may have a second address, which is tried if the first is slow to respond.
     const host = options.virtualHost === true ? 'localhost' : '127.0.0.1';
     store.endpoint = `${options.plain === true ? 'http' : 'https'}://${host}:${port}`;
     t.after(() => {

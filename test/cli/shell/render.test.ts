@@ -58,7 +58,7 @@ test('control characters are escaped for display and preserved in machine-readab
   assert.match(rowsText(hostile, 'json'), /\\u001b/);
 });
 
-test('CSV keeps NULL and the empty text apart and doubles quotes', () => {
+test('CSV distinguishes NULL from an empty string and escapes quotes', () => {
   assert.equal(
     rowsText(mixed, 'csv'),
     'id,name,b\r\n9223372036854775807,"a,""b""\nc",x\'00ff\'\r\n-1.50e3,,\r\n0,"",x\'\'\r\n',

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 export interface GoldenCase {
   readonly line: number;
   readonly directive: string;
-  /** Arguments by name; a list for `(a,b)`, a single text else. */
+  /** Arguments by name: a list for `(a,b)`, otherwise a single string. */
   readonly parameters: ReadonlyMap<string, readonly string[]>;
   readonly input: readonly string[];
   readonly expected: readonly string[];

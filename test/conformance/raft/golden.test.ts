@@ -1,4 +1,4 @@
-// Golden data of quorum arithmetic and configuration changes, all cases.
+// Checks quorum arithmetic and configuration changes against golden data.
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
@@ -20,7 +20,7 @@ const filesIn = (directory: string): readonly string[] => {
   const files = readdirSync(new URL(`${directory}/`, import.meta.url)).filter((name) =>
     name.endsWith('.txt'),
   );
-  assert.ok(files.length > 0, 'the golden data is there');
+  assert.ok(files.length > 0, 'the golden data exists');
   return files;
 };
 
@@ -62,7 +62,7 @@ const voteIn = (golden: GoldenCase): string => {
 };
 
 for (const file of filesIn('quorum')) {
-  test(`quorum arithmetic agrees with the golden data of ${file}`, () => {
+  test(`quorum arithmetic matches the golden data of ${file}`, () => {
     const cases = goldenCases(new URL(`quorum/${file}`, import.meta.url));
     assert.ok(cases.length > 0);
     for (const golden of cases) {
@@ -86,7 +86,7 @@ const changesFrom = (golden: GoldenCase): readonly MembershipChange[] =>
       assert.ok(kind, `a change begins with one of ${Object.keys(kinds).join(' ')}`);
       return { kind, id: text.slice(1) };
     })
-    // Their id 0 is "nobody"; here a name is never empty, so there is no such change.
+    // In the golden data, id 0 means no node. Stockade has no equivalent change.
     .filter(({ id }) => id !== '0')
     .map(({ kind, id }) => ({ kind, node: nodeId(id) }));
 
@@ -137,7 +137,7 @@ const render = (membership: Membership, progress: Map<NodeId, Progress>): readon
 };
 
 for (const file of filesIn('confchange')) {
-  test(`changes of configuration agree with the golden data of ${file}`, () => {
+  test(`configuration changes match the golden data of ${file}`, () => {
     let membership = noMembership;
     const progress = new Map<NodeId, Progress>();
     const cases = goldenCases(new URL(`confchange/${file}`, import.meta.url));
@@ -146,7 +146,8 @@ for (const file of filesIn('confchange')) {
       const changed = changedBy(golden, membership);
       if (changed.kind === 'changed') {
         membership = changed.membership;
-        // Their log grows by one entry a directive, and a joining node's next entry is its last.
+        // The golden data adds one log entry per directive, and a new node's next index is the last
+        // index.
         reconcileProgress(progress, membersOf(membership), logIndex(Math.max(position, 1)), true);
       }
       const result =

@@ -150,7 +150,7 @@ test('a proof relayed to another connection is rejected', async () => {
   assert.match(await first.send(request), /is not reachable at 127.0.0.1:1: ECONNREFUSED/);
 });
 
-test("a proof with another key than the handshake's is refused", async () => {
+test("a proof made with a different key than the handshake's is refused", async () => {
   const key = hostileKey(token);
   const other = hostileKey(token);
   const connection = await hostileConnection(token, key, ca);
@@ -251,7 +251,7 @@ test('ID-05 a used token is refused, also after a restart of the node and under 
     const admitted = await cluster.admit(1, ['n8']).catch(() => undefined);
     if (admitted === undefined) return undefined;
     if ((await cluster.status(1)).store.leader.node_id === 'n2') return admitted;
-    // Another election came in between.
+    // Another election intervened.
     await admitted.run.stop();
     return undefined;
   });
@@ -392,7 +392,7 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
       [n2, `127.0.0.1:${cluster.portBase + 11}`],
     ]),
   );
-  await eventually('both hear the intruder', () =>
+  await eventually('the intruder reaches both nodes', () =>
     Promise.resolve(intruder.isUp(n1) && intruder.isUp(n2)),
   );
   const from = nodeId('n7');
@@ -407,7 +407,7 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
         { kind: 'vote-request', ...envelope, ...last, preVote: false, transfer: true },
       ]);
     }
-    // A call of every kind; none is answered before its deadline.
+    // Sends every kind of call. All must time out.
     const replies = await Promise.all(
       [1, 2, 3].map(
         (method) =>

@@ -36,7 +36,7 @@ const filesUnder = (directory: string): readonly string[] => {
   }
 };
 
-test('init --admit and two joins: three voters, data of one readable on the others', async (t) => {
+test('init --admit and two joins form three voters that replicate data', async (t) => {
   const [second = '', last = ''] = tokens;
   assert.match(second, /^STK1-n2-/);
   assert.match(last, /^STK1-n3-/);
@@ -49,7 +49,7 @@ test('init --admit and two joins: three voters, data of one readable on the othe
   // This time includes no human input.
   const joinMs = performance.now() - since;
   t.diagnostic(`init ${initMs.toFixed(0)} ms, two joins at once ${joinMs.toFixed(0)} ms`);
-  await eventually('all three vote', async () => {
+  await eventually('all three nodes are voters', async () => {
     const { nodes } = (await cluster.status(0)).store;
     return nodes.length === 3 && nodes.every(({ suffrage }) => suffrage === 'voter');
   });

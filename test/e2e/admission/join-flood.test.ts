@@ -19,7 +19,7 @@ before(async () => {
   const [second = '', third = ''] = await cluster.init(['n2', 'n3'], ['--ttl', '60m']);
   last = third;
   await cluster.join(1, second).waitForOutput(/^n2 is a member/m);
-  await eventually('both vote', async () => {
+  await eventually('both nodes are voters', async () => {
     const { nodes } = (await cluster.status(0)).store;
     return nodes.length === 2 && nodes.every(({ suffrage }) => suffrage === 'voter');
   });
@@ -27,7 +27,7 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-/** One hostile connection, from an address of its own; resolves when it is over. */
+/** Opens one hostile connection from a unique address, and resolves when it closes. */
 const attack = (number: number): Promise<void> =>
   new Promise((resolve) => {
     const to = {
@@ -108,7 +108,7 @@ test('a flood of the join listener causes no election, blocks no write, and a no
   }
   assert.equal(disturbed, 0);
   // Retry: the listener may not have noticed yet that the flood has ended.
-  await eventually('the joining node is let in', () =>
+  await eventually('the joining node is admitted', () =>
     cluster
       .join(2, last)
       .waitForOutput(/^n3 is a member/m)

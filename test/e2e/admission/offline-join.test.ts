@@ -77,7 +77,7 @@ test('a node joins with a request file and an admission file, neither of which c
   const admitted = await admit(file, out);
   assert.equal(admitted.code, 0, admitted.stderr);
   assert.notEqual(wordsIn(prepared), '');
-  assert.equal(wordsIn(admitted), wordsIn(prepared), 'both screens show the same words');
+  assert.equal(wordsIn(admitted), wordsIn(prepared), 'both sides show the same fingerprint');
   assert.match(admitted.stderr, /compare it with the one on its screen/);
   assert.equal(statSync(out).mode & 0o777, 0o600);
   assert.doesNotMatch(readFileSync(out, 'utf8'), /PRIVATE/);
@@ -113,7 +113,7 @@ test('certificates issued on an offline machine are accepted', async () => {
   const admitted = await admit(request(2, 'n3'), out, ...nowhere);
   assert.equal(admitted.code, 0, admitted.stderr);
   await joinWith(2, out).waitForOutput(/^n3 is a member/m);
-  await eventually('all three vote', async () => {
+  await eventually('all three nodes are voters', async () => {
     const { nodes } = (await cluster.status(0)).store;
     return nodes.length === 3 && nodes.every(({ suffrage }) => suffrage === 'voter');
   });
@@ -185,7 +185,7 @@ test('ID-04 a modified admission file, or one for another node, is refused befor
   refused(await joinFour(notThat), 78, /it is another kind of file/);
   assert.throws(() => statSync(join(cluster.data(3), 'node.yaml')), { code: 'ENOENT' });
   const again = await admit(request(3, 'n4'), carried('n4.again'));
-  assert.equal(again.code, 0, 'the same request again is answered again');
+  assert.equal(again.code, 0, 'a repeated request succeeds');
   assert.equal((await joinFour(carried('n4.again'))).code, 0);
   refused(await joinFour(out), 78, /no pending join request in/);
 });

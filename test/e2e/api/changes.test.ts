@@ -30,7 +30,7 @@ const killLeader = async (cluster: Cluster): Promise<void> => {
   const { at, term } = await cluster.leading();
   process.kill(cluster.file.nodes[at]?.pid ?? 0, 'SIGKILL');
   await cluster.leading((at + 1) % 3, term);
-  await eventually('the killed node serves', async () => {
+  await eventually('the killed node is serving again', async () => {
     const response = await cluster.request(at, '/readyz').catch(() => undefined);
     return response?.status === 200;
   });
@@ -89,7 +89,7 @@ const streamed = (
     outgoing.end();
   });
 
-test('two killed leaders under load: the receiver gets every committed row, in order, and all nodes stream the same', async (t) => {
+test('after two leaders are killed under load, the webhook has every row in order and all streams match', async (t) => {
   const sink = await openSink(t);
   const cluster = await capturingCluster(t, sink);
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
@@ -135,7 +135,7 @@ test('two killed leaders under load: the receiver gets every committed row, in o
     assert.deepEqual(message, JSON.parse(byIndex.get(message.index) ?? 'null'));
   }
   // The sender records a delivery shortly after the receiver has it.
-  const metrics = await eventually('who leads knows that all was taken', async () => {
+  const metrics = await eventually('the leader has recorded all deliveries', async () => {
     const { at } = await cluster.leading();
     const { cdc } = (await cluster.request(at, '/status')).json as {
       readonly cdc: { readonly sending: boolean; readonly high_water_mark: number };

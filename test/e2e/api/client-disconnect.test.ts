@@ -9,7 +9,7 @@ import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c';
 
-test('an endless read ends when its client closes the connection, not by its deadline', async (t) => {
+test('an endless read is cancelled when its client disconnects, before its deadline', async (t) => {
   const cluster = await Cluster.startSteady([]);
   t.after(() => cluster.remove());
   const leader = (await cluster.leading()).at;
@@ -21,7 +21,7 @@ test('an endless read ends when its client closes the connection, not by its dea
     const port = Number(new URL(cluster.file.nodes[at]?.url ?? '').port);
     const socket = connect({ host: '127.0.0.1', port, ca });
     socket.write(`${line}\r\nHost: 127.0.0.1\r\nAuthorization: Basic ${login}\r\n\r\n`);
-    await eventually('it is read', async () =>
+    await eventually('the read is running', async () =>
       (await cluster.request(leader, '/queries')).text.includes('"reading"'),
     );
     assert.match(await text(socket.end()), /connection was closed.*"code":"killed"/);

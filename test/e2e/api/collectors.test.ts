@@ -267,20 +267,23 @@ test('Prometheus scrapes every node by password, token and certificate, never an
     if (!text.startsWith('{')) return [];
     return (JSON.parse(text) as { data: { result: Record<string, unknown>[] } }).data.result;
   };
-  await eventually('three nodes by three ways', async () => (await query('up == 1')).length === 9);
-  const outside = await eventually('the fourth way is closed', async () => {
+  await eventually(
+    'three nodes are scraped with three kinds of credentials',
+    async () => (await query('up == 1')).length === 9,
+  );
+  const outside = await eventually('anonymous scrapes fail', async () => {
     const found = await query('up == 0');
     // A slow node counts as down until the next scrape.
     const isAnonymous = found.every((one) => JSON.stringify(one).includes('by-nobody'));
     return found.length === 3 && isAnonymous ? found : undefined;
   });
   assert.match(JSON.stringify(outside), /by-nobody.*by-nobody.*by-nobody/);
-  await eventually('one leader by each way', async () => {
+  await eventually('each job reports one leader', async () => {
     const leaders = await query('sum by (job) (stockade_raft_role{role="leader"})');
     const counts = (leaders as { value: [number, string] }[]).map(({ value }) => value[1]);
     return counts.join() === '1,1,1';
   });
-  await eventually('a quantile', async () => {
+  await eventually('a quantile is available', async () => {
     const quantile = 'histogram_quantile(0.99, stockade_log_sync_duration_seconds_bucket)';
     return (await query(quantile)).length > 0;
   });

@@ -28,7 +28,7 @@ const sendUntilResponse = (
   id: number,
   text?: string,
 ): Promise<HttpResponse> =>
-  eventually('an answer', async () => {
+  eventually('a response arrives', async () => {
     const reported = await write(cluster, at, id, text);
     return reported?.status === 200 || reported?.status === 422 ? reported : undefined;
   });
@@ -73,7 +73,7 @@ const killLeader = async (cluster: Cluster): Promise<void> => {
   const { pid, name } = cluster.file.nodes[leader.at] ?? { pid: 0, name: '' };
   assert.notEqual(pid, 0);
   process.kill(pid, 'SIGKILL');
-  await eventually(`${name} is started again and serves`, async () => {
+  await eventually(`${name} has restarted and is serving`, async () => {
     const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
     return response?.status === 200;
   });
@@ -86,9 +86,7 @@ test('writes retried while leaders are killed are applied once and get the same 
   const load = startLoad(cluster);
   for (let round = 0; round < kills; round++) {
     const before = load.responses.size;
-    await eventually('writes are answered', () =>
-      Promise.resolve(load.responses.size > before + 30),
-    );
+    await eventually('writes complete', () => Promise.resolve(load.responses.size > before + 30));
     await killLeader(cluster);
   }
   await load.stop();

@@ -14,7 +14,7 @@ const rows = async (client: DataApiClient, sql: unknown, level = 'weak'): Promis
   return read.toArray();
 };
 
-/** Gives the number of rows that the statement changed. */
+/** Returns the number of changed rows. */
 const write = async (client: DataApiClient, ...statement: unknown[]): Promise<unknown> => {
   const written = await client.execute([statement]);
   assert.equal(written.hasError(), false, written.toString());
@@ -96,7 +96,7 @@ const redirects = async (client: DataApiClient): Promise<void> => {
   assert.deepEqual(await rows(client, 'SELECT n FROM led'), [{ n: 1 }]);
 };
 
-test('rqlite-js at a follower', async (t) => {
+test('rqlite-js connected to a follower', async (t) => {
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
@@ -110,15 +110,11 @@ test('rqlite-js at a follower', async (t) => {
 
   await t.test('creates, reads, updates and deletes with parameters', () => crud(client));
   await t.test('applies a transaction atomically', () => transactions(client));
-  await t.test('sees the errors of SQLite', () => errors(client));
-  await t.test('gets back every byte of a BLOB', () => blobs(client));
-  await t.test('gets back every digit of 64-bit integers', () => integers(client));
+  await t.test('reports SQLite errors', () => errors(client));
+  await t.test('round-trips a BLOB', () => blobs(client));
+  await t.test('round-trips 64-bit integers', () => integers(client));
   await t.test('follows a 301 to the leader, with body and password', () => redirects(client));
-  assert.deepEqual(
-    await cluster.leadership(follower),
-    leadership,
-    'it was a follower all the time',
-  );
+  assert.deepEqual(await cluster.leadership(follower), leadership, 'the node remained a follower');
 });
 
 test('rqlite-js without the right password gets an error, not data', async (t) => {

@@ -21,7 +21,7 @@ before(async () => {
   writeFileSync(cluster.file.auth, JSON.stringify(file));
   for (const { pid } of cluster.file.nodes) process.kill(pid, 'SIGHUP');
   for (let at = 0; at < 3; at++) {
-    await eventually('the users are known', async () => {
+    await eventually('the users are loaded', async () => {
       const response = await cluster.request(at, '/whoami', { user: { name: 'query', password } });
       return response.status === 200;
     });
@@ -85,7 +85,7 @@ test('AZ-01 each permission allows exactly its routes, on every node', async () 
 
 test('/readyz without credentials reveals only readiness', async () => {
   const ready = (options: RequestOptions) =>
-    eventually('it is ready', async () => {
+    eventually('the node is ready', async () => {
       const response = await cluster.request(0, '/readyz', options);
       return response.status === 200 && response;
     });
@@ -94,7 +94,7 @@ test('/readyz without credentials reveals only readiness', async () => {
   assert.match(known.text, /^\[\+\]node ok\n\[\+\]leader ok\n\[\+\]store ok\n/);
 });
 
-test('the exact bytes come back: 64-bit integers, blobs, nulls, Unicode, through any node', async () => {
+test('64-bit integers, BLOBs, NULL and Unicode round-trip through any node', async () => {
   await cluster.execute(1, ['CREATE TABLE v (i INTEGER, b BLOB, n, t TEXT, r REAL)']);
   const body =
     '[["INSERT INTO v VALUES (?, ?, ?, ?, ?)", 9223372036854775807, [0, 255, 16], null, "né \\u0000 🚀 \\"", 1.0]]';
@@ -111,7 +111,7 @@ test('the exact bytes come back: 64-bit integers, blobs, nulls, Unicode, through
   }
 });
 
-test('a statement error is a result, a bad request a 400 with a code, and nothing crashes', async () => {
+test('a statement error is returned as a result, and a bad request as a coded 400', async () => {
   const nowhere = { body: json(['INSERT INTO nowhere VALUES (1)']) };
   const wrong = await waitForLeader(() => cluster.request(0, '/db/execute', nowhere));
   assert.equal(wrong.text, '{"results":[{"error":"no such table: nowhere"}]}');
@@ -144,7 +144,7 @@ test('AUD-01 /status and /metrics report the state and growth of the audit log',
   };
   const before = await linesOf();
   await cluster.request(0, '/auth/reload', { method: 'POST' });
-  await eventually('its line is counted', async () => (await linesOf()) > before);
+  await eventually('the new audit line is counted', async () => (await linesOf()) > before);
   const { audit } = (await cluster.request(0, '/status')).json as {
     readonly audit: Readonly<Record<string, unknown>>;
   };

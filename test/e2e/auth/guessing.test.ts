@@ -41,10 +41,10 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled with
   const [before, after] = report.terms;
   assert.ok(before > 0);
   assert.equal(after, before, 'there was no election');
-  assert.equal(report.known.refused, 0, 'who was known was served');
+  assert.equal(report.known.refused, 0, 'the logged-in user was served');
   assert.ok(report.known.requests > 0);
-  assert.equal(report.joiningNode.status, 200, 'who came again from elsewhere was let in');
-  assert.ok(report.guesses > 100, `${report.guesses} guesses are no load`);
+  assert.equal(report.joiningNode.status, 200, 'a new login from another address succeeded');
+  assert.ok(report.guesses > 100, `too little load: ${report.guesses} guesses`);
   // Five are free; then one every four seconds, until the waiting guesses have timed out.
   assert.ok(report.compared <= 40, `${report.compared} guesses were compared`);
   assert.equal(

@@ -32,9 +32,9 @@ test('a user that is added to the file can log in, one that is removed cannot', 
   const first = readFileSync(cluster.file.auth, 'utf8');
   const users = JSON.parse(first) as object[];
   writeFileSync(cluster.file.auth, JSON.stringify([...users, entry]));
-  await eventually('eve is known', async () => (await statusOf('eve')) === 200);
+  await eventually('eve is added', async () => (await statusOf('eve')) === 200);
   writeFileSync(cluster.file.auth, first);
-  await eventually('eve is gone', async () => (await statusOf('eve')) === 401);
+  await eventually('eve is removed', async () => (await statusOf('eve')) === 401);
 });
 
 test('AUTH-10 an invalid auth file is ignored, even by a restarted API server', async () => {
@@ -44,7 +44,7 @@ test('AUTH-10 an invalid auth file is ignored, even by a restarted API server', 
   assert.equal(reply.status, 422, reply.text);
   const [apiServer = assert.fail()] = await apiServers();
   process.kill(apiServer, 'SIGKILL');
-  const other = await eventually('another API server answers', async () => {
+  const other = await eventually('the restarted API server responds', async () => {
     const pids = await apiServers().catch(() => []);
     return pids.find((pid) => pid !== apiServer);
   });
@@ -58,7 +58,7 @@ test('AUD-01 AUD-06 actions are recorded in the audit log, and the log verifies'
   const [node = assert.fail()] = cluster.file.nodes;
   const path = join(node.data, 'audit', 'audit.log');
   await cluster.request(0, '/leader', { method: 'POST' });
-  const text = await eventually('the line is there', async () => {
+  const text = await eventually('the audit line is written', async () => {
     const now = readFileSync(path, 'utf8');
     return now.includes('"action":"POST /leader","status"') && now.endsWith('\n') && now;
   });

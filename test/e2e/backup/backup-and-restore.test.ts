@@ -66,7 +66,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       const auto = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1s\n    keep: 2\n`;
       await serving(first, await prepared(first, auto));
       await first.execute(0, 'CREATE TABLE t(a)', 'INSERT INTO t VALUES(1),(2)');
-      const failing = await eventually('the alarm', async () => {
+      const failing = await eventually('the alarm is raised', async () => {
         const status = await statusOf(first, 0);
         return status.alarms.some(({ name }) => name === 'backup_failed') && status;
       });
@@ -94,14 +94,14 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     }
     const { backups } = await statusOf(first, 0);
     content = backups.last_stored?.content ?? '';
-    assert.deepEqual(await first.digests(1), [content], 'what the replicas hold');
+    assert.deepEqual(await first.digests(1), [content], 'the backup matches the replicas');
     const metrics = (await first.request(0, '/metrics')).text;
     assert.match(metrics, /stockade_backup_runs_total\{result="stored"\} 3\n/);
     assert.match(metrics, /stockade_backup_newest_timestamp_seconds 1\d{9}\n/);
-    await eventually('looks that find nothing new', async () =>
+    await eventually('unchanged data is skipped', async () =>
       /result="unchanged"\} [1-9]/.test((await first.request(0, '/metrics')).text),
     );
-    assert.equal(server.objects.size, 4, 'two backups and their descriptions');
+    assert.equal(server.objects.size, 4, 'two backups and their manifests exist');
     await run.waitForOutput(/a backup is in the store, and verified/);
     assert.doesNotMatch(run.stderr, /test\/secret/);
     const listed = await stockade(['backups', '--store', storeFile]);
@@ -126,11 +126,11 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       const run = await serving(second, config);
       assert.match(killed.stderr + run.stderr, /the cluster begins with a backup/);
       assert.match(await rows(second, 0), /\[\[4,8\]\]/);
-      await eventually('the process that fetched it has tidied up', () =>
+      await eventually('the fetch process has removed its files', () =>
         Promise.resolve(readdirSync(join(second.data(0), 'data', 'uploads')).length === 0),
       );
       await joined(second);
-      await eventually('the follower has it', async () =>
+      await eventually('the follower has the restored data', async () =>
         /\[\[4,8\]\]/.test(await rows(second, 1)),
       );
       assert.deepEqual(await second.digests(2), [content, content]);
@@ -151,12 +151,14 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     const done = await stockade(documentedArgs('restore-backup', values));
     assert.equal(done.code, 0, done.stderr);
     assert.match(done.stderr, /is downloaded and verified[\s\S]*is loaded/);
-    await eventually('both have it', async () => /\[\[4,8\]\]/.test(await rows(second, 1)));
+    await eventually('both nodes have the restored data', async () =>
+      /\[\[4,8\]\]/.test(await rows(second, 1)),
+    );
     assert.deepEqual(await second.digests(2), [content, content]);
   });
 
   await t.test(
-    'a compressed file is restored as it is; a damaged one changes nothing',
+    'a compressed file is restored directly, and a damaged one changes nothing',
     async () => {
       const [name = ''] = [...server.objects.keys()].filter((key) => key.endsWith('.gz')).sort();
       const file = join(second.directory, 'old.sqlite.gz');

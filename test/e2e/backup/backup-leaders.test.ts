@@ -30,7 +30,10 @@ const stored = (directory: string): readonly Description[] => {
   const names = readdirSync(directory).sort();
   const described = names.filter((name) => name.endsWith('.json'));
   const bodies = names.filter((name) => name.endsWith('.gz')).length;
-  assert.ok(bodies <= described.length + 1, `one is under way at most: ${names.join(' ')}`);
+  assert.ok(
+    bodies <= described.length + 1,
+    `at most one backup is in progress: ${names.join(' ')}`,
+  );
   return described.map(
     (name) => JSON.parse(readFileSync(join(directory, name), 'utf8')) as Description,
   );
@@ -59,7 +62,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
   const statusOf = async (at: number): Promise<Status> =>
     JSON.parse(await nodes.request(at, '/status')) as Status;
   const leaderAmong = (asked: readonly number[]): Promise<number> =>
-    eventually('they agree on a leader among them', async () => {
+    eventually('the nodes agree on a leader', async () => {
       const output = await Promise.all(asked.map(async (at) => (await statusOf(at)).store.leader));
       const [first] = output;
       const at = Number(first?.node_id.slice(1)) - 1;
@@ -71,7 +74,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
     (await statusOf(at)).backups.runs.unchanged;
   const waitForSkippedBackup = async (at: number): Promise<void> => {
     const before = await unchangedAt(at);
-    await eventually(`n${at + 1} looks again and finds nothing new`, async () => {
+    await eventually(`n${at + 1} skips a backup of unchanged data`, async () => {
       return (await unchangedAt(at)) > before;
     });
   };
@@ -91,7 +94,9 @@ test('across three leaders, only the leader takes backups, and only after a chan
 
   const first = await leaderAmong(three);
   // The empty database is backed up too.
-  await eventually('a backup of nothing', () => Promise.resolve(stored(store).length === 1));
+  await eventually('the empty database is backed up', () =>
+    Promise.resolve(stored(store).length === 1),
+  );
   authors.push(`n${first + 1}`);
   await waitForSkippedBackup(first);
   await oneMoreBy(first, 'CREATE TABLE t(a)');
@@ -99,13 +104,13 @@ test('across three leaders, only the leader takes backups, and only after a chan
   await runs[first]?.stop('SIGKILL');
   const second = await leaderAmong(three.filter((at) => at !== first));
   await waitForSkippedBackup(second);
-  assert.equal(stored(store).length, authors.length, 'leadership is no change');
+  assert.equal(stored(store).length, authors.length, 'a leader change does not cause a backup');
   await oneMoreBy(second, 'INSERT INTO t VALUES(1)');
 
   runs[first] = start(first);
   await runs[first]?.waitForOutput(/"msg":"serving"/);
   // Leadership is not transferred to a node that is still catching up.
-  await eventually('the first one leads again', async () => {
+  await eventually('the first node is the leader again', async () => {
     if ((await leaderAmong(three)) === first) return true;
     await nodes.request(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));
     return undefined;

@@ -14,7 +14,7 @@ import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 const script = fileURLToPath(new URL('../../data/chinook/Chinook_Sqlite.sql', import.meta.url));
 
-/** The Chinook database as a file, with one more table of this many rows of a kibibyte. */
+/** The Chinook database file, with an extra table of this many 1 KiB rows. */
 const chinookFile = (t: TestContext, rows: number): Buffer => {
   const path = join(temporaryDirectory(t), 'chinook.sqlite');
   const database = new Database(path);
@@ -77,7 +77,7 @@ const backupOf = async (cluster: Cluster, at: number, query = ''): Promise<Buffe
   return sent.bytes;
 };
 
-/** A digest of all that a database file holds. */
+/** A digest of the whole content of a database file. */
 const digestOf = (t: TestContext, bytes: Buffer): string => {
   const path = join(temporaryDirectory(t), 'backup.sqlite');
   writeFileSync(path, bytes);
@@ -124,11 +124,11 @@ test('Chinook loads through a follower during writes, and all nodes then back up
       else failures.push(reply.text);
     }
   })();
-  await eventually('writes are done', async () => written.old > 0);
+  await eventually('writes succeed', async () => written.old > 0);
   const loaded = await send(cluster, follower, 'POST', '/db/load', bytes);
   assert.equal(loaded.status, 200, loaded.bytes.toString());
   assert.equal(loaded.bytes.toString(), '{"results":[]}');
-  await eventually('writes meet the new database', async () => written.refused > 0);
+  await eventually('writes reach the new database', async () => written.refused > 0);
   writing = false;
   await writer;
   assert.deepEqual(failures, []);
@@ -143,7 +143,10 @@ test('Chinook loads through a follower during writes, and all nodes then back up
   }
   await cluster.execute(follower, ["INSERT INTO Artist VALUES (9999, 'new')"]);
   for (const at of [0, 1, 2]) {
-    await eventually('it arrives', async () => (await count(cluster, at, 'Artist')) === 276);
+    await eventually(
+      'the data is replicated',
+      async () => (await count(cluster, at, 'Artist')) === 276,
+    );
   }
   // Load a dump through another follower, adding to the existing data.
   const dump = await backupOf(cluster, other, '&fmt=sql&tables=Genre,Artist');
@@ -190,7 +193,7 @@ test('a load survives the death of the leader and reaches a node that was down',
     return load;
   };
   let loading = begin();
-  await eventually('a load is under way', async () => {
+  await eventually('a load is in progress', async () => {
     if (isUnderWay()) return true;
     // The load finished before it was observed.
     if (loading.isOver) loading = begin();
@@ -205,7 +208,7 @@ test('a load survives the death of the leader and reaches a node that was down',
 
   startNode(t, dead.config);
   await eventually(
-    'the node that was away holds it',
+    'the restarted node has the loaded data',
     async () => (await count(cluster, leader, 'ballast')) === 8000,
   );
   assert.equal(digestOf(t, await backupOf(cluster, leader)), expected);

@@ -54,12 +54,12 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
   assert.equal(creators(runs), 1);
   await nodes.request(2, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
   for (const at of [0, 1, 2]) {
-    await eventually('it has the record', async () => {
+    await eventually('the node has the cluster record', async () => {
       return (await membersAt(nodes, at)) === 'n1 voter, n2 voter, n3 voter';
     });
     const path = '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t';
     assert.match(await nodes.request(at, path), /\[\[7\]\]/);
-    await eventually('its promise is kept', () =>
+    await eventually('the bootstrap commitment is stored', () =>
       Promise.resolve(!existsSync(join(nodes.data(at), 'bootstrap-commitment.json'))),
     );
   }
@@ -90,7 +90,7 @@ test('nodes that all moved to other ports find each other again, and their new a
     return nodes.run(at, 3, [...listen, '--cluster.join', peers.join(',')]);
   });
   for (const run of moved) await run.waitForOutput(serving);
-  await eventually('the record names the new addresses', async () => {
+  await eventually('the cluster record has the new addresses', async () => {
     const text = await nodes.request(0, '/nodes', undefined, base);
     const urls = [0, 1, 2].map((at) => `https://127.0.0.1:${base + 10 * at}`);
     return [...peers, ...urls].every((address) => text.includes(address));
@@ -120,7 +120,7 @@ test('five nodes started in any order form one cluster, even if one is restarted
     const records = new Set<string>();
     for (const at of order) {
       records.add(
-        await eventually('it has the record', async () => {
+        await eventually('the node has the cluster record', async () => {
           const record = await membersAt(nodes, at).catch(() => '');
           return record.split(',').length === 5 ? record : undefined;
         }),

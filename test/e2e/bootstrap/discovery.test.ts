@@ -42,7 +42,7 @@ const assertOneCluster = async (
   await nodes.request(0, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
   const response = await nodes.request(2, '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t');
   assert.match(response, /\[\[7\]\]/);
-  await eventually('all are on record where they are', async () => {
+  await eventually('all addresses are recorded', async () => {
     const text = await nodes.request(1, '/status');
     return three.every((at) => text.includes(`"addr":"${hostOf(at)}:`));
   });
@@ -100,7 +100,7 @@ test('three processes find each other by a name with three addresses in dnsmasq 
   // All use the same port, as separate machines would.
   const listen = (at: number): readonly string[] => ['--peer.listen', `${hostOf(at)}:${port}`];
   await assertOneCluster(nodes, (at) => [...listen(at), ...flags], hostOf);
-  assert.equal(server.exitCode, null, 'dnsmasq answered all the time');
+  assert.equal(server.exitCode, null, 'dnsmasq kept running');
 });
 
 test('three processes find each other in etcd, form one cluster and record the bootstrap there', {
@@ -119,7 +119,7 @@ test('three processes find each other in etcd, form one cluster and record the b
   await nodes.stop();
   const others = await prepared(context);
   const runs = three.map((at) => others.run(at, 3, flags));
-  const ended = await eventually('one of them ends', async () =>
+  const ended = await eventually('one node exits', async () =>
     runs.find((run) => run.code !== undefined),
   );
   assert.equal(ended.code, 78, ended.stderr);
@@ -127,7 +127,7 @@ test('three processes find each other in etcd, form one cluster and record the b
   for (const at of three) assert.ok(!existsSync(join(others.data(at), 'raft')), `n${at + 1}`);
 });
 
-test('three processes find each other in Consul (a stand-in) and form one cluster', {
+test('three processes find each other in a simulated Consul and form one cluster', {
   skip: long,
 }, async (context) => {
   const nodes = await prepared(context);

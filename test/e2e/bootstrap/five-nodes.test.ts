@@ -24,7 +24,7 @@ const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void =>
 
 /** Waits until a node refuses to bootstrap, and returns its output. */
 const refusalAmong = async (context: TestContext, runs: readonly Running[]): Promise<string> => {
-  const ended = await eventually('one of them ends', async () =>
+  const ended = await eventually('one node exits', async () =>
     runs.find(({ code }) => code !== undefined),
   );
   assert.equal(ended.code, 78, ended.stderr);

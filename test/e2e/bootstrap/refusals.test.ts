@@ -15,7 +15,7 @@ const prepared = async (context: TestContext, count: number): Promise<BootstrapN
 
 /** Waits until a node refuses to bootstrap, and returns its output. */
 const refusalAmong = async (runs: readonly Running[]): Promise<string> => {
-  const ended = await eventually('one of them ends', async () =>
+  const ended = await eventually('one node exits', async () =>
     runs.find(({ code }) => code !== undefined),
   );
   assert.equal(ended.code, 78, ended.stderr);

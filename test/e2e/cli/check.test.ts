@@ -68,7 +68,7 @@ test('a valid node passes every check with a strict posture and exit code 0', as
   }
 });
 
-test('recover leaves the directory of a node that has never run as it is', async () => {
+test('recover does not modify the directory of a node that has never run', async () => {
   const before = readdirSync(at('data'));
   const { stderr } = await stockade(['recover', directory]);
   assert.match(stderr, /has never run/);
@@ -183,7 +183,9 @@ test("CFG-02 an unknown setting and another node's certificate are detected", as
 test('check and run reject a damaged log or database', async (t) => {
   const node = new Running(['run', '--config', config()]);
   t.after(() => node.stop());
-  await eventually('it runs', async () => (await check()).stdout.includes('this node runs'));
+  await eventually('the node is running', async () =>
+    (await check()).stdout.includes('this node runs'),
+  );
   await node.stop();
   assert.match((await check()).stdout, /^ok +stored data +a whole log to entry \d+; a database/m);
   const segment = readdirSync(at('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';

@@ -38,7 +38,7 @@ test('the npm package runs a cluster from node_modules, with its own command', a
     readonly bin: Readonly<Record<string, string>>;
     readonly version: string;
   };
-  assert.equal(manifest.scripts, undefined, 'no script of ours runs where it is installed');
+  assert.equal(manifest.scripts, undefined, 'the package has no install scripts');
   assert.equal(manifest.devDependencies, undefined);
   const command = (name: string): string => join(target, manifest.bin[name] ?? '');
   const certs = spawnSync(process.execPath, [command('stockade-certs'), '--version'], {
@@ -65,7 +65,7 @@ test('the npm package runs a cluster from node_modules, with its own command', a
       output += chunk.toString();
     });
   }
-  await eventually(`the cluster serves: ${output}`, () => {
+  await eventually(`the cluster is serving: ${output}`, () => {
     assert.equal(up.exitCode, null, output);
     return Promise.resolve(output.includes('Ctrl-C stops everything'));
   });

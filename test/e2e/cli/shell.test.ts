@@ -126,7 +126,7 @@ test('queries lists a running read without its values, and kill cancels it', asy
   });
   const args = ['--server', cluster.directory];
   let [line, id] = ['', ''];
-  await eventually('it is found and killed', async () => {
+  await eventually('the read is listed and killed', async () => {
     const { stdout } = await stockade(['queries', ...args]);
     line = stdout.split('\n').find((one) => / reading /.test(one)) ?? '';
     id = line.split(' ')[0] ?? '';
@@ -151,7 +151,7 @@ test('arguments run as statements in the selected mode, and a failure gives exit
   assert.equal(bad.stdout, '1\n-\n1\n');
 });
 
-test('a pipe may hold statements over several lines, triggers and commands', async () => {
+test('piped input may contain multi-line statements, triggers and dot commands', async () => {
   const script = [
     'CREATE TABLE log(text TEXT);',
     'CREATE TRIGGER noted AFTER INSERT ON greeting BEGIN',
@@ -256,7 +256,7 @@ test('a backup is a valid, private file that appears only when complete', async 
   assert.equal(saved.code, 0, saved.stderr);
   assert.equal(statSync(file).mode & 0o777, 0o600);
   const hash = /verified: \d+ rows, content hash ([0-9a-f]{64})\n/.exec(saved.stderr);
-  const digest = await eventually('the node tells what it holds', async () => {
+  const digest = await eventually('the node reports its content hash', async () => {
     const { json } = await cluster.request(0, '/consistency', { body: '' });
     const { content } = json as {
       readonly content?: { readonly nodes: readonly { readonly digest: string }[] } | null;
@@ -354,7 +354,7 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
     output += chunk.toString();
   });
   const prints = (pattern: RegExp): Promise<boolean> =>
-    eventually(`the shell says ${pattern} in ${JSON.stringify(output)}`, () =>
+    eventually(`the shell prints ${pattern} in ${JSON.stringify(output)}`, () =>
       Promise.resolve(pattern.test(output)),
     );
   await prints(/stockade> /);

@@ -41,7 +41,7 @@ const pasted = async (command: string): Promise<string> => {
   return text;
 };
 
-test('three nodes come up, the printed commands work as pasted, a second run has the data', async (t) => {
+test('three nodes start, the printed commands work, and the data survives a restart', async (t) => {
   const cluster = await Cluster.startFromNothing(3);
   t.after(() => cluster.remove());
   const commands = pastedCommands(cluster.stdout);
@@ -87,7 +87,7 @@ test('`npm start` runs a cluster from the sources and stops on a signal', async 
       output += chunk.toString();
     });
   }
-  await eventually('it serves', () => {
+  await eventually('the cluster is serving', () => {
     assert.equal(started.exitCode, null, output);
     return Promise.resolve(output.includes('Ctrl-C stops everything'));
   });
@@ -95,7 +95,7 @@ test('`npm start` runs a cluster from the sources and stops on a signal', async 
   assert.deepEqual(await ended, [0, null], output);
 });
 
-test('one node works alone, secrets are for the owner only', async (t) => {
+test('a single node works, and its secrets are private', async (t) => {
   const cluster = await Cluster.startFromNothing(1);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
@@ -112,7 +112,7 @@ test('one node works alone, secrets are for the owner only', async (t) => {
   assert.doesNotMatch(readFileSync(file.auth, 'utf8'), new RegExp(cluster.password));
 });
 
-test('a further node is admitted to a cluster of `stockade up` by the same commands', async (t) => {
+test('admit and join add a node to a `stockade up` cluster', async (t) => {
   const cluster = await Cluster.startFromNothing(1);
   t.after(() => cluster.remove());
   const admitting = new Running(['admit', 'n2', '--data', cluster.directory]);
@@ -145,7 +145,11 @@ test('a further node is admitted to a cluster of `stockade up` by the same comma
     '--authority',
     authority,
   ]);
-  assert.match(status.stdout, /node:n1 +g1\n +node:n2 +g1/, 'it knows whom it has certified');
+  assert.match(
+    status.stdout,
+    /node:n1 +g1\n +node:n2 +g1/,
+    'the CA records the issued certificates',
+  );
 });
 
 test('an unrelated directory is left untouched', async (t) => {

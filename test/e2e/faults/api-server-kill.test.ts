@@ -16,14 +16,14 @@ test('a forwarded write reports either a lost result or that it was not applied'
   const apiServers = family.filter((pid) => titleIs(pid, 'stockade-api-server'));
   for (const pid of apiServers) process.kill(pid, 'SIGSTOP');
   const caught = insert();
-  await eventually('it is forwarded', async () =>
+  await eventually('the write is forwarded', async () =>
     (await cluster.request(follower, '/queries')).text.includes('forwarded'),
   );
   // Calls are ordered, so this response proves that the leader has dispatched the write.
   await cluster.request(follower, '/nodes?timeout=60s');
   for (const pid of apiServers) process.kill(pid, 'SIGKILL');
   assert.match((await caught).text, /reply was lost.*"applied":"unknown"/);
-  await eventually('a new API server takes a write', async () => {
+  await eventually('a new API server accepts a write', async () => {
     const { status, text } = await insert();
     assert.doesNotMatch(text, /in time/);
     return status === 200;

@@ -69,7 +69,7 @@ test('no acknowledged row is lost or duplicated when ten leaders are killed unde
     // The same node may win if it restarts before the election.
     await cluster.leading(other, leader.term);
     gaps.push(performance.now() - killed);
-    await eventually(`${name} is started again and serves`, async () => {
+    await eventually(`${name} has restarted and is serving`, async () => {
       const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
       return response?.status === 200;
     });
@@ -91,7 +91,7 @@ test('no acknowledged row is lost or duplicated when ten leaders are killed unde
   );
   assert.deepEqual({ missing, twice, invented }, { missing: [], twice: [], invented: [] });
   // A busy machine delays some elections; a defect would delay all of them.
-  assert.ok(Math.min(...gaps) < 2000, 'no new leader within two seconds, ten times');
+  assert.ok(Math.min(...gaps) < 2000, 'all ten elections took more than two seconds');
   for (let at = 0; at < 3; at++) {
     await eventually(`node ${at} holds all rows`, async () => {
       const [[count] = []] = await cluster.query(at, 'SELECT count(*) FROM writes', 'none');

@@ -80,7 +80,7 @@ class FaultScenario {
         await this.#write(other, 'after');
         const read = cluster.request(leader, `/db/query?level=linearizable&q=${lastSeen}`);
         process.kill(pid, 'SIGCONT');
-        await eventually('it leads no more', async () => {
+        await eventually('the old leader steps down', async () => {
           const seen = await cluster.leader(leader);
           return seen !== leader;
         });
@@ -95,7 +95,7 @@ class FaultScenario {
     });
   }
 
-  /** Writes what a read must see from now on. */
+  /** Writes a value that all later reads must see. */
   async #write(at: number, word: string): Promise<void> {
     const { cluster } = this.#running;
     await eventually(`${word} is written`, async () => {
@@ -159,7 +159,7 @@ class FaultScenario {
     const { cluster, proxy } = this.#running;
     await this.#load.progresses('the network is whole', more);
     await this.#load.verify();
-    const chains = await eventually('all nodes stand at one index', async () => {
+    const chains = await eventually('all nodes reach the same index', async () => {
       const found = await Promise.all(
         this.#nodes.map(async (at) => {
           const { json } = await cluster.request(at, '/status');

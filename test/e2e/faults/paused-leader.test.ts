@@ -6,7 +6,7 @@ import { Cluster, eventually, unanswered } from '#test/e2e/support/cluster.ts';
 
 const rounds = 3;
 
-test('a paused leader wakes up deposed: no stale read, no false acknowledgement, no queued write lost', async (t) => {
+test('a leader deposed while paused serves no stale read, acknowledges nothing falsely and loses no queued write', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE log (id TEXT)', 'INSERT INTO log VALUES (0)']);
@@ -32,7 +32,7 @@ test('a paused leader wakes up deposed: no stale read, no false acknowledgement,
         const leader = await cluster.leader(other);
         return leader !== undefined && leader !== at;
       });
-      await eventually('the new leader takes writes', async () => {
+      await eventually('the new leader accepts writes', async () => {
         const insert = JSON.stringify([['INSERT INTO log VALUES (?)', `z${round}`]]);
         const response = await cluster.request(other, '/db/execute', { body: insert });
         return response.status === 200 && !response.text.includes('"error"');

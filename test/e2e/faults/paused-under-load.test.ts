@@ -9,7 +9,7 @@ import { treeOf } from '../../../tools/bench/process-tree.ts';
 /** The length of the pause: many election timeouts. */
 const pauseMs = 5000;
 
-/** A node's child may end and be replaced meanwhile. */
+/** A child process may exit and be replaced in the meantime. */
 const send = (pid: number, signal: NodeJS.Signals): void => {
   try {
     process.kill(pid, signal);

@@ -27,7 +27,7 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
   const patientUntil = performance.now() + patienceMs;
   const isMissed = (): boolean => behindCommit === 0 && performance.now() < patientUntil;
   for (let round = 0; round < kills || isMissed(); round += 1) {
-    const writer = await eventually('there is a writer', () =>
+    const writer = await eventually('a writer is running', () =>
       Promise.resolve(childOf(node.pid, 'stockade-writer')),
     );
     const before = Number(highest.get());
@@ -68,7 +68,7 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
       .get(),
     0,
   );
-  assert.ok(behindCommit > 0, 'no kill came between a COMMIT and its answer');
+  assert.ok(behindCommit > 0, 'no kill occurred between a COMMIT and its response');
   t.diagnostic(
     `${kills} kills, ${behindCommit} behind a COMMIT with no answer yet; answers: ${JSON.stringify(responses)}`,
   );

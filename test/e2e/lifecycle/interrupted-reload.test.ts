@@ -22,7 +22,7 @@ test('a node survives an API server crash during a reload, and a reload during s
   await running.waitForOutput(/peer certificate/);
   process.kill(apiServer, 'SIGKILL');
   await running.waitForOutput(/this API server has exited/);
-  await eventually('another API server answers', async () => {
+  await eventually('the restarted API server responds', async () => {
     const response = await cluster.request(0, '/readyz').catch(() => undefined);
     return response?.status === 200;
   });

@@ -26,7 +26,7 @@ for (const killed of ['node', 'api']) {
     const node = cluster.file.nodes[0]?.pid ?? 0;
     const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
     const read = cluster.request(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
-    await eventually('the read is under way', async () =>
+    await eventually('the read is running', async () =>
       /"state":"reading"/.test((await cluster.request(0, '/queries')).text),
     );
     const victims =
@@ -37,6 +37,6 @@ for (const killed of ['node', 'api']) {
     assert.ok(family.some((pid) => titleIs(pid, 'stockade-reader')));
     for (const pid of victims) process.kill(pid, 'SIGKILL');
     await read;
-    await eventually('none of them is left', () => Promise.resolve(!family.some(runs)));
+    await eventually('all child processes have exited', () => Promise.resolve(!family.some(runs)));
   });
 }

@@ -42,7 +42,7 @@ const nodesAt = async (at: number) => {
 
 /** Waits until a node knows of these members and no others. */
 const hasRoles = (at: number, roles: Readonly<Record<string, string>>): Promise<unknown> =>
-  eventually(`n${at + 1} knows of ${Object.keys(roles).join()}`, async () => {
+  eventually(`n${at + 1} lists the members ${Object.keys(roles).join()}`, async () => {
     const found = Object.fromEntries((await nodesAt(at)).map(({ name, role }) => [name, role]));
     return isDeepStrictEqual(found, roles);
   });
@@ -150,7 +150,7 @@ test('a node configured to leave on shutdown is removed, even if it was the lead
   await back.stop();
 });
 
-test('of two voters one may leave; the last one stays a member', async () => {
+test('one of two voters can leave, but the last voter cannot', async () => {
   await second.stop();
   const config = (at: number): string => join(cluster.data(at), 'node.yaml');
   const leaves = ['--cluster.leaveOnStop', 'true'];

@@ -71,7 +71,7 @@ class Writer {
         this.failures.push(failure);
         this.#at = (this.#at + 1) % 3;
         await pause(retryMs);
-        assert.ok(attempts < 20, `a write is never taken: ${failure}`);
+        assert.ok(attempts < 20, `a write keeps failing: ${failure}`);
       }
       if (this.#stallMonitor.endedMs < since) this.failuresOfEach.push(attempts - 1);
       this.latenciesMs.push(performance.now() - since);
@@ -150,7 +150,7 @@ test('during a rolling restart no write needs more than one retry, and none is l
   // A stopped node refuses connections. A stopping node still responds, with `Connection: close`,
   // and hides the leader change from clients.
   const ofEach = writers.flatMap(({ failuresOfEach }) => failuresOfEach);
-  assert.ok(ofEach.length > 0, 'the machine went on while something was written');
+  assert.ok(ofEach.length > 0, 'some writes ran without a machine stall');
   assert.ok(!ofEach.some((count) => count > 1), failures.join('\n'));
   assert.ok(ofEach.filter((count) => count > 0).length <= 3 * clientsCount, failures.join('\n'));
   for (const node of [0, 1, 2]) {

@@ -103,7 +103,7 @@ test('a silent read replica is removed after the configured time, and a node wit
   );
   // Without n2 there is no quorum, and `ready` must agree with /readyz.
   await again.stop();
-  const alone = await eventually('n1 knows no leader', async () => {
+  const alone = await eventually('n1 has no leader', async () => {
     const status = await stockade(['status', '--data', cluster.data(0)]);
     return /^leader +none$/m.test(status.stdout) && status.stdout;
   });

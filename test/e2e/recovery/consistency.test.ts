@@ -41,7 +41,7 @@ test('three nodes report equal hashes, and a differently configured node does no
       "UPDATE t SET a = datetime('now') WHERE id % 7 = 0",
     ]);
   }
-  const outcomes = await eventually('all nodes stand at one index', async () => {
+  const outcomes = await eventually('all nodes reach the same index', async () => {
     const found = await Promise.all([0, 1, 2].map((at) => outcomesOf(cluster, at)));
     return new Set(found.map(({ index }) => index)).size === 1 ? found : undefined;
   });
@@ -57,7 +57,7 @@ test('three nodes report equal hashes, and a differently configured node does no
   }
   const { nodes } = cluster.file;
   // An election adds an entry, which the nodes apply at different times.
-  const contents = await eventually('all databases stand at one index', () => {
+  const contents = await eventually('all databases reach the same index', () => {
     const found = nodes.map(({ data }) => contentOf(data));
     const isOne = new Set(found.map(({ appliedIndex }) => appliedIndex)).size === 1;
     return Promise.resolve(isOne && found);

@@ -29,13 +29,13 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
   assert.deepEqual(
     [...documentedCommands.keys()],
     runs,
-    'every command of the page is run by a test',
+    'every documented command is run by a test',
   );
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', "INSERT INTO t VALUES ('before')"]);
   // Any two nodes can commit the write, but the survivor must have it.
-  await eventually('the survivor has it', async () => {
+  await eventually('the survivor has the write', async () => {
     const { text } = await cluster.request(0, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
     return text.includes('before');
   });
@@ -70,7 +70,7 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
     assert.equal(outsider.code, 5, outsider.stdout);
   });
 
-  await t.test('one survivor of three writes again, in a new epoch', async (s) => {
+  await t.test('one survivor of three accepts writes again in a new epoch', async (s) => {
     const since = performance.now();
     const done = await stockade(documentedArgs('epoch', { SURVIVOR: n1.data }));
     assert.equal(done.code, 0, done.stderr);
@@ -102,7 +102,8 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
       });
       const hasLeader = async (at: number): Promise<boolean> =>
         ((await storeOf(at))?.leader.node_id ?? '') !== '';
-      for (const at of [1, 2]) await eventually('they have a leader', () => hasLeader(at));
+      for (const at of [1, 2])
+        await eventually('the lost nodes elect a leader', () => hasLeader(at));
       survivor = startNode(t, n1.config);
       for (const { log } of others) {
         await eventually('it learns of the new epoch', () =>

@@ -44,7 +44,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       | Status
       | undefined;
   const ledBy = (at: number, notBy: number) =>
-    eventually(`node ${at} is led`, async () => {
+    eventually(`node ${at} has a leader`, async () => {
       const leader = Number((await status(at))?.store.leader.node_id.slice(1) ?? '0') - 1;
       return leader >= 0 && leader !== notBy ? { leader } : undefined;
     });
@@ -60,7 +60,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
   await t.test('every node raises the alarm, names the entry, and is not ready', async () => {
     const alarmMs = async (at: number): Promise<string> => {
       start(at);
-      await eventually(`node ${at} knows that it is committed`, async () => {
+      await eventually(`node ${at} has committed the entry`, async () => {
         return ((await status(at))?.store.raft.commit_index ?? 0) >= index;
       });
       const since = performance.now();
@@ -75,26 +75,29 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
     assert.match(metrics.text, /stockade_alarm\{alarm="apply_stalled"\} 1/);
   });
 
-  await t.test('it takes no writes, and elects a new leader when the old one dies', async () => {
-    const { leader } = await ledBy(0, -1);
-    const body = JSON.stringify(["INSERT INTO t VALUES ('while')"]);
-    const response = await waitForLeader(() => cluster.request(leader, '/db/execute', { body }));
-    assert.equal(response.status, 503, response.text);
-    assert.match(response.text, /"code":"not_ready".*"applied":"no"/);
-    const other = (leader + 1) % 3;
-    const before = (await status(other))?.store.raft;
-    await stop(leader, 'SIGKILL');
-    await ledBy(other, leader);
-    // The new leader's own entry was committed: the votes and logs of both count.
-    await eventually('it commits', async () => {
-      const raft = (await status(other))?.store.raft;
-      return (raft?.commit_index ?? 0) > (before?.commit_index ?? 0);
-    });
-    await eventually('all before it is applied', async () => {
-      const raft = (await status(other))?.store.raft;
-      return raft?.applied_index === index - 1;
-    });
-  });
+  await t.test(
+    'the cluster refuses writes, but elects a new leader when the old one dies',
+    async () => {
+      const { leader } = await ledBy(0, -1);
+      const body = JSON.stringify(["INSERT INTO t VALUES ('while')"]);
+      const response = await waitForLeader(() => cluster.request(leader, '/db/execute', { body }));
+      assert.equal(response.status, 503, response.text);
+      assert.match(response.text, /"code":"not_ready".*"applied":"no"/);
+      const other = (leader + 1) % 3;
+      const before = (await status(other))?.store.raft;
+      await stop(leader, 'SIGKILL');
+      await ledBy(other, leader);
+      // Committing the new leader's entry shows that both nodes still vote and log.
+      await eventually('the new leader commits an entry', async () => {
+        const raft = (await status(other))?.store.raft;
+        return (raft?.commit_index ?? 0) > (before?.commit_index ?? 0);
+      });
+      await eventually('all earlier entries are applied', async () => {
+        const raft = (await status(other))?.store.raft;
+        return raft?.applied_index === index - 1;
+      });
+    },
+  );
 
   const [first, second, third] = nodes.map(({ data }) => data);
   const directories = [first ?? '', second ?? ''];
@@ -109,7 +112,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
     }
     await Promise.all([0, 1, 2].map((at) => stop(at, 'SIGTERM')));
     // The killed node's writer is stuck, and exits because its parent is gone.
-    await eventually('the directories are free', async () => {
+    await eventually('the directories are unlocked', async () => {
       const list = await stockade(['recover', ...nodes.map(({ data }) => data)]);
       return list.code === 0;
     });
@@ -165,7 +168,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       const kept = "SELECT name FROM sqlite_schema WHERE name = 'kept'";
       assert.deepEqual(await cluster.query(2, kept, 'linearizable'), []);
       const { leader } = await ledBy(0, -1);
-      const report = await eventually('all agree', async () => {
+      const report = await eventually('all replicas match', async () => {
         const response = await cluster.request(leader, '/consistency?timeout=10s', {
           method: 'POST',
         });

@@ -61,14 +61,14 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   };
   /** Repeats the content check until every node has reported. */
   const checked = (at: number): Promise<NonNullable<Report['content']>> =>
-    eventually('the content of all is compared', async () => {
+    eventually('the content check covers all nodes', async () => {
       const { content } = await report(at, 'POST');
       return content?.nodes.every(({ agrees }) => agrees !== null) === true && content;
     });
   const read = () => cluster.request(wrong, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
   const isReady = async (): Promise<boolean> =>
     (await cluster.request(wrong, '/readyz').catch(() => undefined))?.status === 200;
-  const ready = () => eventually('it is ready', isReady);
+  const ready = () => eventually('the node is ready', isReady);
   const alarms = async (): Promise<readonly string[]> => {
     const status = (await cluster.request(wrong, '/status')).json as {
       readonly alarms: readonly { readonly name: string }[];
@@ -82,7 +82,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
     running = startNode(t, config);
   };
 
-  await t.test('equal replicas have one digest at one index, whichever node is asked', async () => {
+  await t.test('every node reports the same digest and index for identical replicas', async () => {
     const content = await checked(third);
     assert.equal(content.result, 'agree');
     assert.equal(content.nodes.length, 3);
@@ -110,7 +110,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
       assert.deepEqual(node?.differing_tables, ['t']);
       await cluster.execute(leader, ["INSERT INTO t (a) VALUES ('three')"]);
       // Reads are refused until the snapshot is installed, which may be too brief to observe.
-      await eventually('it has the data of the leader', async () =>
+      await eventually('the replica matches the leader', async () =>
         /\["one"\],\["two"\],\["three"\]/.test((await read()).text),
       );
       await ready();
@@ -123,17 +123,17 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
     'diverged history: heartbeats detect it, and a second snapshot waits for an hour',
     async () => {
       await restart('UPDATE _stockade_meta SET chain = zeroblob(32)');
-      await eventually('it is quarantined', async () =>
+      await eventually('the replica is quarantined', async () =>
         (await alarms().catch((): readonly string[] => [])).includes('quarantined'),
       );
       const refusal = await read();
       assert.equal(refusal.status, 503);
       assert.match(refusal.text, /replica_differs/);
-      await eventually('the leader knows of it', async () => {
+      await eventually('the leader reports the quarantine', async () => {
         const { outcomes } = await report(leader, 'GET');
         return outcomes.nodes.find(({ id }) => id === name)?.quarantined;
       });
-      // Its vote still counts: with the third node halted it is the one that makes the quorum.
+      // It still votes: with the third node paused, the quorum depends on it.
       const paused = cluster.file.nodes[third]?.pid ?? 0;
       process.kill(paused, 'SIGSTOP');
       try {
@@ -143,7 +143,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
       }
       // A restart does not lift the quarantine.
       await restart('');
-      await eventually('it is quarantined again', async () =>
+      await eventually('the replica is still quarantined', async () =>
         (await alarms().catch((): readonly string[] => [])).includes('quarantined'),
       );
       assert.equal((await read()).status, 503);
@@ -158,7 +158,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
     writeFileSync(path, JSON.stringify(remembered));
     running = startNode(t, config);
     await ready();
-    await eventually('no alarm stands', async () => (await alarms()).length === 0);
+    await eventually('no alarm is active', async () => (await alarms()).length === 0);
     await cluster.execute(wrong, ["INSERT INTO t (a) VALUES ('four')"]);
     assert.equal((await checked(wrong)).result, 'agree');
     const { outcomes } = await eventually('the chains are compared', async () => {

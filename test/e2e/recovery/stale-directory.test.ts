@@ -30,7 +30,7 @@ test('a node with a rolled-back directory is not ready, and both it and the lead
   execFileSync('cp', ['-a', `${directory}.copy`, directory]);
   cluster.start(['run', '--config', config]);
 
-  const output = await eventually('the node says what it lost', async () => {
+  const output = await eventually('the node reports the lost entries', async () => {
     const { stdout } = await stockade(['status', '--data', directory]);
     return stdout.includes('ALARM') && stdout;
   });
@@ -71,7 +71,7 @@ test('the only node with entries that the others lost is not overwritten by thei
   const used = term((await cluster.status(0)).store.raft.term);
   await cluster.stopAll();
   // Leadership transfers at shutdown outpace the clock. A real restore takes longer than this.
-  await eventually('the clock is beyond the terms that were used', () =>
+  await eventually('the clock has passed the used terms', () =>
     Promise.resolve(termFloorAt(used, Date.now()) > used + 4),
   );
   for (const directory of forgetful) {
@@ -80,19 +80,19 @@ test('the only node with entries that the others lost is not overwritten by thei
   }
   await serving(1, 2);
   for (let row = 0; row < 9; row++) await cluster.execute(1, `INSERT INTO t VALUES (${row})`);
-  assert.ok((await cluster.status(1)).store.raft.term > used + 4, 'no term is used again');
+  assert.ok((await cluster.status(1)).store.raft.term > used + 4, 'no term is reused');
   start(0);
 
   const alarmsAt = async (at: number): Promise<string> =>
     (await stockade(['status', '--data', cluster.data(at)])).stdout;
   // Every later check orders the quarantine, which must not lead to a snapshot.
-  await eventually('the leader has found that it differs', async () =>
+  await eventually('the leader has detected the divergence', async () =>
     (await Promise.all([1, 2].map(alarmsAt))).join().includes('outcomes_differ'),
   );
   const output = await alarmsAt(0);
   assert.match(output, /^ALARM +history_lost: entry \d+ is committed here/m);
   assert.doesNotMatch(output, /quarantined/);
-  await eventually('its history is not read as that of the cluster', async () => {
+  await eventually('the diverged node serves no reads', async () => {
     const { text } = await cluster.request(0, '/db/query?level=none&q=SELECT+a+FROM+t');
     return text.includes('replica_differs');
   });

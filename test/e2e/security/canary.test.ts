@@ -18,7 +18,7 @@ let nodes: readonly Running[] = [];
 const openMask = 0;
 let maskBefore = 0;
 
-/** Forwards to a port of this machine and keeps every byte of both directions. */
+/** A loopback proxy that records the traffic in both directions. */
 class Tap {
   readonly kept: Buffer[] = [];
   readonly #server: Server;
@@ -129,7 +129,7 @@ test('TLS-01 peer and join traffic reveals no row, token or password', async () 
   }
 });
 
-test('LEAK-06 logs, /status and the data hold no secret, and logs no row', async () => {
+test('LEAK-06 logs, /status and data files contain no secrets, and logs contain no rows', async () => {
   const logs = [
     ...nodes.map((node) => node.stderr + node.stdout),
     ...[0, 1].map((at) => readFileSync(join(cluster.data(at), 'node.log'), 'utf8')),
@@ -144,15 +144,15 @@ test('LEAK-06 logs, /status and the data hold no secret, and logs no row', async
   const contents = data.map(contentOf);
   assert.ok(
     contents.some((content) => content.includes(row)),
-    'the row is where it belongs: the search can find something',
+    'control: the search finds the row in the data files',
   );
   for (const [at, content] of contents.entries()) assertNone(data[at] ?? '', content, secrets());
 });
 
-test('LEAK-06 a backup holds rows and no secret', async () => {
+test('LEAK-06 a backup contains rows but no secrets', async () => {
   let text = '';
   // Searching blocks this process and its proxies, which may have caused an election.
-  await eventually('who leads gives a backup', async () => {
+  await eventually('the leader returns a backup', async () => {
     const leader = (await cluster.status(0)).store.leader.node_id;
     const response = await cluster.request(leader === 'n1' ? 0 : 1, '/db/backup?fmt=sql');
     text = response.text;
@@ -212,7 +212,7 @@ test('PERM-05 PERM-06 PERM-07 PERM-08 under an open umask every file of a node i
     const entries = readdirSync(cluster.data(at), { recursive: true, withFileTypes: true });
     for (const entry of entries) {
       const path = join(entry.parentPath, entry.name);
-      // The nodes run: a file may be gone by now.
+      // A running node may have removed the file.
       const found = statSync(path, { throwIfNoEntry: false });
       if (found === undefined) continue;
       const mode = found.mode & 0o777;

@@ -60,7 +60,7 @@ const denyNow = async (from: number, name: string): Promise<void> => {
  * request is refused while a recently reconnected member still counts as down.
  */
 const denyWhenReady = (from: number, name: string): Promise<number> =>
-  eventually('the denial is taken', () => {
+  eventually('the denial is accepted', () => {
     const startMs = Date.now();
     return denyNow(from, name).then(
       () => startMs,
@@ -112,7 +112,7 @@ const writing = (at: number) => {
   };
 };
 
-/** A thief with the third node's key and disk identity, at its address. */
+/** An attacker with the third node's key, store id and address. */
 const thiefOfThird = async (received: string[]): Promise<Transport> => {
   const certs = join(dirname(node(2).data), 'certs');
   const read = (name: string): string => readFileSync(join(certs, name), 'utf8');
@@ -177,7 +177,7 @@ const cutMs = (at: number, name: string): number | undefined => {
   return line === undefined ? undefined : Date.parse((JSON.parse(line) as { time: string }).time);
 };
 
-test('REV-01 REV-02 a thief with a node key is cut off everywhere within a second, and writes go on', async (t) => {
+test('REV-01 REV-02 an attacker with a node key is disconnected everywhere within a second, and writes continue', async (t) => {
   process.kill(node(2).pid, 'SIGKILL');
   const received: string[] = [];
   const thief = await eventually('the port of n3 is free', () =>
@@ -191,12 +191,12 @@ test('REV-01 REV-02 a thief with a node key is cut off everywhere within a secon
     let isDenied = false;
     await evictedInTime(t, async () => {
       if (isDenied) await lift(0, 'n3');
-      await eventually('the thief is linked both ways', () =>
+      await eventually('the attacker is connected in both directions', () =>
         Promise.resolve(others.every((name) => thief.isUp(name))),
       );
       const startMs = await denyWhenReady(0, 'n3');
       isDenied = true;
-      await eventually('all its links are cut', () =>
+      await eventually('all its connections are closed', () =>
         Promise.resolve(others.every((name) => !thief.isUp(name))),
       );
       return Date.now() - startMs;
@@ -215,14 +215,14 @@ test('REV-01 REV-02 a thief with a node key is cut off everywhere within a secon
     );
     assert.ok(others.every((name) => !thief.isUp(name)));
     const before = load.done();
-    await eventually('writes go on', () => Promise.resolve(load.done() > before + 10));
+    await eventually('writes continue', () => Promise.resolve(load.done() > before + 10));
     assert.deepEqual(await load.stop(), []);
   } finally {
     await thief.close();
   }
 });
 
-test('a denial that would leave no quorum is refused, and so is one of the node itself', async () => {
+test('a node refuses to deny itself, or to deny a node that the quorum needs', async () => {
   const second = await deny(0, 'n2');
   assert.equal(second.code, 4);
   assert.match(second.stderr, /denying n2 would lose the quorum: of the 3 voters 2 must answer/);
@@ -274,7 +274,7 @@ test('a denied node is listed, and reconnects when the denial is lifted', async 
   const lifted = await deny(1, 'n3', '--lift');
   assert.equal(lifted.stdout, 'n3 is no longer denied\n', lifted.stderr);
   await startThird();
-  for (const at of [0, 1]) await eventually('n3 is back', () => reachable(at, 'n3'));
+  for (const at of [0, 1]) await eventually('n3 has reconnected', () => reachable(at, 'n3'));
 });
 
 test("one member's certificate can be denied and restored, but not a second one's", async () => {
@@ -287,7 +287,7 @@ test("one member's certificate can be denied and restored, but not a second one'
     assert.match(refused.stderr, /denying n2 would lose the quorum/, args.join(' '));
   }
   assert.equal((await deny(0, '--certificate', peer(2), '--lift')).code, 0);
-  for (const at of [0, 1]) await eventually('n3 is back', () => reachable(at, 'n3'));
+  for (const at of [0, 1]) await eventually('n3 has reconnected', () => reachable(at, 'n3'));
 });
 
 /** Denies and restores the leader. Returns how long the others took to disconnect it. */
@@ -300,15 +300,15 @@ const leaderEvicted = async (t: TestContext): Promise<number> => {
   t.after(() => load.stop());
   await eventually('writes run', () => Promise.resolve(load.done() > 10));
   const startMs = await denyWhenReady(from, name);
-  const cut = await eventually('its links are cut', () => {
+  const cut = await eventually('its connections are closed', () => {
     const times = rest.map((at) => cutMs(at, name) ?? 0);
     return Promise.resolve(times.every((time) => time >= startMs) && times);
   });
   const before = load.done();
-  await eventually('writes go on', () => Promise.resolve(load.done() > before + 10));
+  await eventually('writes continue', () => Promise.resolve(load.done() > before + 10));
   assert.deepEqual(await load.stop(), []);
   await lift(from, name);
-  for (const at of rest) await eventually('it is back', () => reachable(at, name));
+  for (const at of rest) await eventually('it has reconnected', () => reachable(at, name));
   return Math.max(...cut) - startMs;
 };
 
@@ -355,14 +355,14 @@ test("TLS-12 REV-01 REV-02 REV-03 denying a user's certificate closes its connec
   const startMs = performance.now();
   const denied = await deny(1, '--certificate', cluster.file.admin.certificate);
   assert.equal(denied.code, 0, denied.stderr);
-  await eventually('all are cut', () =>
+  await eventually('all connections are closed', () =>
     Promise.resolve(connections.every((connection) => connection.open() === 0)),
   );
   t.diagnostic(`cut in ${(performance.now() - startMs).toFixed(0)} ms, a process start included`);
-  // The agents offer the sessions that they kept: nothing is resumed.
+  // The agents offer their cached TLS sessions, which must not be resumed.
   for (const connection of connections) {
     assert.equal(await connection.request(), 401);
     connection.close();
   }
-  assert.equal((await cluster.request(0, '/whoami')).status, 200, 'the password still counts');
+  assert.equal((await cluster.request(0, '/whoami')).status, 200, 'the password still works');
 });

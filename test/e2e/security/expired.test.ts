@@ -102,7 +102,7 @@ const takenBy = (at: number, name: string): number =>
  */
 const shortened = async (pids: readonly number[]): Promise<Date> => {
   let lifetimeMs = firstLifetimeMs;
-  return eventually('all nodes use certificates that end', async () => {
+  return eventually('all nodes use short-lived certificates', async () => {
     const taken = (): readonly number[] =>
       three.flatMap((at) => [takenBy(at, 'peer'), takenBy(at, 'https')]);
     const before = taken();
@@ -135,7 +135,7 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
   );
   const end = await shortened(pids);
   for (const at of three) {
-    await eventually('it says that it is not ready, and why', async () => {
+    await eventually('the node reports why it is not ready', async () => {
       const [status, text] = await requestUnverified(at, '/readyz');
       return status === 503 && text.includes(`certificate peer expired on ${end.toISOString()}`);
     });
@@ -146,7 +146,7 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
       const output = new RegExp(
         `certificate ${name} expired on .*renew it with stockade-certs renew`,
       );
-      await eventually('the log says so', () =>
+      await eventually('the expiry is logged', () =>
         Promise.resolve(output.test(readFileSync(join(cluster.data(at), 'node.log'), 'utf8'))),
       );
     }
@@ -182,5 +182,8 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
   for (const node of three.map(run)) await node.waitForOutput(/serving/);
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[6\]\]/);
   assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (5)'), /error/);
-  await eventually('it is ready', async () => (await cluster.request(1, '/readyz')).status === 200);
+  await eventually(
+    'the node is ready',
+    async () => (await cluster.request(1, '/readyz')).status === 200,
+  );
 });

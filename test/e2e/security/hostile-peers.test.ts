@@ -135,7 +135,7 @@ test('PEER-06 PEER-07 a node joins during a flood from its own address, and the 
   assert.ok(lines <= 3 * (61 + (performance.now() - startedMs) / 10_000), `${lines} lines`);
 });
 
-test('PEER-06 idle connections and malformed requests on the admin socket keep no command out', async (t) => {
+test('PEER-06 idle connections and malformed requests on the admin socket do not block commands', async (t) => {
   const path = join(cluster.data(0), 'data', 'admin.sock');
   for (const json of ['{hunter2', 'null', '{}']) {
     const header = Buffer.from([5 + json.length, 0, 0, 0, adminDeny.kind, 1, 0, 0, 0]);
@@ -228,7 +228,7 @@ test('PEER-03 PEER-04 the key of a replica cannot lead, move the term or crash t
   assert.match((await command('status')).stdout, /impossible_term: r1 sent/);
   assert.equal((await command('remove', 'r1')).code, 0);
   await eventually(
-    'the alarm ends',
+    'the alarm is cleared',
     async () => !(await cluster.request(0, '/status')).text.includes('impossible_term'),
   );
 });

@@ -61,7 +61,7 @@ const tryConnect = (options: ConnectionOptions): Promise<{ bytes: Buffer; error:
   return outcome(socket, Buffer.from('hello'));
 };
 
-/** Nothing of the protocol came back and the connection is closed. */
+/** Asserts that the connection closed without sending protocol data. */
 const assertRefused = async (
   response: Promise<{ bytes: Buffer; error: string }>,
 ): Promise<void> => {
@@ -111,7 +111,7 @@ test('ID-07 a user certificate is refused even if the peer CA signed it', () => 
   );
 });
 
-test('TLS-01 plain TCP gets no byte of the protocol and is closed', async () => {
+test('TLS-01 a plain TCP connection is closed without protocol data', async () => {
   const socket = connectPlain(peerPort(), '127.0.0.1');
   const { bytes, error } = await outcome(socket, Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'));
   assert.ok(bytes.length === 0 || bytes[0] === 21, 'at most a TLS alert');

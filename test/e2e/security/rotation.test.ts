@@ -64,8 +64,8 @@ const change = async (at: number, what: Replaced, make: () => Promise<void>): Pr
 };
 
 /**
- * Runs each stage of a rotation on one node at a time. It awaits `calm` before each change, so that
- * the retry of a failed write is not hit by the next change.
+ * Runs each stage of a rotation on one node at a time. It awaits `settle` before each change, so
+ * that the retry of a failed write is not hit by the next change.
  */
 const replaceAuthority = async (what: Replaced, settle: () => Promise<unknown>): Promise<void> => {
   const next = async (at: number, make: () => Promise<void>): Promise<void> => {
@@ -129,7 +129,7 @@ const replaceTwice = async (t: TestContext, what: Replaced): Promise<void> => {
   const loads = three.map(writing);
   t.after(() => Promise.all(loads.map((load) => load.stop())));
   const settle = () =>
-    eventually('no write waits to be tried again', () =>
+    eventually('no retry is pending', () =>
       Promise.resolve(loads.every(({ count }) => !count.waiting)),
     );
   await replaceAuthority(what, settle);
@@ -181,7 +181,7 @@ test('ROLL-01 the client CA is replaced twice under write load with at most one 
     assert.match(
       ended,
       /SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_/,
-      `n${at + 1} for who trusts the first CA`,
+      `n${at + 1} with a client that trusts only the first CA`,
     );
   }
 });

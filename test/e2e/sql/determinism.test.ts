@@ -20,7 +20,7 @@ import { applyEntries, startWriter, stopWriter } from '#workers/writer/writer-rp
 interface ApplyPlan {
   readonly environment: Readonly<Record<string, string>>;
   readonly batch: number;
-  /** After so many batches the writer is stopped (odd times) or killed (even times). */
+  /** After this many batches the writer is alternately stopped or killed. */
   readonly restartEvery: number;
 }
 
@@ -190,7 +190,7 @@ const sources: readonly (readonly [source: string, ...statements: readonly strin
   ],
 ];
 
-/** Refused before the log, on whatever node they arrive. */
+/** Statements that every node refuses before they are logged. */
 const refused: readonly string[] = [
   'INSERT INTO ids VALUES(total_changes())',
   'INSERT INTO ids VALUES(sqlite_version())',
@@ -245,7 +245,7 @@ const applyIn = async (
   return `${chain}\n${contentIn(directory)}`;
 };
 
-/** What SQLite's own functions give in a process of this environment. */
+/** The results of SQLite's built-in functions in this environment. */
 const nativeIn = (environment: Readonly<Record<string, string>>): string => {
   const text = `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 5000)
     SELECT datetime('2026-07-01 12:00', 'localtime') || group_concat(

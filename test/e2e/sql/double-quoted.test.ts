@@ -6,7 +6,7 @@ import { Cluster } from '#test/e2e/support/cluster.ts';
 
 const write = JSON.stringify([['INSERT INTO t (a, b) VALUES ("text", ?)', 1]]);
 
-test('double-quoted strings are accepted by default; what was written stays when they are turned off', async (t) => {
+test('double-quoted strings are accepted by default, and disabling them preserves earlier writes', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const { directory, portBase } = cluster;

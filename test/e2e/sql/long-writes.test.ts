@@ -1,5 +1,5 @@
 // Long writes on three nodes with the default limits, for users with only `query` and `execute`.
-// Honest ones succeed. Endless ones are stopped before the log, and the cluster is unharmed.
+// Legitimate writes succeed. Endless ones are stopped before they are logged and do no harm.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
@@ -29,7 +29,7 @@ after(() => cluster.remove());
 const send = (user: string, text: string, query = '', at = leader): Promise<HttpResponse> =>
   cluster.request(at, `/db/execute${query}`, { user: login(user), body: JSON.stringify([text]) });
 
-/** Sent again while the machine is so busy that the wall time runs out first. */
+/** Retries if the machine is so busy that the wall time limit is reached first. */
 const sendPatiently = (...request: Parameters<typeof send>): Promise<HttpResponse> =>
   eventually('the writer gets enough CPU time', async () => {
     const response = await send(...request);
@@ -70,10 +70,10 @@ test('an ordinary user deletes a subtree, aggregates, and indexes and drops a mi
   assert.deepEqual(await cluster.query(0, 'SELECT v FROM a'), [['x,y'], [1000]]);
 });
 
-test('PILL-01 an endless write is stopped at its limit, without an election, while reads go on', async () => {
+test('PILL-01 an endless write is stopped at its limit without an election, and reads continue', async () => {
   const leadership = await cluster.leading();
   const stopped = sendPatiently('endless', endless);
-  await eventually('reads are answered while it executes', async () => {
+  await eventually('reads succeed while the write runs', async () => {
     const id = await executing();
     for (const level of ['none', 'weak', 'linearizable']) {
       assert.deepEqual(await cluster.query(leader, 'SELECT count(*) FROM a', level), [[2]]);
@@ -87,7 +87,7 @@ test('PILL-01 an endless write is stopped at its limit, without an election, whi
 
 test('a write that takes too much memory is stopped', async () => {
   const large = Array.from({ length: 8 }, (_, at) => `zeroblob(200000000) || (x + ${at})`);
-  // As a schema change it has time enough to reach the memory limit first.
+  // The longer time limit of a schema change lets it reach the memory limit first.
   const hungry = `CREATE TABLE x AS ${counter} SELECT count(max(${large.join()})) FROM c`;
   assertStopped(await sendPatiently('hungry', hungry), /db\.writeMemoryBytes/);
 });
@@ -106,7 +106,7 @@ test('db_timeout and the limit of a user apply through a follower too', async ()
 
 test('DELETE /queries/:id ends a write that is executing, and the write queued after it succeeds', async () => {
   const killed = send('killed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`);
-  const id = await eventually('it executes', executing);
+  const id = await eventually('the write is executing', executing);
   const next = send('app', 'INSERT INTO b VALUES (2)');
   const response = await cluster.request(leader, `/queries/${id}`, { method: 'DELETE' });
   assert.equal(response.status, 200, response.text);
@@ -117,8 +117,8 @@ test('DELETE /queries/:id ends a write that is executing, and the write queued a
 test('a leader that steps down stops the write that it is executing', async () => {
   const { term } = await cluster.leading();
   const long = send('deposed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`, '?redirect');
-  await eventually('it executes', executing);
-  await eventually('it steps down', async () => {
+  await eventually('the write is executing', executing);
+  await eventually('the leader steps down', async () => {
     return (await cluster.request(leader, '/leader?wait', { method: 'POST' })).status === 200;
   });
   const { status, text } = await long;
@@ -133,7 +133,7 @@ test('a follower whose writer does not finish an entry is repaired with a snapsh
   const stuck = await writerPid(cluster, follower);
   process.kill(stuck, 'SIGSTOP');
   await cluster.execute(leader, ['INSERT INTO b VALUES (4)']);
-  await eventually('it has the row', async () => {
+  await eventually('the follower has the row', async () => {
     const query = encodeURIComponent('SELECT g FROM b WHERE g = 4');
     return (await cluster.request(follower, `/db/query?level=none&q=${query}`)).text.includes(
       '[[4]]',
@@ -142,7 +142,7 @@ test('a follower whose writer does not finish an entry is repaired with a snapsh
   assert.notEqual(await writerPid(cluster, follower), stuck);
 });
 
-test('after all that, every node restarts cleanly and replicas are equal', async () => {
+test('afterwards every node restarts cleanly and the replicas match', async () => {
   assert.equal(await cluster.stop(), 0);
   cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
   await cluster.execute(0, ['INSERT INTO a VALUES (0)']);

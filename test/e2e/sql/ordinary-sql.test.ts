@@ -1,5 +1,5 @@
 // SQL that applications and migration tools send, on three nodes that enforce foreign keys, as a
-// user with only `query` and `execute`. The last test compares what the others have left.
+// user with only `query` and `execute`. The last test compares the resulting replicas.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -223,7 +223,7 @@ test('a column is redefined through sqlite_schema', async () => {
   assert.deepEqual(await column('SELECT content FROM event'), ['1']);
 });
 
-test('all nodes hold the same, also after a restart and on a node that joins later', async () => {
+test('the replicas match, including after a restart and on a node that joins later', async () => {
   const digests = [...(await cluster.digests(3))];
   await restart();
   digests.push(...(await cluster.digests(3)));

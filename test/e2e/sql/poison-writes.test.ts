@@ -1,5 +1,5 @@
-// A corpus of writes that would stop every node, sent to a real server with a short time limit.
-// Each is refused before the log, and meanwhile another user's writes go on.
+// A corpus of writes that would stall every node, sent to a real server with a short time limit.
+// Each is refused before it is logged, while another user's writes continue.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster } from '#test/e2e/support/cluster.ts';
@@ -83,7 +83,7 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
     'INSERT INTO sink SELECT length(json_group_array(a.n)) FROM numbers a, numbers b, numbers c',
   ],
   [
-    // One takes half a second to a second: a quick machine would be done in time.
+    // One takes 0.5 to 1 s, so a fast machine could finish a single one within the limit.
     'large blobs in hexadecimal',
     `INSERT INTO sink VALUES ${Array.from({ length: 12 }, () => '(length(hex(zeroblob(250000000))))').join(', ')}`,
   ],
@@ -118,7 +118,7 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
   ],
 ];
 
-test('PILL-01..08 no write that stops nodes reaches the log, and others’ writes go on', async (t) => {
+test('PILL-01..08 no write that would stall nodes reaches the log, and other users can still write', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const rows = Array.from({ length: 1000 }, (_, at) => `(${at})`).join(',');
@@ -145,7 +145,7 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
     await cluster.execute(0, ['INSERT INTO big SELECT n FROM many']);
   }
 
-  // A user for each row, so that none waits for the debt of the one before.
+  // One user per case, so that no case waits for the previous one's debt.
   await addUsers(
     cluster,
     poison.map((_, at) => ({ username: `eve${at}`, write_timeout_ms: 100 })),

@@ -29,7 +29,7 @@ const later =
   /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout|not_ready|queue_full)"/;
 
 const open = (at: number): Promise<string> =>
-  eventually('one is open', async () => {
+  eventually('a transaction is open', async () => {
     const response = await cluster.request(at, '/db/transaction', { method: 'POST' });
     if (response.status === 200) return (response.json as { readonly id: string }).id;
     assert.match(response.text, later);
@@ -40,7 +40,7 @@ const open = (at: number): Promise<string> =>
 const write = (at: number, statement: string): Promise<unknown> => {
   const headers = { 'idempotency-key': randomUUID() };
   const body = JSON.stringify([statement]);
-  return eventually('a write is done', async () => {
+  return eventually('the write succeeds', async () => {
     const response = await cluster.request(at, '/db/execute', { body, headers });
     assert.doesNotMatch(response.text, /"results":.*"error"/);
     const isDone = response.status === 200 || response.text.includes('"applied":"yes"');
@@ -54,7 +54,7 @@ const run = (at: number, id: string, ...statements: readonly unknown[]): Promise
 
 /** Retries until the outcome is known. */
 const commit = (at: number, id: string): Promise<HttpResponse> =>
-  eventually('what came of a commit', async () => {
+  eventually('the outcome of the commit is known', async () => {
     const response = await cluster.request(at, `/db/transaction/${id}/commit`, { method: 'POST' });
     return response.status !== 429 && response.status < 500 && response;
   });
@@ -106,7 +106,7 @@ const transfer = async (at: number, source: number, target: number): Promise<'do
 /** Per client; there are six. */
 const transfersEach = 4;
 
-test('transfers through all nodes at once lose no update, and all nodes end equal', async (t) => {
+test('concurrent transfers through all nodes lose no update, and the replicas match', async (t) => {
   let [lost, others] = [0, 0];
   let working = true;
   const ordinary = (async () => {
@@ -210,7 +210,7 @@ test('a leader change aborts open transactions, and a retried commit gets the sa
   const committed = await succeeds(commit(before, done));
   const left = await open(before);
   await succeeds(run(before, left, 'INSERT INTO transfer(cents) VALUES(5)'));
-  const leader = await eventually('another leader', async () => {
+  const leader = await eventually('a new leader is elected', async () => {
     const now = await cluster.leader(before);
     if (now !== before) return now;
     await cluster.request(before, '/leader?wait', { method: 'POST' });
@@ -246,7 +246,7 @@ test('when leaders are killed, a retried commit is applied at most once and repo
   ]);
   const committed: string[] = [];
   let [refusals, asked, working] = [0, 0, true];
-  /** One transaction; undefined: its statements were refused. */
+  /** Runs one transaction. Returns undefined if its statements were refused. */
   const attempt = async (
     at: number,
     id: string,
@@ -266,7 +266,7 @@ test('when leaders are killed, a retried commit is applied at most once and repo
       await rollBack(at, id);
       return undefined;
     }
-    return eventually('an answer to a commit', async () => {
+    return eventually('the commit gets a response', async () => {
       asked += 1;
       // Rotate through the nodes, because the previous one may be dead.
       const path = `/db/transaction/${id}/commit`;
@@ -317,7 +317,7 @@ test('a statement that runs too long aborts its transaction, and other writes co
     { length: 5 },
     (_, at) => `numbers AS n${at}`,
   ).join(', ')})`;
-  const killed = eventually('it is run', async () => {
+  const killed = eventually('the statement runs', async () => {
     id = await open(0);
     const reported = await cluster.request(0, `/db/transaction/${id}?db_timeout=200ms`, {
       body: JSON.stringify([long]),
@@ -332,7 +332,7 @@ test('a statement that runs too long aborts its transaction, and other writes co
   const response = await killed;
   assert.equal(response.status, 422, response.text);
   assert.match(response.text, /"code":"statement_too_expensive".*"applied":"no"/);
-  await eventually('the transaction is over', async () => {
+  await eventually('the transaction has ended', async () => {
     const ended = await run(0, id, 'SELECT 1');
     return codeOf(ended) === 'transaction_ended';
   });

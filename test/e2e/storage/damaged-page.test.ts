@@ -48,7 +48,7 @@ test('a replica with a damaged page', async (t) => {
     const at = await damaged((leader + 1) % 3);
     const backup = await cluster.request(at, '/db/backup?noleader');
     assert.match(backup.text, /damaged.*"storage_failed"/);
-    await eventually('a check finds it', async () => {
+    await eventually('a content check detects the damage', async () => {
       const { text } = await cluster.request(leader, '/consistency?timeout=25s', {
         method: 'POST',
       });
@@ -73,7 +73,7 @@ test('a leader too damaged to send a snapshot steps down, and both nodes are rep
   const away = cluster.file.nodes[(leader + 1) % 3] ?? assert.fail();
   await killPid(away.pid, 'SIGTERM');
   for (const name of 'uvw') await cluster.execute(leader, [`CREATE TABLE ${name} (a)`]);
-  await eventually('the leader lets go of what that one lacks', async () => {
+  await eventually('the leader compacts the entries that the follower lacks', async () => {
     await cluster.request(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
     const { text } = await cluster.request(leader, '/status');
     const indexOf = (name: string) => Number(new RegExp(`"${name}": ?"?(\\d+)`).exec(text)?.[1]);
@@ -84,7 +84,7 @@ test('a leader too damaged to send a snapshot steps down, and both nodes are rep
   const query = '/db/query?level=none&q=SELECT+sum(a),(SELECT+count(*)+FROM+w)+FROM+t';
   const isWhole = async (at: number): Promise<boolean> =>
     (await cluster.request(at, query).catch(() => undefined))?.text.includes('[[1,0]]') === true;
-  await eventually('the follower has all', () => isWhole((leader + 1) % 3));
+  await eventually('the follower has caught up', () => isWhole((leader + 1) % 3));
   assert.notEqual((await cluster.leading()).at, leader);
   await eventually('the old leader has a snapshot', () => isWhole(leader));
 });

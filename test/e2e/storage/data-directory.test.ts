@@ -7,7 +7,7 @@ import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
-test('one node and its directory', async (t) => {
+test('a single node and its data directory', async (t) => {
   const made = await Cluster.start(1);
   const { nodes } = made.file;
   await made.stop();
@@ -35,7 +35,7 @@ test('one node and its directory', async (t) => {
   await t.test('DOS-20 above its quota it rejects new data until rows are deleted', async () => {
     const row = ['INSERT INTO m0 VALUES (?)', 'x'.repeat(700_000)];
     for (const _ of [1, 2, 3]) assert.equal((await write(row)).status, 200);
-    const refused = await eventually('it is refused', async () => {
+    const refused = await eventually('the write is refused', async () => {
       const response = await write('UPDATE m39 SET a = 1');
       return response.status !== 200 && response;
     });
@@ -43,7 +43,7 @@ test('one node and its directory', async (t) => {
     assert.match(refused.text, /db\.quotaBytes.*"code":"disk_full".*"applied":"no"/);
     assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM m0'), [[3]]);
     assert.equal((await write('DELETE FROM m0')).status, 200);
-    await eventually('it is taken', async () => (await write(row)).status === 200);
+    await eventually('the write is accepted', async () => (await write(row)).status === 200);
   });
 
   await t.test(

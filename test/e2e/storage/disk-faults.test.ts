@@ -24,7 +24,7 @@ const inject = async (
     output += chunk.toString();
   });
   const isAttached = (): boolean => output.includes(`Process ${pid} attached`);
-  await eventually('strace is attached, or may not', () =>
+  await eventually('strace attaches or is denied permission', () =>
     Promise.resolve(isAttached() || strace.exitCode !== null),
   );
   return isAttached() ? strace : undefined;
@@ -58,7 +58,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
   let written = 0;
   const write = async (at: number): Promise<void> => {
     const body = JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', ++written]]);
-    await eventually('the write is taken', async () => {
+    await eventually('the write is accepted', async () => {
       const response = await cluster.request(at, '/db/execute', { body }).catch(() => undefined);
       return response?.status === 200;
     });
@@ -109,7 +109,10 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     const strace = await inject(child.pid ?? 0, 'fdatasync', 'delay_enter=600s');
     t.after(() => strace?.kill('SIGKILL'));
     await write(other);
-    await eventually('another one leads', async () => ((await cluster.leader(other)) ?? at) !== at);
+    await eventually(
+      'another node is the leader',
+      async () => ((await cluster.leader(other)) ?? at) !== at,
+    );
     await eventually('it raises the alarm', async () => {
       const { text } = await waitForLeader(() => cluster.request(at, '/status'));
       return text.includes('log_stalled');
@@ -127,7 +130,7 @@ test('a node does not start on a read-only file system, and says why', async (t)
   const cluster = await Cluster.start(1, [], disk);
   const config = cluster.file.nodes[0]?.config ?? '';
   await cluster.stop();
-  await eventually('it is read-only', () =>
+  await eventually('the file system is read-only', () =>
     Promise.resolve(spawnSync('/bin/mount', ['-o', 'remount,ro', disk]).status === 0),
   );
   const node = new Running(['run', '--config', config]);

@@ -79,7 +79,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t'), [[3]]);
 });
 
-test('a database that has filled its disk takes writes again when its rows are gone, and shrinks', async (t) => {
+test('a database that filled its disk accepts writes and shrinks after rows are deleted', async (t) => {
   const disk = mountSmallDisk(t, 400 * mib);
   if (disk === undefined) return t.skip('mounting a small file system needs root');
   const cluster = await Cluster.start(1, [], disk);
@@ -97,14 +97,17 @@ test('a database that has filled its disk takes writes again when its rows are g
     return status(sql).catch(() => 0);
   };
   await eventually('writes are refused', async () => (await statusWhenLow(insert)) === 507);
-  await eventually('it is dropped', async () => (await statusWhenLow('DROP TABLE t')) === 200);
+  await eventually(
+    'the table is dropped',
+    async () => (await statusWhenLow('DROP TABLE t')) === 200,
+  );
   assert.equal(await cluster.stop(), 0);
   // The disk is too small for more segments of the default size.
   appendFileSync(config, `raft:\n  segmentBytes: ${mib}\n`);
   leave(disk, 30 * mib);
   const first = startNode(t, config);
   await eventually(
-    'writes are taken on a disk that is low',
+    'writes are accepted while disk space is low',
     async () => (await statusWhenLow(insert)) === 200 && (await levelOf(cluster)) === 'low',
   );
   await ended(first, 'SIGTERM');

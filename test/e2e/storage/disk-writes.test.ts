@@ -50,7 +50,7 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   // The log's first spare and the reserve are made in the background after the start.
   await insert(warmUpWrites);
   let [before, quiet] = [-1, 0];
-  await eventually('nothing is written any more', async () => {
+  await eventually('background disk writes have stopped', async () => {
     const now = writtenBytes(pids);
     quiet = now === before ? quiet + 1 : 0;
     before = now;
@@ -62,7 +62,7 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   const bytesPerWrite = (writtenBytes(pids) - before) / writes;
   t.diagnostic(`${Math.round(bytesPerWrite)} bytes a write`);
   // One log page, two database pages and an occasional checkpoint.
-  assert.ok(bytesPerWrite < 4 * 4096, `${bytesPerWrite} bytes a write`);
+  assert.ok(bytesPerWrite < 4 * 4096, `${bytesPerWrite} bytes per write`);
 
   if (spawnSync(straceProgram, ['-V']).status !== 0)
     return t.diagnostic('no strace: syncs not counted');
@@ -79,7 +79,7 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   strace.stderr.on('data', (chunk: Buffer) => {
     output += chunk.toString();
   });
-  const attached = await eventually('strace is attached, or may not', () =>
+  const attached = await eventually('strace attaches or is denied permission', () =>
     Promise.resolve(
       strace.exitCode !== null
         ? 'refused'
@@ -101,11 +101,11 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   const syncsIn = (directory: string): number =>
     synced.filter((path) => path.includes(directory)).length;
   assert.equal(syncsIn('/data/raft/'), writes);
-  assert.ok(syncsIn('/data/db/') <= 3 * checkpointsMax, `${syncsIn('/data/db/')} of the database`);
+  assert.ok(syncsIn('/data/db/') <= 3 * checkpointsMax, `${syncsIn('/data/db/')} database syncs`);
   // The audit log counts logins in a line every ten seconds.
   const others = synced.filter((path) => !/\/data\/(?:raft|db)\//.test(path));
   assert.ok(others.length <= 2 + (performance.now() - sinceMs) / 10_000, others.join());
-  assert.equal(counts.get('pwritev'), writes, 'one append to the log each');
-  // A frame of the write-ahead log is two calls, header and page; the marker is set and cleared.
+  assert.equal(counts.get('pwritev'), writes, 'one log append per write');
+  // A WAL frame takes two calls (header and page). The marker is also set and cleared.
   assert.ok((counts.get('pwrite64') ?? 0) <= writes * (2.5 * 2 + 2), JSON.stringify([...counts]));
 });

@@ -10,7 +10,7 @@ import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 process.umask(0o077);
 
-/** When filled it has 800,000. */
+/** The filled database has about 800,000 bytes. */
 const compactBytes = 200_000;
 
 /** The index of the VACUUM that created the current database, or 0. */
@@ -22,7 +22,7 @@ const vacuumedAt = (directory: string): number => {
 const numberIn = (text: string, name: string): number =>
   Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1] ?? Number.NaN);
 
-test('three nodes vacuum and analyze at the same entries and hold the same afterwards', async (t) => {
+test('three nodes run VACUUM and ANALYZE at the same entries and stay identical', async (t) => {
   const cluster = await FormedCluster.prepare();
   t.after(() => cluster.remove());
   const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
@@ -57,7 +57,7 @@ test('three nodes vacuum and analyze at the same entries and hold the same after
       const stats = await cluster.query(at, 'SELECT count(*) FROM sqlite_stat1', 'none');
       return vacuumedAt(cluster.data(at)) > emptied && /"values":\[\[[1-9]/.test(stats);
     });
-    await eventually(`node ${at} tells so`, async () => {
+    await eventually(`node ${at} reports the maintenance`, async () => {
       const text = await metrics(at);
       const dates = ['vacuum', 'optimize'].map((kind) =>
         numberIn(text, `stockade_maintenance_last_timestamp_seconds\\{kind="${kind}"\\}`),

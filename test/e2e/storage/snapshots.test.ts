@@ -12,7 +12,7 @@ process.umask(0o077);
 
 const mib = 1024 * 1024;
 
-/** The shortest log that can be configured; a request below has about half a mebibyte. */
+/** The shortest configurable log. Each request below is about 512 KiB. */
 const shortLog = `raft:
   trailingEntries: 20
   trailingBytes: ${mib}
@@ -122,10 +122,10 @@ test('a node that missed compacted entries catches up through a snapshot', async
     t.diagnostic(`largest log directory: ${(bytesMax / mib).toFixed(1)} MiB`);
   });
 
-  await t.test('it gets a snapshot under a running load, and has the same content', async () => {
+  await t.test('it installs a snapshot under load and ends with the same content', async () => {
     const since = performance.now();
     running = startNode(t, node.config);
-    await eventually('a snapshot is in use', async () => {
+    await eventually('a snapshot is installed', async () => {
       await cluster.execute(leader, ["INSERT INTO marks VALUES ('meanwhile')"]);
       return currentOf(node.data).startsWith('i');
     });
@@ -139,7 +139,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
     const sql = "SELECT count(*) FROM marks WHERE mark = 'from here'";
     assert.deepEqual(await cluster.query(away, sql, 'linearizable'), [[1]]);
     for (const { data } of nodes) {
-      await eventually('nothing is left over', () => Promise.resolve(isClean(data)));
+      await eventually('no leftover files remain', () => Promise.resolve(isClean(data)));
     }
   });
 
@@ -165,7 +165,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
       await write(12);
       const before = currentOf(node.data);
       running = startNode(t, node.config);
-      const seen = await eventually(`${moment}, or it is over`, () => {
+      const seen = await eventually(`${moment}, or the transfer has finished`, () => {
         if (hasCome(before)) return Promise.resolve('seen');
         const isOver = hasCome === isReceived && currentOf(node.data) !== before;
         return Promise.resolve(isOver && 'missed');
@@ -190,25 +190,28 @@ test('a node that missed compacted entries catches up through a snapshot', async
       running = startNode(t, node.config);
       await catchesUp();
       assert.notEqual(currentOf(node.data), before);
-      await eventually('nothing is left over', () => Promise.resolve(isClean(node.data)));
+      await eventually('no leftover files remain', () => Promise.resolve(isClean(node.data)));
     });
   }
 
-  await t.test('a leader that halts in the middle of a snapshot: the node catches up', async () => {
-    await startUntil('a snapshot is under way', isReceived);
-    // Long enough for the connection to be given up and, with the third node, for an election.
-    const { at } = await cluster.leading(leader);
-    const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
-    process.kill(pid, 'SIGSTOP');
-    await new Promise((resolve) => setTimeout(resolve, 7000));
-    process.kill(pid, 'SIGCONT');
-    await eventually('writes are taken again', async () => {
-      const body = JSON.stringify(["INSERT INTO marks VALUES ('again')"]);
-      const response = await cluster.request(at, '/db/execute', { body });
-      return response.status === 200;
-    });
-    await catchesUp();
-  });
+  await t.test(
+    'the node catches up even if the leader pauses during the snapshot transfer',
+    async () => {
+      await startUntil('a snapshot is under way', isReceived);
+      // Long enough for the connection to time out and for the other two nodes to hold an election.
+      const { at } = await cluster.leading(leader);
+      const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
+      process.kill(pid, 'SIGSTOP');
+      await new Promise((resolve) => setTimeout(resolve, 7000));
+      process.kill(pid, 'SIGCONT');
+      await eventually('writes are accepted again', async () => {
+        const body = JSON.stringify(["INSERT INTO marks VALUES ('again')"]);
+        const response = await cluster.request(at, '/db/execute', { body });
+        return response.status === 200;
+      });
+      await catchesUp();
+    },
+  );
 
   await t.test('a node that lost its stored state does not start and is sent nothing', async () => {
     // Not killed: its children would still be closing files while they are copied.

@@ -16,7 +16,7 @@ import { type HttpResponse, type RequestOptions, sendRequest } from './request.t
 /** The timeout for expected events. It is generous, to allow for overloaded machines. */
 export const patienceMs = 180_000;
 
-/** cluster.json, as far as tests need it. */
+/** The fields of cluster.json that tests use. */
 export interface ClusterFile {
   readonly ca: string;
   readonly peerCa: string;
@@ -262,7 +262,7 @@ export class Cluster {
     return new Cluster(directory, portBase, nodes, up, stdout);
   }
 
-  /** cluster.json as it is now. */
+  /** The current content of cluster.json. */
   get file(): ClusterFile {
     return JSON.parse(readFileSync(join(this.directory, 'cluster.json'), 'utf8')) as ClusterFile;
   }
@@ -282,7 +282,7 @@ export class Cluster {
     return response.json;
   }
 
-  /** Runs one query on node `at` and gives the rows. */
+  /** Runs one query on node `at` and returns the rows. */
   async query(at: number, sql: string, level = 'weak'): Promise<readonly (readonly unknown[])[]> {
     const path = `/db/query?level=${level}&q=${encodeURIComponent(sql)}`;
     const response = await whenReady(() => this.request(at, path));
@@ -322,7 +322,7 @@ export class Cluster {
     });
   }
 
-  /** Stops everything as Ctrl-C does and gives the exit code. */
+  /** Stops the cluster as Ctrl-C does and returns the exit code. */
   async stop(): Promise<number | null> {
     this.#agent.destroy();
     const { exitCode, signalCode } = this.#up;

@@ -12,7 +12,7 @@ interface FormedResponse {
   readonly text: string;
 }
 
-/** `/status`, as far as tests need it. */
+/** The fields of `/status` that tests use. */
 export interface FormedStatus {
   readonly store: {
     readonly leader: { readonly node_id: string };
@@ -67,7 +67,7 @@ export class FormedCluster {
     return this.start(['join', '-', ...more, ...this.options(at, data)], `${token}\n`);
   }
 
-  /** Opens grants on node `from`; the command and its tokens. */
+  /** Opens grants on node `from`. Returns the running command and its tokens. */
   async admit(
     from: number,
     names: readonly string[],
@@ -143,7 +143,7 @@ export class FormedCluster {
 
   /** The content hashes, once the given number of nodes have reported. */
   digests(count: number): Promise<readonly string[]> {
-    return eventually('all nodes tell what they hold', async () => {
+    return eventually('all nodes report their content hash', async () => {
       const { content } = JSON.parse((await this.request(0, '/consistency', '')).text) as {
         readonly content?: { readonly nodes: readonly { readonly digest: string }[] } | null;
       };
@@ -174,7 +174,7 @@ export const contentOf = (path: string): string => {
   }
 };
 
-/** Waits for the join lines of a command and gives their tokens. */
+/** Waits for a command to print its join lines, and returns their tokens. */
 const tokensOf = async (run: Running, count: number): Promise<readonly string[]> => {
   await run.waitForOutput(/waiting for /);
   // That message is on standard error, which may be read before standard output.

@@ -11,7 +11,7 @@ export const canIdentifyPeers = process.platform === 'linux';
 /** The limit on delayed or stalled bytes, per direction of a connection. */
 const waitingBytesMax = 4 << 20;
 
-/** What happens to bytes from one node to another. */
+/** The fault applied to traffic from one node to another. */
 interface Rule {
   cut: boolean;
   stalled: boolean;
@@ -103,10 +103,10 @@ export class PeerProxy {
   }
 
   /**
-   * Listens for every node on a port of its own.
+   * Opens one listening port per node.
    *
-   * @param peerPorts where the nodes listen
-   * @param pids the nodes' processes now
+   * @param peerPorts the nodes' own peer ports
+   * @param pids returns the nodes' current process ids
    */
   static async listen(
     peerPorts: readonly number[],
@@ -121,7 +121,7 @@ export class PeerProxy {
     return proxy;
   }
 
-  /** Where others reach a node through the proxy. */
+  /** The proxy port for a node. */
   portOf(at: number): number {
     const address = this.#servers[at]?.address();
     if (typeof address !== 'object' || address === null) throw new Error(`no proxy for node ${at}`);

@@ -39,7 +39,7 @@ export const poisonLogs = async (directories: readonly string[], text: string): 
       const next = indexAfter(lastIndex);
       const found =
         lastIndex < longest.lastIndex ? await longest.stopped.log.read(next, 1024 * 1024) : [];
-      // The longest may hold the poison by now.
+      // The longest log may already contain the poison entry.
       const missing = found.filter(({ index }) => index <= longest.lastIndex);
       const { hardState } = stopped.log.recovered;
       const newest = term(Math.max(hardState.term, poison.term));

@@ -1,7 +1,7 @@
 // The processes of a node, as /proc shows them.
 import { readdirSync, readFileSync } from 'node:fs';
 
-/** All processes with their parents. Not every kernel lists the children of one. */
+/** All processes with their parents. Not every kernel provides a list of children. */
 const all = (): readonly { readonly pid: number; readonly parent: number }[] =>
   readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
@@ -15,7 +15,7 @@ const all = (): readonly { readonly pid: number; readonly parent: number }[] =>
       }
     });
 
-/** A process and all that descend from it. */
+/** A process and its descendants. */
 export const processTreeOf = (root: number): readonly number[] => {
   const processes = all();
   const found = [root];
@@ -34,6 +34,6 @@ export const titleIs = (pid: number, title: string): boolean => {
   }
 };
 
-/** The process of the node's children that has this title. */
+/** The node's child process with this title. */
 export const childOf = (pid: number, title: string): number | undefined =>
   all().find((child) => child.parent === pid && titleIs(child.pid, title))?.pid;

@@ -62,7 +62,7 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
 const pidWith = (word: string): number => {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   const found = pids.find((pid) => {
-    // A process may end between its listing and the reading.
+    // A process may exit between being listed and being read.
     try {
       return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(word);
     } catch {

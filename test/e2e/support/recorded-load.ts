@@ -63,7 +63,7 @@ export class RecordedLoad {
     return new RecordedLoad(cluster, clientsPerNode);
   }
 
-  /** Waits until this many more writes are acknowledged and this many more reads answered. */
+  /** Waits until this many more writes and reads have completed. */
   async progresses(what: string, more: number): Promise<void> {
     const { acknowledged, read } = this.counts;
     await eventually(`operations complete while ${what}`, () =>

@@ -30,7 +30,7 @@ export const ended = async (child: ChildProcess, signal: NodeJS.Signals): Promis
 /** Signals a process by ID and waits for it to exit. */
 export const killPid = async (pid: number, signal: NodeJS.Signals): Promise<void> => {
   process.kill(pid, signal);
-  await eventually(`process ${pid} is gone`, () => {
+  await eventually(`process ${pid} has exited`, () => {
     try {
       process.kill(pid, 0);
       return Promise.resolve(false);

@@ -63,7 +63,7 @@ export class Running {
 
   /** Waits for matching output. Fails if the process exits first. */
   waitForOutput(pattern: RegExp): Promise<RegExpExecArray> {
-    return eventually(`${String(pattern)} is said`, () => {
+    return eventually(`the output matches ${String(pattern)}`, () => {
       const found = pattern.exec(this.#stdout) ?? pattern.exec(this.#stderr);
       if (found === null && this.#isOver) {
         throw new Error(

@@ -24,7 +24,7 @@ export const addUsers = async (
   }
 };
 
-/** The process id of a node's writer; not of its spare. */
+/** The process id of a node's active writer, ignoring the spare. */
 export const writerPid = (cluster: Cluster, at: number): Promise<number> =>
   eventually('the node has a writer', async () => {
     const { text } = await cluster.request(at, '/status');

@@ -101,7 +101,7 @@ test('DOS-05 at the total limit the oldest unauthenticated connection is evicted
   assert.equal(await user.status(asAdmin), 200);
 });
 
-test('DOS-05 a user who holds every connection keeps no other user out', async (t) => {
+test('DOS-05 a user who holds every connection cannot lock out other users', async (t) => {
   const apiServer = await openTestApiServer(t, { apiServer: { connectionsMax: 8 } });
   const connectWith = async (request: string): Promise<RawClient> => {
     const client = await openTls(t, apiServer);
@@ -115,7 +115,7 @@ test('DOS-05 a user who holds every connection keeps no other user out', async (
   for (let count = 0; count < 8; count++) held.push(await connectWith(asAdmin));
   for (const other of others) assert.equal(await other.status(asOther), 200);
   await eventually(
-    'six remain',
+    'six connections remain',
     async () => held.filter(({ socket }) => !socket.destroyed).length === 6,
   );
   assert.equal(metricOf(apiServer, 'connections_refused_total', 'displaced'), 10);

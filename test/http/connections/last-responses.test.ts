@@ -29,9 +29,9 @@ test('a request left unread while the process was paused is served', async (cont
   await closed;
 });
 
-test('an API server whose connections are idle stops long before its grace is over', async (context) => {
+test('an API server with only idle connections stops before its grace period ends', async (context) => {
   const { apiServer, send } = await openTestApiServer(context);
   await send('GET', '/readyz');
-  // The grace is longer than any test may take.
+  // The grace period exceeds the test timeout.
   await apiServer.close(1_000_000);
 });

@@ -43,16 +43,16 @@ test('a cached pipelined write does not overtake one that needs authorization', 
   assert.match((await socket.toArray()).join(''), /\[\["known,new,known"\]\]/);
 });
 
-test('pipelined requests that still wait when their connection ends are not run, and hold nothing', async (t) => {
+test('pipelined requests are dropped and released when their connection closes', async (t) => {
   const apiServer = await openTestApiServer(t, { captures: true });
   await run(apiServer, 'CREATE TABLE t(a)');
   const socket = connected(apiServer);
   t.after(() => socket.destroy());
-  // A stream of changes has no end.
+  // A change stream never ends.
   socket.resume().write(`${headOf('GET /db/changes')}\r\n${requestOf('INSERT INTO t VALUES(1)')}`);
-  await eventually('the stream', () => inFlight(apiServer, 1));
+  await eventually('the stream is open', () => inFlight(apiServer, 1));
   socket.destroy();
-  await eventually('no request', () => inFlight(apiServer, 0));
+  await eventually('no request is in flight', () => inFlight(apiServer, 0));
   assert.match((await run(apiServer, 'SELECT count(*) FROM t')).text, /\[\[0\]\]/);
   assert.deepEqual(apiServer.faults, []);
 });
@@ -76,9 +76,12 @@ test('a request queued behind a stream does not run with permissions revoked mea
     output += bytes.toString();
   });
   socket.write(`${headOf('GET /db/changes', 'eve')}\r\n${write}`);
-  await eventually('the stream', async () => output !== '' && (await inFlight(apiServer, 1)));
+  await eventually(
+    'the stream is open',
+    async () => output !== '' && (await inFlight(apiServer, 1)),
+  );
   allow(['query']);
-  await eventually('the denial', async () => output.includes('HTTP/1.1 403'));
+  await eventually('the request is denied', async () => output.includes('HTTP/1.1 403'));
   assert.match((await run(apiServer, 'SELECT count(*) FROM t')).text, /\[\[0\]\]/);
 });
 

@@ -16,7 +16,7 @@ import {
 const mib = 1024 * 1024;
 const big = (bytes: number): string => `/db/query?q=SELECT+hex(zeroblob(${bytes / 2}))`;
 
-/** Asks and never reads the response. */
+/** Sends a request and never reads the response. */
 const requestAndDisconnect = async (apiServer: TestApiServer, path: string): Promise<TLSSocket> => {
   const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });

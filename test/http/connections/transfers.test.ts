@@ -45,7 +45,7 @@ test('DOS-04 DOS-09 a stalled upload is closed, while transfers that keep the mi
   await inFlight(apiServer, 0);
 });
 
-test('a body that arrived while the process was paused is not late', async (t) => {
+test('a body that arrived while the process was paused does not time out', async (t) => {
   let now = 0;
   const apiServer = await openTestApiServer(t, { apiServer: { nowMs: () => now } });
   const client = await openTls(t, apiServer);

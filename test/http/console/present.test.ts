@@ -19,7 +19,7 @@ import {
 
 const resultsOf = (results: string) => resultsView({ status: 200, text: `{"results":${results}}` });
 
-test('NULL, numbers, booleans, texts and BLOBs are told apart', () => {
+test('NULL, numbers, booleans, text and BLOBs are distinguished', () => {
   assert.deepEqual(cellOf(null), { kind: 'null', text: 'NULL' });
   assert.deepEqual(cellOf('NULL'), { kind: 'text', text: 'NULL' });
   assert.deepEqual(cellOf(5), { kind: 'number', text: '5' });
@@ -29,7 +29,7 @@ test('NULL, numbers, booleans, texts and BLOBs are told apart', () => {
   assert.deepEqual(cellOf("X'00'"), { kind: 'text', text: "X'00'" });
 });
 
-test('a long BLOB and a long text are cut in the table, with their length; the text stays whole', () => {
+test('long BLOBs and text are truncated and show their length, and the full text is kept', () => {
   const blob = cellOf(Array.from({ length: octetsShownMax + 1 }, () => 1));
   assert.match(blob.text, /01…'$/);
   assert.equal(blob.note, `${octetsShownMax + 1} bytes`);
@@ -48,7 +48,7 @@ test('rows beyond the display limit are counted in the note', () => {
   assert.match(view.note, /^the first 500 of 501 rows/);
 });
 
-test('a result keeps 64-bit integers, and columns of one name beside each other', () => {
+test('a result preserves 64-bit integers and duplicate column names', () => {
   const { views } = resultsOf(
     '[{"columns":["a","a"],"types":["integer",""],"values":[[9223372036854775807,1.0]],"time":0.0005}]',
   );
@@ -157,7 +157,7 @@ test('lag is measured against the leader, and is unknown without a report', () =
   );
 });
 
-/** A session's storage of one value. */
+/** A session storage that holds one value. */
 const storage = (text: string | null = null) => ({
   text,
   getItem() {
@@ -189,7 +189,7 @@ test('the history is bounded, newest first, has no duplicates and tolerates corr
   remember(full, 'SELECT 1');
 });
 
-test('only certain reads count as reads', () => {
+test('only statements that are certainly reads count as reads', () => {
   assert.ok(areReads(['SELECT 1', 'values (1)', 'EXPLAIN DELETE FROM t']));
   for (const text of ['INSERT INTO t SELECT 1', 'WITH x AS (SELECT 1) DELETE FROM t', 'SELECTED']) {
     assert.ok(!areReads(['SELECT 1', text]), text);

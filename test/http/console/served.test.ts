@@ -31,13 +31,13 @@ const types = new Map([
   ['svg', 'image/svg+xml; charset=utf-8'],
 ]);
 
-test('the list of files is the directory, and each is small enough to be kept in memory', () => {
+test('the file list matches the directory, and each file is small enough to keep in memory', () => {
   const there = readdirSync(directory).filter((name) => name !== 'tsconfig.json');
   assert.deepEqual([...consoleFileNames].sort(), there.sort());
   for (const name of consoleFileNames) assert.ok(textOf(name).length < consoleFileBytesMax, name);
 });
 
-test('CON-01 every file of the console comes as it is, with its type, its hash and a page’s headers', async (context) => {
+test('CON-01 every console file is served unchanged with its type, ETag and page headers', async (context) => {
   const { send } = await openTestApiServer(context);
   const tags = new Set<string>();
   for (const name of consoleFileNames) {
@@ -57,7 +57,7 @@ test('CON-01 every file of the console comes as it is, with its type, its hash a
     assert.equal(headers['cross-origin-resource-policy'], 'same-origin');
     assert.equal(headers['cross-origin-opener-policy'], 'same-origin');
     assert.match(headers['strict-transport-security'] ?? '', /^max-age=\d{8}/);
-    assert.match(headers.etag ?? '', /^"[\w-]{43}"$/, 'a strong tag');
+    assert.match(headers.etag ?? '', /^"[\w-]{43}"$/, 'a strong ETag');
     const twice = response.rawHeaders.filter((each) =>
       /^(?:cache-control|content-sec)/i.test(each),
     );
@@ -185,7 +185,7 @@ test('AZ-02 only listed files are served', async (context) => {
     assert.equal(response.status, isPage ? 200 : 404, path);
     if (!isPage) assert.match(response.text, /^\{"error"/, path);
   }
-  // Not an escape at all.
+  // An invalid percent escape.
   assert.equal((await send('GET', '/console/%zz', { user: 'admin' })).status, 400);
   assert.equal(backend.calls.read, 0);
 });
@@ -244,7 +244,7 @@ test('CORS-07 same-origin requests work at any address, and cross-site reads and
 test('CON-02 no file has inline scripts, styles or handlers, or loads external resources', () => {
   const page = textOf('index.html');
   assert.doesNotMatch(page, /<style|\sstyle\s*=|\son\w+\s*=|javascript:|<form|<iframe|<base/i);
-  assert.deepEqual(page.match(/<script[^>]*>(?!<\/script>)/g), null, 'a script with text in it');
+  assert.deepEqual(page.match(/<script[^>]*>(?!<\/script>)/g), null, 'an inline script');
   const loaded = [...page.matchAll(/(?:src|href)="([^"#]+)"/g)].map(([, name]) => name);
   const known = new Set<string | undefined>(consoleFileNames);
   assert.deepEqual(
@@ -280,7 +280,7 @@ test('CON-03 the scripts never turn text into HTML or code, and store only the h
   assert.match('element.innerHTML = text', makesHtml);
 });
 
-test('every script parses, and imports files of the list only', () => {
+test('every script parses and imports only listed files', () => {
   const known = new Set<string | undefined>(scripts);
   for (const name of scripts) {
     const { status, stderr } = spawnSync(process.execPath, ['--check', join(directory, name)]);

@@ -5,7 +5,7 @@ import { splitSql } from '#cli/shell/split-sql.ts';
 import { splitStatements } from '#http/console/split-statements.js';
 import { fc } from '#test/seeded-fast-check.ts';
 
-test('a semicolon in a string, a name, a comment or a trigger ends no statement', () => {
+test('a semicolon in a string, name, comment or trigger does not end a statement', () => {
   const trigger = 'CREATE TRIGGER r AFTER INSERT ON t BEGIN DELETE FROM t; SELECT 1; END';
   assert.deepEqual(
     splitStatements(
@@ -15,12 +15,12 @@ test('a semicolon in a string, a name, a comment or a trigger ends no statement'
   );
 });
 
-test('text without a statement has none, and what is not closed reaches to the end', () => {
+test('empty text has no statements, and an unterminated token extends to the end', () => {
   assert.deepEqual(splitStatements(' ; -- only this\n;/* and this'), []);
   assert.deepEqual(splitStatements("SELECT 'a; b; c"), ["SELECT 'a; b; c"]);
 });
 
-test('whatever the text, the statements are those of `stockade shell`', () => {
+test('any text is split as `stockade shell` splits it', () => {
   const words = ['SELECT', ' ', ';', "'", '"', '`', '[', ']', '--', '\n', '/*', '*/'];
   const more = ['CREATE', 'TRIGGER', 'TEMP', 'BEGIN', 'END', 'é', "'x'", '$1', '\u{1f600}'];
   const texts = fc.array(fc.constantFrom(...words, ...more), { maxLength: 40 });

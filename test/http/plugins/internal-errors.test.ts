@@ -70,7 +70,7 @@ test('an exception during authentication is a 500 for that request only', async 
 
 test('a broken invariant is not caught: the process must stop', () => {
   const callback = caught<undefined>(
-    () => assert.fail('logged as a mere fault'),
+    () => assert.fail('it must not be logged as an ordinary error'),
     'r',
     () => assert.fail('answered'),
     () => {

@@ -13,7 +13,7 @@ import {
 
 const expires = '2099-01-01T00:00:00Z';
 
-/** A user with one token, and the header that shows it. */
+/** A user with one token, and its Authorization header. */
 const withToken = (username: string, perms: readonly string[], own?: readonly string[]) => {
   const { id, token, digest } = newToken(cryptoRandom);
   const listed = { id, sha256: digest, expires, ...(own === undefined ? {} : { perms: own }) };

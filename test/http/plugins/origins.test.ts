@@ -1,4 +1,4 @@
-// Pages of allowed origins, and rqlite's status codes by setting.
+// The settings http.allowOrigins and compat.statusCodes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openTestApiServer } from '#test/http/test-api-server.ts';

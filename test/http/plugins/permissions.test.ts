@@ -47,7 +47,7 @@ const openPaths = new Map([
   ['/console', 301],
 ]);
 
-/** Where a path needs another permission for another method. */
+/** Permissions that depend on the method. */
 const neededFor: Readonly<Record<string, readonly Permission[]>> = {
   'POST /consistency': ['admin'],
 };
@@ -57,7 +57,7 @@ const bodyFor = (route: RouteInfo, method: string): Sent =>
 
 const isDenied = (status: number): boolean => status === 401 || status === 403;
 
-test('every route is in the list of permissions, and the other way round', () => {
+test('the permission list covers exactly the registered routes', () => {
   assert.deepEqual([...methodsByPath.keys()].sort(), Object.keys(needed).sort());
 });
 
@@ -83,7 +83,7 @@ test('AZ-01 every route requires exactly its declared permissions', async (conte
       const what = `${method} ${route.path}`;
       const sent = bodyFor(route, method);
       const none = await send(method, route.path, sent);
-      assert.equal(none.status, openPaths.get(route.path) ?? 401, `${what} by nobody`);
+      assert.equal(none.status, openPaths.get(route.path) ?? 401, `${what} without credentials`);
       const all = await send(method, route.path, { ...sent, user: 'admin' });
       assert.equal(isDenied(all.status), false, `${what} by admin: ${all.text}`);
       for (const name of permissionNames.filter((permission) => permission !== 'all')) {
@@ -93,7 +93,7 @@ test('AZ-01 every route requires exactly its declared permissions', async (conte
         assert.equal(isDenied(response.status), !enough, `${what} by only-${name}`);
       }
       const nothing = await send(method, route.path, { ...sent, user: 'nothing' });
-      assert.equal(nothing.status === 403, permissions.length > 0, `${what} by nothing`);
+      assert.equal(nothing.status === 403, permissions.length > 0, `${what} without permissions`);
     }
   }
 });
@@ -112,7 +112,7 @@ test('AZ-01 a wrong password is refused even on anonymous routes', async (contex
   }
 });
 
-test('both permissions together open /db/request', async (context) => {
+test('query and execute together allow /db/request', async (context) => {
   const { send } = await openTestApiServer(context);
   const sent = { user: 'reader-writer', body: '["SELECT 1"]' };
   assert.equal((await send('POST', '/db/request', sent)).status, 200);
@@ -205,7 +205,7 @@ test('AZ-04 a permission removed by a reload is gone at the next request of an o
   ]);
 });
 
-test('AZ-06 anonymous requests get what the user * was given, and no more', async (context) => {
+test('AZ-06 anonymous requests have exactly the permissions of the user *', async (context) => {
   const users = [...testUsers, { username: '*', perms: ['query'] }];
   const { send } = await openTestApiServer(context, {
     authFile: JSON.stringify(users),
@@ -233,8 +233,8 @@ test('AUD-01 a denial is reported with user, address, route and reason', async (
   ]);
 });
 
-test('BF-01 a guesser is told to wait, and for how long', async (context) => {
-  // The clock is frozen: the second is not over, however long the next guess takes.
+test('BF-01 a throttled client is told how long to wait', async (context) => {
+  // The clock is frozen, so the pause lasts however long the next guess takes.
   const { send } = await openTestApiServer(context, {
     authNowMs: () => 0,
     plaintextPasswords: false,

@@ -1,4 +1,4 @@
-// When a queued batch is sent again, and what its replies mean.
+// Interpreting the replies to a queued batch, and deciding on retries.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Attempts, type BatchOutcome, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';

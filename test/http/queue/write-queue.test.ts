@@ -17,12 +17,12 @@ const first = 1_700_000_000_000_000_001n;
 
 interface QueueApiServer extends TestApiServer {
   readonly failed: readonly QueueFailure[];
-  /** Queues statements; the response's text. */
+  /** Queues statements and returns the response body. */
   readonly queue: (body: string, query?: string) => Promise<string>;
   readonly rows: () => Promise<string>;
 }
 
-/** An API server with a table `t(v)` and other settings of the queue. */
+/** An API server with a table `t(v)` and custom queue settings. */
 const queueApiServer = async (
   context: TestContext,
   settings: Partial<QueueSettings> = {},
@@ -124,7 +124,7 @@ test('a full queue is 429 with Retry-After after a bounded wait, and nothing of 
   assert.equal(full.headers['retry-after'], '1');
   const { code, applied } = jsonOf(full) as Record<string, string>;
   assert.deepEqual([code, applied], ['queue_full', 'no']);
-  // The clock is frozen: the next one waits for as long as the one before it takes.
+  // The clock is frozen, so the next write waits however long the previous one takes.
   stoppedMs = performance.now();
   const late = queue('["INSERT INTO t VALUES(4)"]', '&wait');
   backend.refusal = undefined;
@@ -148,7 +148,7 @@ test('an expired wait is 408 as in rqlite, and the write stays queued', async (c
   assert.equal(await rows(), values('1'));
 });
 
-test('a refused statement fails its own write only, is in the status, and the queue continues', async (context) => {
+test('a refused statement fails only its own write and appears in /status', async (context) => {
   const { send, queue, failed, rows } = await queueApiServer(context, {
     batch: 3,
     timeoutMs: 60_000,
@@ -236,7 +236,7 @@ test('a batch whose leader was lost is sent again, and applied once', async (con
   const before = backend.calls.propose;
   backend.refuseProposals = lost;
   const written = queue('["INSERT INTO t VALUES(7)"]', '&wait');
-  await eventually('it is tried again', async () => backend.calls.propose > before + 1);
+  await eventually('the batch is retried', async () => backend.calls.propose > before + 1);
   backend.refuseProposals = undefined;
   assert.doesNotMatch(await written, /error/);
   assert.equal(await rows(), values('0,7'));
@@ -285,7 +285,7 @@ test('a batch waits indefinitely for a leader, but retries in doubt are bounded'
   );
   const tryLong = async (): Promise<void> => {
     const before = backend.calls.propose;
-    await eventually('it is tried', async () => {
+    await eventually('the batch is attempted', async () => {
       laterMs += 4000;
       return backend.calls.propose > before + 3 && laterMs > 100_000;
     });
@@ -294,18 +294,18 @@ test('a batch waits indefinitely for a leader, but retries in doubt are bounded'
   await queue('["INSERT INTO t VALUES(1)"]');
   await tryLong();
   backend.refuseProposals = undefined;
-  await eventually('it is written', async () => (await rows()) === values('1'));
+  await eventually('the batch is written', async () => (await rows()) === values('1'));
   assert.equal(failed.length, 0);
   backend.refuseProposals = lost;
   await queue('["INSERT INTO t VALUES(2)"]');
-  const given = await eventually('it is given up', async () => {
+  const given = await eventually('the batch is abandoned', async () => {
     laterMs += 4000;
     return failed[0];
   });
   assert.deepEqual([given.code, given.applied], ['leadership_lost', 'unknown']);
 });
 
-test('a queued write without a leader is 503, with noleader it is taken', async (context) => {
+test('without a leader a queued write is 503, unless noleader is set', async (context) => {
   const { send, backend, queue, rows } = await queueApiServer(context);
   backend.assumed = { role: 'follower', leader: undefined };
   const body = '["INSERT INTO t VALUES(1)"]';
@@ -374,11 +374,11 @@ test('a retried write that is refused after the grace period is reported as lost
   backend.authorize = (_request, done) => tried.push(() => done(refusal('not_ready')));
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
-  await eventually('the first is tried', async () => tried.length > 0);
+  await eventually('the first write is attempted', async () => tried.length > 0);
   const closed = apiServer.close(20);
-  await eventually('the grace is over', async () => failed.length > 0);
+  await eventually('the grace period has ended', async () => failed.length > 0);
   tried[0]?.();
-  await eventually('the first is given up', async () => failed.length > 1);
+  await eventually('the first write is abandoned', async () => failed.length > 1);
   assert.deepEqual(
     failed.map(({ sequence, code }) => [sequence, code]),
     [

@@ -103,7 +103,7 @@ test("/readyz shows rqlite's details only to authorized users", async (context) 
   );
 });
 
-test('/whoami tells a user its name and permissions', async (context) => {
+test("/whoami returns the user's name and permissions", async (context) => {
   const { send } = await openTestApiServer(context);
   const response = await send('GET', '/whoami', { user: 'reader-writer' });
   assert.equal(response.text, '{"user":"reader-writer","permissions":["execute","query"]}');
@@ -125,7 +125,7 @@ test('responses of data and of ordinary routes carry the same headers', async (c
   );
 });
 
-test('every response carries the security headers and an id of its own', async (context) => {
+test('every response has the security headers and a unique request id', async (context) => {
   const { send } = await openTestApiServer(context);
   const ids = new Set<string>();
   for (const [method, path] of [
@@ -151,7 +151,7 @@ test('every response carries the security headers and an id of its own', async (
   assert.equal(ids.size, 6);
 });
 
-test('POST /leader hands the leadership to the named node, or to any, and may wait for it', async (context) => {
+test('POST /leader transfers leadership to the named node or to any, and optionally waits', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   for (const [query, body, to, waitMs] of [
     ['', undefined, '', 0],
@@ -211,7 +211,7 @@ test('POST /leader reports a failed transfer, and a follower names the leader', 
   assert.match((await send('POST', '/leader', { user })).text, /"code":"no_leader"/);
 });
 
-test('CORS-07 a page of another site can ask who leads but not change it', async (context) => {
+test('CORS-07 a cross-site page can request the leader but not change it', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const headers = { Origin: 'https://evil.example' };
   assert.equal((await send('POST', '/leader', { user, headers })).status, 403);
@@ -243,7 +243,7 @@ test('/licenses lists every runtime package of the lock file', async (context) =
   assert.deepEqual(lines.sort(), [...new Set(expected)].sort());
 });
 
-test('/status names the origins that are allowed, when there are any', async (context) => {
+test('/status lists the allowed origins, if any', async (context) => {
   const origins = ['https://a.example', 'https://b.example:8443'];
   const { send } = await openTestApiServer(context, { apiServer: { allowOrigins: origins } });
   const response = await send('GET', '/status?key=http.allow_origin', { user });
@@ -268,7 +268,7 @@ test('GET /consistency reports, and POST runs a check and requires an administra
   assert.equal((await send('GET', '/consistency', { user })).status, 503);
 });
 
-test('DELETE /remove removes the named member, with an empty response as rqlite gives it', async (context) => {
+test('DELETE /remove removes the named member and returns an empty body like rqlite', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const response = await send('DELETE', '/remove', { user, body: '{"id":"n3"}' });
   assert.deepEqual([response.status, response.text], [200, '']);
@@ -297,7 +297,7 @@ test('DELETE /remove with a body that names no node is 400 and removes nothing',
   assert.deepEqual(backend.removed, []);
 });
 
-test('DELETE /remove says what the cluster refused; with redirect a follower names the leader', async (context) => {
+test('DELETE /remove reports refusals, and a follower redirects on request', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const body = '{"id":"n3"}';
   backend.refusal = {
@@ -332,7 +332,7 @@ test('POST /reap reports one checkpoint, and none when repeated', async (context
   assert.equal(second.text, '{"snapshots_reaped":0,"wals_checkpointed":0}\n');
 });
 
-test('CORS-07 a page of another site removes no member', async (context) => {
+test('CORS-07 a cross-site page cannot remove a member', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const headers = { Origin: 'https://evil.example' };
   const sent = { user, headers, body: '{"id":"n3"}' };

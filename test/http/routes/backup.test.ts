@@ -191,14 +191,14 @@ test('DOS-30 a client that does not read holds only a few chunks, released on di
     });
   });
   let seen = -1;
-  await eventually('the source rests', async () => {
+  await eventually('the source is paused', async () => {
     const rests = seen === state.made;
     seen = state.made;
     await new Promise((resolve) => setTimeout(resolve, 100));
     return rests;
   });
   // Bounded by the socket buffers, not by the size of the database.
-  assert.ok(state.made < 24, `${state.made} MiB were made`);
+  assert.ok(state.made < 24, `${state.made} MiB were produced`);
   assert.equal(state.released, false);
   incoming.destroy();
   outgoing.destroy();
@@ -224,12 +224,12 @@ test('a failure during a backup breaks the connection instead of truncating the 
     const { status, cut } = await fetched(apiServer, '/db/backup');
     assert.equal(status, 200);
     assert.equal(cut, true);
-    await eventually('it is released', async () => released);
+    await eventually('the source is released', async () => released);
   }
   assert.equal(apiServer.faults.length, 2);
 });
 
-test('a client that goes away leaves no file behind', async (context) => {
+test('a client disconnect leaves no files', async (context) => {
   const apiServer = await filled(context);
   const body = JSON.stringify([
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 400) INSERT INTO u SELECT zeroblob(50000) FROM c',
@@ -245,12 +245,12 @@ test('a client that goes away leaves no file behind', async (context) => {
     });
   });
   outgoing.destroy();
-  await eventually('nothing is left', async () => {
+  await eventually('no files remain', async () => {
     return readdirSync(join(apiServer.backend.directory, 'backups')).length === 0;
   });
 });
 
-test('a dump of some tables keeps their counters, and leaves those of others where it is loaded', async (context) => {
+test("a partial dump restores its tables' counters and preserves those of other tables", async (context) => {
   const [from, to] = [await openTestApiServer(context), await openTestApiServer(context)];
   const counted = (name: string, id: number): string =>
     JSON.stringify([
@@ -273,7 +273,7 @@ test('a dump of some tables keeps their counters, and leaves those of others whe
   assert.deepEqual(elsewhere.prepare('SELECT * FROM sqlite_sequence').raw().all(), [['a', 100]]);
 });
 
-test('over HTTP/1.0, which marks no end, only a backup of known length is sent', async (context) => {
+test('over HTTP/1.0 only backups of known length are sent', async (context) => {
   const { port, certificate } = await openTestApiServer(context);
   const statusOf = async (query: string): Promise<string> => {
     const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
@@ -287,7 +287,7 @@ test('over HTTP/1.0, which marks no end, only a backup of known length is sent',
   );
 });
 
-test('a load under an Idempotency-Key is refused: it would be done again', async (context) => {
+test('a load with an Idempotency-Key is refused, because it cannot be deduplicated', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const sent = { user: 'admin', body: 'CREATE TABLE t(a);', headers: { 'Idempotency-Key': 'k' } };
   const { status, text } = await send('POST', '/db/load', sent);

@@ -120,7 +120,7 @@ test('a stream delivers earlier and later changes, and can be resumed', async (t
   assert.match(events(fresh)[0] ?? '', /"op":"DELETE"/);
 });
 
-test('AZ-01 a stream holds only the tables that are asked for and that its user may read', async (t) => {
+test('AZ-01 a stream includes only the requested tables that its user may read', async (t) => {
   const tables = { read: ['open', 'other'], write: [] };
   const user = {
     username: 'narrow',
@@ -188,7 +188,7 @@ test('DOS-08 streams per user are limited, and closing one frees its slot', asyn
   const other = open(t, apiServer, '/db/changes', { user: 'admin' });
   await until(() => other.status() === 200);
   for (const stream of streams) stream.close();
-  await eventually('a place for another stream', async () => {
+  await eventually('a stream slot is free', async () => {
     const again = open(t, apiServer, '/db/changes');
     await until(() => again.status() !== 0);
     if (again.status() === 200) return true;

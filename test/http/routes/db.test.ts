@@ -6,7 +6,7 @@ import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 const json = { 'Content-Type': 'application/json' };
 
-test('a write and a read come back with the keys of rqlite in their order', async (context) => {
+test("write and read responses have rqlite's keys in rqlite's order", async (context) => {
   const { send } = await openTestApiServer(context);
   const user = 'admin';
   const made = await send('POST', '/db/execute', {

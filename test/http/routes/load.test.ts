@@ -136,7 +136,7 @@ test('a dump runs as one transaction', async (t) => {
   assert.equal(await ask(apiServer, 'SELECT max(id) FROM big'), '[[70001]]');
 });
 
-test('text without a transaction is done up to the first statement that fails', async (t) => {
+test('SQL text without a transaction is applied up to the first failing statement', async (t) => {
   const apiServer = await openTestApiServer(t);
   const rows = 'INSERT INTO t VALUES(1);'.repeat(3000);
   const response = await load(
@@ -168,7 +168,7 @@ test('SQL-01 each statement is authorized, also in a text too long for one entry
   assert.equal(await ask(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
 });
 
-test('a client that goes away in the middle of a file costs nothing afterwards', async (t) => {
+test('a disconnect during an upload leaves nothing behind', async (t) => {
   const apiServer = await openTestApiServer(t);
   const outgoing = httpsRequest({
     host: '127.0.0.1',
@@ -181,7 +181,7 @@ test('a client that goes away in the middle of a file costs nothing afterwards',
   });
   outgoing.on('error', () => undefined);
   outgoing.write(file(t, 'CREATE TABLE t(a)'));
-  await eventually('the file is begun', async () => {
+  await eventually('the upload has started', async () => {
     try {
       return uploads(apiServer).length > 0;
     } catch {
@@ -189,11 +189,11 @@ test('a client that goes away in the middle of a file costs nothing afterwards',
     }
   });
   outgoing.destroy();
-  await eventually('nothing is left', async () => uploads(apiServer).length === 0);
+  await eventually('no files remain', async () => uploads(apiServer).length === 0);
   assert.equal(apiServer.faults.length, 0);
 });
 
-test('a second file at the same time is a 429', async (t) => {
+test('a second concurrent file load is 429', async (t) => {
   const apiServer = await openTestApiServer(t);
   apiServer.backend.openLoad = () =>
     Promise.reject(new CodedError('queue_full', 'another one', { applied: 'no' }));
@@ -243,7 +243,7 @@ test('a follower forwards loads to the leader, which checks its own auth file', 
   }
 });
 
-test('a body with a Content-Encoding other than gzip is refused at /db/load and /boot, whatever it holds', async (t) => {
+test('/db/load and /boot refuse any Content-Encoding other than gzip', async (t) => {
   const apiServer = await openTestApiServer(t);
   const text = 'CREATE TABLE t(a)';
   const send = (path: string, body: string | Buffer, encoding: string): Promise<TestResponse> =>

@@ -8,7 +8,7 @@ import { families } from '#telemetry/families.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
-test('families are named with help and type, labels and help are escaped', () => {
+test('families have HELP and TYPE lines, and labels and help are escaped', () => {
   const text = exposition(
     { b_total: { type: 'counter', help: 'a \\ and\na line' }, empty: { type: 'gauge', help: 'x' } },
     [
@@ -54,7 +54,7 @@ test('names follow the conventions: a prefix, base units, counters end in _total
   }
 });
 
-test('an API server counts requests by route and status, refusals by code, and what is in flight', async (context) => {
+test('an API server counts requests by route and status, errors by code, and requests in flight', async (context) => {
   const { send, backend, apiServer } = await openTestApiServer(context);
   backend.apiServerSamples = () => [apiServer.samples(), apiServer.samples()];
   backend.readersKilled = 4;

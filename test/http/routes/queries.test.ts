@@ -32,7 +32,7 @@ const listedAs = async (apiServer: TestApiServer, state: string): Promise<Listed
 
 const codeOf = (text: string): string => (JSON.parse(text) as { readonly code: string }).code;
 
-/** An API server whose reads are answered when the test says so. */
+/** An API server whose reads complete when the test releases them. */
 const heldApiServer = async (
   context: TestContext,
 ): Promise<{ readonly apiServer: TestApiServer; readonly finishReads: () => void }> => {
@@ -63,7 +63,7 @@ test('a running read is listed by request id, and killing it returns a coded err
   assert.equal(response.status, 409);
   assert.equal(codeOf(response.text), 'killed');
   assert.equal(response.headers['x-request-id'], one.id);
-  assert.deepEqual(apiServer.backend.cancelled, [one.id], 'the readers were told');
+  assert.deepEqual(apiServer.backend.cancelled, [one.id], 'the reader job was cancelled');
   finishReads();
   assert.deepEqual(await listed(apiServer), []);
   const again = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
@@ -108,7 +108,7 @@ test('the API server refuses to kill a proposed write', async (context) => {
   assert.equal((await write).text, '{"results":[{}]}');
 });
 
-test('a request that the leader runs is listed at both nodes under one id, and ended at the leader', async (context) => {
+test('a forwarded request is listed on both nodes under one id, and killed on the leader', async (context) => {
   const follower = await openTestApiServer(context);
   const leading = await openTestApiServer(context);
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
@@ -141,7 +141,7 @@ test('AUD-01 a kill is audited beforehand, with request id and user', async (con
   ]);
 });
 
-test('other methods of a path with an id are 405 and name the right one; a longer path is 404', async (context) => {
+test('a wrong method on /queries/:id is 405 with Allow, and a longer path is 404', async (context) => {
   const { send } = await openTestApiServer(context);
   const get = await send('GET', '/queries/x', { user });
   assert.equal(get.status, 405);
@@ -180,7 +180,7 @@ test('LEAK-01 only slow requests are logged, with their values redacted', async 
   );
 });
 
-test('texts are shown without values, comments and control characters, and are cut', () => {
+test('listed SQL is truncated and has no values, comments or control characters', () => {
   const shown = (text: string): string => redactSql(text, false);
   assert.equal(
     shown("INSERT INTO t1(a, \"b 2\") VALUES('it''s', 1.5e-3,-7, x'ab', ?1, :p2)"),

@@ -1,5 +1,5 @@
-// Interactive transactions over HTTP: opened, run, committed, rolled back, refused; also through a
-// follower. The node's own part is real, over the one writer of this process.
+// Interactive transactions over HTTP, directly and through a follower. The node's transaction code
+// is real and uses an in-process writer.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
@@ -59,7 +59,7 @@ const ended = (response: TestResponse, code: string): void => {
   assert.match(response.text, new RegExp(`"code":"${code}".*"applied":"no"\\}$`));
 };
 
-test('a transaction sees its own writes, others see them from its commit on', async (context) => {
+test('a transaction sees its own writes, and others see them after the commit', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
   const inserted = await run(id, [['INSERT INTO t(v) VALUES(?)', 'mine']]);
@@ -78,7 +78,7 @@ test('a transaction sees its own writes, others see them from its commit on', as
   assert.equal(await rows('SELECT v FROM t'), '[["first"],["mine"]]');
 });
 
-test('time and random values are those that its client saw', async (context) => {
+test('the committed time and random values are those that the client saw', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
   const step = "INSERT INTO t(v) VALUES(hex(randomblob(8)) || strftime('%f', 'now')) RETURNING v";
@@ -91,7 +91,7 @@ test('time and random values are those that its client saw', async (context) => 
   assert.equal(await rows('SELECT v FROM t WHERE id > 1'), `[[${values.join('],[')}]]`);
 });
 
-test('what is rolled back, or never committed, leaves nothing', async (context) => {
+test('a rolled-back or uncommitted transaction has no effect', async (context) => {
   const { open, run, commit, rows, send } = await openWithTable(context);
   const id = await open();
   await run(id, ["INSERT INTO t(v) VALUES('gone')"]);
@@ -114,7 +114,7 @@ test('another write waits until the transaction has committed', async (context) 
   assert.equal(await rows('SELECT v FROM t ORDER BY id'), '[["first"],["mine"],["later"]]');
 });
 
-test('a request that fails is undone alone', async (context) => {
+test('a failed request rolls back only its own changes', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
   const failed = await run(id, [
@@ -205,7 +205,7 @@ test('forbidden statements and malformed ids are refused, and the transaction co
   assert.match((await run(id, ['SELECT count(*) FROM t'])).text, /\[\[1\]\]/);
 });
 
-test('AZ-01 the table rules of a user hold in a transaction as in every request', async (context) => {
+test('AZ-01 table rules apply inside a transaction', async (context) => {
   const password = hashPassword(testPassword, 10);
   const perms = ['transaction', 'query', 'execute'];
   const authFile = JSON.stringify([
@@ -229,7 +229,7 @@ test('AZ-01 the table rules of a user hold in a transaction as in every request'
   }
 });
 
-test('a step whose results are too large says so, and the transaction continues', async (context) => {
+test('a step with oversized results reports an error, and the transaction continues', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
   const large = await run(id, [
@@ -272,9 +272,9 @@ test('schema changes and savepoints last from step to step', async (context) => 
   assert.equal(await rows('SELECT * FROM u'), '[[1],[3]]');
 });
 
-test('a view from an earlier step does not lead to the internal tables', async (context) => {
+test('a view from an earlier step gives no access to internal tables', async (context) => {
   const { open, run, rows } = await openWithTable(context);
-  // The authorizer's cache knows this text as harmless.
+  // Cache an authorization of this text while it is harmless.
   await rows('SELECT * FROM t');
   const id = await open();
   assert.doesNotMatch((await run(id, ['DROP TABLE t'])).text, /"error"/);
@@ -314,7 +314,7 @@ test('all result formats work in a transaction', async (context) => {
   assert.equal((await commit(id)).status, 200);
 });
 
-test('through a follower every step goes to the leader, and its refusals come back', async (context) => {
+test('a follower forwards every step to the leader and relays its errors', async (context) => {
   const leader = await openWithTable(context);
   const follower = stepsOf(await openTestApiServer(context));
   follower.backend.assumed = { role: 'follower' };

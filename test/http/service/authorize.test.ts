@@ -40,7 +40,7 @@ const authorized = async (authorizer: RequestAuthorizer, request: RequestToAutho
   return decision.kind === 'authorized' ? decision : assert.fail(decision.response.message);
 };
 
-test('a text that cannot be prepared goes into the log as its stand-in only', async (context) => {
+test('a text that cannot be prepared is logged only as a placeholder', async (context) => {
   const authorizer = new RequestAuthorizer(openBackend(context), () => {});
   const { texts, faulty } = await authorized(
     authorizer,
@@ -51,7 +51,7 @@ test('a text that cannot be prepared goes into the log as its stand-in only', as
   assert.ok(!texts.includes('SELECT * FROM nope'));
 });
 
-test('a text that cannot be prepared now is not run when it can be at apply', async (context) => {
+test('a text that fails to prepare during authorization is not run even if it is valid at apply', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const commands = proposedTo(backend);
   const body = '["INSERT INTO later VALUES(1)"]';

@@ -36,7 +36,7 @@ const pair = async (
 
 const codeOf = (text: string): string => (JSON.parse(text) as { code: string }).code;
 
-test('a write at a follower is done by the leader, and says who served it', async (context) => {
+test('a write sent to a follower runs on the leader, which the response names', async (context) => {
   const { follower, leading } = await pair(context);
   const made = await follower.send('POST', '/db/execute?raft_index', {
     user,
@@ -78,7 +78,7 @@ test('a write with an unordered LIMIT succeeds with a warning, also when forward
   }
 });
 
-test('AZ-05 FRM-11 the leader decides by its own auth file what a forwarded name may do', async (context) => {
+test('AZ-05 FRM-11 the leader authorizes a forwarded user with its own auth file', async (context) => {
   const weaker = testUsers.map((entry) =>
     entry.username === 'reader-writer' ? { ...entry, perms: ['query'] } : entry,
   );
@@ -97,7 +97,7 @@ test('AZ-05 FRM-11 the leader decides by its own auth file what a forwarded name
   assert.equal(read.text, oneResult);
 });
 
-test('AZ-05 a name that the leader does not know may do nothing there', async (context) => {
+test('AZ-05 a forwarded user that is unknown to the leader is denied', async (context) => {
   const { follower } = await pair(
     context,
     testUsers.filter(({ username }) => username !== 'reader-writer'),
@@ -106,7 +106,7 @@ test('AZ-05 a name that the leader does not know may do nothing there', async (c
   assert.equal(response.status, 403);
 });
 
-test('a forwarded request that meets no leader is not passed on', async (context) => {
+test('a forwarded request that reaches a non-leader is not forwarded again', async (context) => {
   const { follower, leading } = await pair(context);
   leading.backend.assumed = { role: 'follower', leader };
   const response = await follower.send('POST', '/db/execute', {
@@ -143,7 +143,7 @@ test('with redirect a follower names the leader’s URL and does nothing', async
   assert.equal(follower.backend.calls.forward, 0);
 });
 
-test('level none reads here without a leader; weak, linearizable and strong say there is none', async (context) => {
+test('without a leader, level none reads locally, and weak, linearizable and strong fail', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.assumed = { role: 'follower', leader: undefined };
   assert.equal((await send('GET', `${one}&level=none`, { user })).text, oneResult);
@@ -185,7 +185,7 @@ test('a write during a leadership transfer is executed by the new leader', async
   assert.match((await response).text, /table t already exists/, 'the other node knows the table');
 });
 
-test('a write that the leader refuses because it hands over is forwarded again, a read too', async (context) => {
+test('reads and writes refused during a leadership transfer are forwarded again', async (context) => {
   const { follower, leading } = await pair(context, testUsers, slowClock);
   const sent = { user, body: '["CREATE TABLE t(a)"]' };
   leading.backend.refuseProposals = changing;
@@ -213,7 +213,7 @@ test('a write with an unknown outcome is never retried', async (context) => {
   assert.equal(leading.backend.calls.propose, 1);
 });
 
-test('linearizable confirms the leader first; strong has an entry of its own', async (context) => {
+test('linearizable confirms leadership first, and strong appends an entry', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const linearizable = await send('GET', `${one}&level=linearizable&raft_index`, { user });
@@ -236,7 +236,7 @@ test('auto is weak at a voter and none at a read replica, on both endpoints', as
   assert.equal(backend.calls.forward, 1);
 });
 
-test('a request of reads alone makes no entry; with one write it is an entry at any level', async (context) => {
+test('a read-only request creates no entry, and one with a write does at any level', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/request?level=none', { user, body: '["SELECT 1","SELECT 2"]' });
   assert.deepEqual([backend.calls.propose, backend.calls.read], [0, 1]);
@@ -244,7 +244,7 @@ test('a request of reads alone makes no entry; with one write it is an entry at 
   assert.deepEqual([backend.calls.propose, backend.calls.read], [1, 1]);
 });
 
-test('a read that outlives its deadline is rqlite’s error at each of its statements', async (context) => {
+test("a read that times out returns rqlite's error for each statement", async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.readsTimeOut = true;
   const sent = { user, body: '["SELECT 1","SELECT 2"]' };
@@ -254,7 +254,7 @@ test('a read that outlives its deadline is rqlite’s error at each of its state
   );
 });
 
-test('a statement that the authorizer refuses refuses the whole request, and nothing is done', async (context) => {
+test('one unauthorized statement fails the whole request, and nothing runs', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   const response = await send('POST', '/db/execute', {
     user,
@@ -267,7 +267,7 @@ test('a statement that the authorizer refuses refuses the whole request, and not
   assert.equal(backend.calls.propose, 0);
 });
 
-test('a statement that cannot be prepared is an error at its place; the others run', async (context) => {
+test('a statement that cannot be prepared gets an error result, and the others run', async (context) => {
   const { send } = await openTestApiServer(context);
   const body = '["CREATE TABLE t(a)","INSERT INTO nope VALUES(1)","INSERT INTO t VALUES(1)"]';
   const response = await send('POST', '/db/execute', { user, body });
@@ -338,7 +338,7 @@ test('a refusal by the node keeps its code and `applied`', async (context) => {
   }
 });
 
-test('a write that meets a leader who has just resigned goes to the successor', async (context) => {
+test('a write that reaches a leader that just resigned is sent to its successor', async (context) => {
   const { follower, leading } = await pair(context, testUsers, slowClock);
   const resigned = follower.backend.assumed;
   follower.backend.assumed = {};
@@ -358,7 +358,7 @@ test('a write that meets a leader who has just resigned goes to the successor', 
   assert.equal(leading.backend.calls.propose, 1);
 });
 
-test('a write that is done but has no result is a success with an error, also when forwarded', async (context) => {
+test('an applied write without a result returns success with an error, even when forwarded', async (context) => {
   const { follower, leading } = await pair(context);
   await leading.send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
   leading.backend.refusal = {

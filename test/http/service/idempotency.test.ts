@@ -1,4 +1,4 @@
-// Idempotency-Key: a write is applied once, however often it is sent; also through a follower.
+// A write with an Idempotency-Key is applied once, directly or through a follower.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { openTestApiServer, type Sent, type TestApiServer } from '#test/http/test-api-server.ts';
@@ -52,7 +52,7 @@ test('concurrent requests with one key are applied once', async (context) => {
   assert.match(await count(apiServer), one);
 });
 
-test('another body, route or form of results under the same key is 422 and applies nothing', async (context) => {
+test('reusing a key with another body, route or result format is 422 and applies nothing', async (context) => {
   const apiServer = await openWithTable(context);
   await apiServer.send('POST', '/db/execute', keyed(insert));
   for (const [path, body] of [
@@ -68,7 +68,7 @@ test('another body, route or form of results under the same key is 422 and appli
   assert.match(await count(apiServer), one);
 });
 
-test('each user has keys of its own', async (context) => {
+test('keys are scoped to their user', async (context) => {
   const apiServer = await openWithTable(context);
   await apiServer.send('POST', '/db/execute', keyed(insert));
   const other = await apiServer.send(

@@ -1,4 +1,4 @@
-// The last step of a load that comes in chunks: when it is refused, and when its response is lost.
+// The last step of a chunked load, when it is refused or its response is lost.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { errorResponse } from '#http/error-response.ts';

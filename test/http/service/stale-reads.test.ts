@@ -1,4 +1,4 @@
-// How old what is read may be: `freshness`, and weak reads around a change of the leader.
+// Staleness of reads: `freshness`, and weak reads during a leader change.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
@@ -27,7 +27,7 @@ test('data older than freshness allows is refused at level none, except at the l
   backend.leaderSilenceMs = 500;
   assert.equal(await asked('freshness=10ms&freshness_strict'), oneResult);
   backend.leaderSilenceMs = 700;
-  assert.equal(await asked('freshness=10ms'), stale, 'a leader whose process stands still');
+  assert.equal(await asked('freshness=10ms'), stale, 'a stalled leader');
 });
 
 test('a weak read confirms leadership if the leader has stalled for an election timeout', async (context) => {

@@ -1,4 +1,4 @@
-// The API's port is bound or refused, and nobody is taken for a listener who cannot listen.
+// Binding the API port, and reporting failures to bind or listen.
 import assert from 'node:assert/strict';
 import { createServer } from 'node:net';
 import { type TestContext, test } from 'node:test';
@@ -18,7 +18,7 @@ const listening = (t: TestContext, port: number): Promise<number> => {
   });
 };
 
-test('a port that another program has, and an address of another machine, are not bound', async (t) => {
+test('binding fails for a port in use and for a non-local address', async (t) => {
   const port = await listening(t, 0);
   const taken = { code: 'address_in_use', message: `another program listens on ${host}:${port}` };
   assert.throws(() => bindAddress({ host, port }), taken);
@@ -28,7 +28,7 @@ test('a port that another program has, and an address of another machine, are no
   });
 });
 
-test('whoever takes a port between its binding and the first listening makes that fail', async (t) => {
+test('listening fails if another program takes the port after it was bound', async (t) => {
   const handle = bindAddress({ host, port: 0 });
   t.after(() => handle.close());
   const bound = { port: 0 };

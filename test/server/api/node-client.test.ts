@@ -1,4 +1,4 @@
-// What an API server knows of its node: how old that is counts.
+// How an API server behaves when its node stops responding.
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
@@ -28,7 +28,7 @@ const push = {
   generation: 0,
 } as const;
 
-/** An API server whose node answers nothing. */
+/** An API server whose node never responds. */
 const unanswered = (context: TestContext, nowMs: () => number): ApiServerBackend => {
   const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   const channel = new Channel(stream, { frameBytesMax: 1024, onClose: () => undefined });
@@ -52,10 +52,10 @@ const unanswered = (context: TestContext, nowMs: () => number): ApiServerBackend
   );
 };
 
-test('a node that says nothing any more hears its leader ever longer ago', (context) => {
+test('the time since leader contact keeps growing while the node is silent', (context) => {
   let now = 1000;
   const backend = unanswered(context, () => now);
-  assert.ok(leaderSilentMs(backend) > 1e9, 'nothing was said yet');
+  assert.ok(leaderSilentMs(backend) > 1e9, 'no view has arrived yet');
   backend.update(push, 50);
   assert.equal(leaderSilentMs(backend), 7);
   now += 5000;
@@ -64,14 +64,14 @@ test('a node that says nothing any more hears its leader ever longer ago', (cont
   now += 600;
   assert.equal(leaderSilentMs(backend), 0);
   now += 1;
-  assert.equal(leaderSilentMs(backend), 601, 'another may lead by now');
+  assert.equal(leaderSilentMs(backend), 601, 'another node may be the leader by now');
   backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, 9050);
-  assert.equal(leaderSilentMs(backend), 9000, 'it has lain in the pipe');
+  assert.equal(leaderSilentMs(backend), 9000, 'the view was delayed in the pipe');
 });
 
-test('a forwarded read whose time is over leaves no doubt of what was applied; a write does', async (context) => {
+test('on timeout, a forwarded read is reported as not applied and a write as unknown', async (context) => {
   const backend = unanswered(context, () => performance.now());
-  // Deadlines keep no process alive.
+  // Deadline timers do not keep the process alive.
   const alive = setInterval(() => undefined, 1000);
   context.after(() => clearInterval(alive));
   const request = {

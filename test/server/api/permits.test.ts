@@ -1,5 +1,4 @@
-// Costly work of a node is bounded over all its API servers; an API server that dies gives back
-// what it had.
+// Node-wide permits for backups and loads.
 import assert from 'node:assert/strict';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
@@ -9,7 +8,7 @@ import { Permits, permitsMax } from '#server/api/permits.ts';
 const channelOf = (): Channel =>
   new Channel(new PassThrough(), { frameBytesMax: 1024, onClose: () => undefined });
 
-test('API servers share the permits of their node; kinds are counted apart', () => {
+test("API servers share their node's permits, which are counted per kind", () => {
   const permits = new Permits();
   const [one, other] = [channelOf(), channelOf()];
   for (let at = 0; at < permitsMax.backup; at++) {
@@ -24,7 +23,7 @@ test('API servers share the permits of their node; kinds are counted apart', () 
   assert.equal(permits.take(one, 'backup'), false);
 });
 
-test('the permits of an API server that is gone are free again', () => {
+test('the permits of an API server are released when it exits', () => {
   const permits = new Permits();
   const [gone, next] = [channelOf(), channelOf()];
   while (permits.take(gone, 'backup'));

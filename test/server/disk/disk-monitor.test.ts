@@ -1,4 +1,4 @@
-// Levels of a disk, and the reserve: real files, a disk whose size the test decides.
+// Free-space levels and the reserve file, with real files and a simulated disk size.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,7 +24,7 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 const mib = 1024 * 1024;
 const gib = 1024 * mib;
 
-test('a level begins at the smaller of a share and a number of bytes, and ends a little above it', () => {
+test('each threshold is the smaller of a share and a fixed size, with hysteresis', () => {
   const at = (freeBytes: number, totalBytes: number, before: DiskLevel = 'ample'): DiskLevel =>
     levelOf({ freeBytes, totalBytes }, before);
   // A large disk: 1 GiB and 256 MiB.
@@ -32,12 +32,12 @@ test('a level begins at the smaller of a share and a number of bytes, and ends a
   assert.equal(at(gib - 1, 1000 * gib), 'low');
   assert.equal(at(256 * mib, 1000 * gib), 'low');
   assert.equal(at(256 * mib - 1, 1000 * gib), 'critical');
-  // A small one: a tenth and a fortieth.
+  // A small disk: 10% and 2.5%.
   assert.equal(at(0.1 * gib, gib), 'ample');
   assert.equal(at(0.1 * gib - 1, gib), 'low');
   assert.equal(at(0.025 * gib - 1, gib), 'critical');
-  assert.equal(at(0, 0), 'ample', 'a file system that says nothing of its size has no levels');
-  // On the way up.
+  assert.equal(at(0, 0), 'ample', 'a file system that reports no size is never low');
+  // Free space is increasing.
   assert.equal(at(1.04 * gib, 1000 * gib, 'low'), 'low');
   assert.equal(at(1.06 * gib, 1000 * gib, 'low'), 'ample');
   assert.equal(at(260 * mib, 1000 * gib, 'critical'), 'critical');
@@ -45,7 +45,7 @@ test('a level begins at the smaller of a share and a number of bytes, and ends a
   assert.equal(at(2 * gib, 1000 * gib, 'critical'), 'ample');
 });
 
-/** Real files on a disk of 200 GiB with as much space as `space` says. */
+/** Real files on a simulated 200 GiB disk, whose free space comes from `space`. */
 const diskOf = (space: { freeBytes: number }): FileSystem => ({
   ...systemFiles,
   space: () => ({ ...space, totalBytes: 200 * gib }),
@@ -60,7 +60,7 @@ const inDirectory = async (body: (directory: string) => Promise<void> | void): P
   }
 };
 
-test('the reserve is made in chunks, resumed where it stopped, and given back once', () =>
+test('the reserve is written in chunks, resumes after an interruption and is released once', () =>
   inDirectory((directory) => {
     const files = diskOf({ freeBytes: 100 * gib });
     const space = files.space(directory);
@@ -73,7 +73,7 @@ test('the reserve is made in chunks, resumed where it stopped, and given back on
     while (second.fillChunk(space)) chunks += 1;
     assert.equal(chunks, 63);
     assert.equal(second.bytes, 64 * mib);
-    // Zeros that take no space would be no reserve.
+    // A sparse file would not reserve any space.
     assert.ok(statSync(join(directory, reserveFileName)).blocks * 512 >= 64 * mib);
     assert.equal(second.fillChunk(space), false);
     assert.equal(second.release(), true);
@@ -81,7 +81,7 @@ test('the reserve is made in chunks, resumed where it stopped, and given back on
     assert.equal(second.bytes, 0);
   }));
 
-test('a start frees the reserve only when there is no space for one', () =>
+test('startup frees the reserve only if the disk is too full to start', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const files = diskOf(space);
@@ -95,7 +95,7 @@ test('a start frees the reserve only when there is no space for one', () =>
     assert.equal(freeReserveForStart(files, directory), false);
   }));
 
-/** A monitor whose log is on the disk, unless the test says otherwise. */
+/** A monitor whose log has no pending appends by default. */
 const monitorOf = (
   options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
 ): DiskMonitor => {
@@ -114,7 +114,7 @@ const monitorOf = (
   });
 };
 
-test('a monitor holds the log and gives up leadership while critical, frees the reserve at the end, and takes all back', () =>
+test('at the critical level the monitor suspends the log, resigns and finally frees the reserve; recovery undoes this', () =>
   inDirectory(async (directory) => {
     const space = { freeBytes: 100 * gib };
     const held: boolean[] = [];
@@ -129,7 +129,7 @@ test('a monitor holds the log and gives up leadership while critical, frees the 
     });
     monitor.start();
     try {
-      await eventually('the reserve is whole', () =>
+      await eventually('the reserve is complete', () =>
         Promise.resolve(monitor.reserveBytes === 64 * mib),
       );
       space.freeBytes = gib - 1;
@@ -142,7 +142,7 @@ test('a monitor holds the log and gives up leadership while critical, frees the 
       assert.equal(held.at(-1), true);
       assert.equal(transfers, 1);
       assert.equal(monitor.reserveBytes, 64 * mib);
-      // Nobody took over: it is tried again, but not at every poll.
+      // A failed transfer is retried, but not on every poll.
       for (let polls = 0; polls < 10; polls++) monitor.poll();
       assert.equal(transfers, 3);
       space.freeBytes = 10 * mib;
@@ -152,7 +152,7 @@ test('a monitor holds the log and gives up leadership while critical, frees the 
       monitor.poll();
       assert.equal(monitor.state.level, 'ample');
       assert.equal(held.at(-1), false);
-      await eventually('the reserve is made again', () =>
+      await eventually('the reserve is recreated', () =>
         Promise.resolve(monitor.reserveBytes === 64 * mib),
       );
     } finally {
@@ -160,7 +160,7 @@ test('a monitor holds the log and gives up leadership while critical, frees the 
     }
   }));
 
-test('a log that does not get to the disk is an alarm and gives up leadership, until it does', () =>
+test('a stalled append raises an alarm and transfers leadership until it completes', () =>
   inDirectory((directory) => {
     const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
     const alarms = new Alarms(log, () => 0);
@@ -179,7 +179,7 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
       for (let polls = 0; polls < times; polls++) monitor.poll();
     };
     for (; waitsFor < 20; waitsFor++) monitor.poll();
-    assert.equal(monitor.isStalled, false, 'a slow disk gets on');
+    assert.equal(monitor.isStalled, false, 'a slow disk still makes progress');
     poll(5);
     assert.equal(monitor.isStalled, false);
     assert.equal(monitor.closed(false), undefined);
@@ -189,7 +189,7 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
     assert.equal(monitor.closed(true)?.code, 'not_ready');
     assert.equal(transfers, 1);
     poll(10);
-    assert.equal(transfers, 3, 'nobody took over: it is tried again, but not at every poll');
+    assert.equal(transfers, 3, 'a failed transfer is retried, but not on every poll');
     waitsFor = undefined;
     poll(1);
     assert.equal(monitor.isStalled, false);
@@ -198,7 +198,7 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
     monitor.stop();
   }));
 
-test('a log that is refused space on a disk with space (a quota) gives up leadership at once', () =>
+test('a log that exceeds a file system quota gives up leadership at once', () =>
   inDirectory((directory) => {
     let transfers = 0;
     const monitor = monitorOf({
@@ -219,7 +219,7 @@ test('a log that is refused space on a disk with space (a quota) gives up leader
     monitor.stop();
   }));
 
-test('a disk that cannot be inspected leaves the last level standing', () =>
+test('the last level is kept if free space cannot be measured', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 500 * mib };
     const disk = diskOf(space);
@@ -238,7 +238,7 @@ test('a disk that cannot be inspected leaves the last level standing', () =>
     monitor.stop();
   }));
 
-test('a frozen file system is an alarm and a leadership transfer, although no append waits', () =>
+test('a frozen file system raises an alarm and transfers leadership without a pending append', () =>
   inDirectory((directory) => {
     const probes: (() => void)[] = [];
     const done: string[] = [];
@@ -257,7 +257,7 @@ test('a frozen file system is an alarm and a leadership transfer, although no ap
     assert.equal(monitor.appends, true);
   }));
 
-test('a disk that is short of space is an alarm, and one that takes no appends makes not ready', () =>
+test('low space raises an alarm, and a disk that accepts no appends makes the node unready', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const alarms = new Alarms(createLogger('silent', 'json', { node: 'n', part: 'node' }), () => 0);
@@ -272,7 +272,7 @@ test('a disk that is short of space is an alarm, and one that takes no appends m
     assert.deepEqual(seen, ['disk_full true', 'disk_full false', ' true']);
   }));
 
-test('free pages count on a low disk only while the logs have real space above critical', () =>
+test('on a low disk, free pages count only while the logs have space above the critical level', () =>
   inDirectory(async (directory) => {
     const space = { freeBytes: gib - mib };
     let reusable = 0;

@@ -1,4 +1,4 @@
-// A client whose request an operator has neutralized heard no reply, and sends it again.
+// A client retries a request whose entry an operator has neutralized.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { logIndex, term } from '#raft/types.ts';
@@ -7,7 +7,7 @@ import { commandEntry, execute, executed, temporaryDirectory, writerIn } from '#
 
 const request = [1, 2, 3].map((value) => `INSERT INTO u VALUES (${value})`);
 
-/** What the second try under the same key hears, and the rows behind it. */
+/** The outcome of a retry with the same key, and the resulting rows. */
 const retried = (t: TestContext) => {
   const writer = writerIn(t, temporaryDirectory(t));
   execute(writer, ['CREATE TABLE u (b)']);
@@ -19,7 +19,7 @@ const retried = (t: TestContext) => {
   return { outcome, rows: executed(writer, ['SELECT b FROM u'], { render: 17 }) };
 };
 
-test('a neutralized request has not used up its key', (t) => {
+test('a neutralized request does not consume its idempotency key', (t) => {
   const { outcome, rows } = retried(t);
   assert.equal(outcome.kind, 'results');
   assert.match(rows, /"values":\[\[1\],\[2\],\[3\]\]/);

@@ -1,4 +1,4 @@
-// Recoveries on directories of stopped nodes, made of a real log and a real database.
+// Recovery of stopped nodes, with real logs and databases.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -74,7 +74,7 @@ const write = (index: number, text: string, itsTerm = 1): Entry => {
   return entry(index, 'command', data, itsTerm);
 };
 
-/** The directory of a node whose log holds these entries, of which so many are applied. */
+/** Creates a data directory with these log entries, of which the given number are applied. */
 const directoryOf = async (
   t: TestContext,
   name: (typeof names)[number],
@@ -113,7 +113,7 @@ const within = async <T>(
 const refused = (why: RegExp) => (error: unknown) =>
   error instanceof CodedError && error.code === 'recovery_refused' && why.test(error.message);
 
-test('a neutralized entry keeps place, term, time and user, and applies as an error that is recorded', async (t) => {
+test('a neutralized entry keeps its index, term, time and user, and is applied as an error', async (t) => {
   const entries = [first, write(2, 'endless'), write(3, 'CREATE TABLE after (a)')];
   const directories = [await directoryOf(t, 'n1', entries), await directoryOf(t, 'n2', entries)];
   await within(directories, async (nodes) => {
@@ -143,7 +143,7 @@ test('a neutralized entry keeps place, term, time and user, and applies as an er
     assert.ok(existsSync(join(directory, 'raft.before-neutralize-2')));
 });
 
-test('an entry that is applied, is no write, is not there, or is another one elsewhere is left alone', async (t) => {
+test('an entry that is applied, missing, not a write, or different on another node is refused', async (t) => {
   const entries = [first, write(2, 'SELECT 1'), write(3, 'endless')];
   const one = await directoryOf(t, 'n1', entries, 2);
   const other = await directoryOf(t, 'n2', [...entries.slice(0, 2), write(3, 'another', 2)], 2);
@@ -156,7 +156,7 @@ test('an entry that is applied, is no write, is not there, or is another one els
   assert.equal((await plan([one], 3)).isMajority, false);
 });
 
-/** Applies the rest of each log; of each the chain and what a query gives. */
+/** Applies the rest of each log, and returns each outcome chain and query result. */
 const finished = async (t: TestContext, directories: readonly string[], query: string) => {
   const chains = await within(directories, (nodes) =>
     Promise.all(
@@ -177,7 +177,7 @@ const neutralized = (directories: readonly string[], index: number): Promise<voi
     await neutralize(await planNeutralize(nodes, index), systemEffects.files);
   });
 
-test('the end of a load, and maintenance, are neutralized too; nothing of them can be kept', async (t) => {
+test('the last step of a load and maintenance entries can be neutralized and have no effect', async (t) => {
   const whole = decodeProposal(
     commandEntry(2, ['CREATE TABLE u (b)'], { transaction: true }).data,
   ).command;
@@ -196,7 +196,7 @@ test('the end of a load, and maintenance, are neutralized too; nothing of them c
   assert.match(tables ?? '', /"values":\[\[0\]\]/);
 });
 
-test('a rewrite that was cut between its two renames is finished by the next run', async (t) => {
+test('the next run completes a rewrite that was interrupted between its renames', async (t) => {
   const directory = await directoryOf(t, 'n1', [first, write(2, 'endless')]);
   renameSync(join(directory, 'raft'), join(directory, 'raft.ready'));
   finishRewrite(directory, systemEffects.files);
@@ -206,7 +206,7 @@ test('a rewrite that was cut between its two renames is finished by the next run
   });
 });
 
-test('a new epoch ends each log with the same members, keeps the order of the logs, and fences the rest', async (t) => {
+test('a new epoch appends the same members to each log, preserves log order and excludes the rest', async (t) => {
   const short = await directoryOf(t, 'n1', [first, write(2, 'SELECT 1')]);
   const long = await directoryOf(t, 'n3', [first, write(2, 'SELECT 1'), write(3, 'SELECT 2')]);
   const survivors = [
@@ -234,7 +234,7 @@ test('a new epoch ends each log with the same members, keeps the order of the lo
   assert.deepEqual(plans[0]?.entry.data, plans[1]?.entry.data);
   assert.ok(
     (await begin()).every(({ isDone }) => isDone),
-    'a second time there is nothing to do',
+    'repeating the recovery does nothing',
   );
   await within([short, long], async (nodes) => {
     assert.deepEqual(
@@ -259,7 +259,7 @@ test('a new epoch ends each log with the same members, keeps the order of the lo
   });
 });
 
-test('a new epoch lifts what keeps its voters away: denials of their names and of their certificates, no others', async (t) => {
+test("a new epoch lifts only the denials of its voters' names and certificates", async (t) => {
   const denial = { name: '', serial: '', issuer: '', deniedMs: 1, reason: '' };
   const { keyPin } = member('n3');
   const others = [
@@ -303,7 +303,7 @@ test('a new epoch without voters, without this node or with a non-member is refu
   });
 });
 
-test('peers.json is read as rqlite has it, and refused with what is wrong', () => {
+test("peers.json is parsed in rqlite's format, and errors name the problem", () => {
   const read = (text: string) => survivorsFrom('peers.json', text);
   assert.deepEqual(
     read('[{"id":"n1","address":"h:1","non_voter":false},{"id":"n2","address":"[::1]:2"}]'),

@@ -1,4 +1,4 @@
-// The log of a stopped node on a disk without space: a command does not wait for it.
+// Offline commands fail on a full disk instead of waiting for space.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -8,7 +8,7 @@ import { mountSmallDisk } from '#test/small-disk.ts';
 
 const mib = 1024 * 1024;
 
-test('an append that the disk has no space for is refused, and so is all behind it', async (t) => {
+test('an append to a full disk fails, as do all later appends', async (t) => {
   const disk = mountSmallDisk(t, 20 * mib);
   if (disk === undefined) return t.skip('mounting a small file system needs root');
   const log = await openStoppedLog(join(disk, 'raft'));

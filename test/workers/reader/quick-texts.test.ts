@@ -1,4 +1,4 @@
-// Which texts a reader takes for quick.
+// Classifying SQL texts as fast or slow.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { QuickTexts } from '#workers/reader/quick-texts.ts';
@@ -13,6 +13,6 @@ const runsUntilQuick = (slowMs: number): number => {
   return runs;
 };
 
-test('a text that was held up once is quick again, the later the longer it took', () => {
+test('a text that ran slowly once counts as fast again, later the slower it was', () => {
   assert.deepEqual([1, 4, 1000].map(runsUntilQuick), [0, 16, 4000]);
 });

@@ -1,5 +1,5 @@
-// An API server's pool of readers, with real reader processes on a real database: deadlines kill,
-// others go on, a user never holds the last reader.
+// The reader pool with real processes and a real database: deadlines, cancellation and fairness
+// between users.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -20,7 +20,7 @@ const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 const patienceMs = 600_000;
 
-/** How often any read was handed to a reader. */
+/** The total number of reads sent to readers. */
 let sent = 0;
 
 const openPool = (t: TestContext, readersMax: number): ReaderPool => {
@@ -84,37 +84,37 @@ test('an endless read is killed at its deadline, and its reader is replaced', as
   assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), one);
 });
 
-test('what was answered while this process stood still is in time', async (t) => {
+test('a reply that arrived while this process was paused does not time out', async (t) => {
   const pool = openPool(t, 1);
   const pauseMs = 300;
   const responded = async (): Promise<boolean> => {
-    // The reader of the try before was killed if it was late: this one is ready.
+    // The previous attempt may have killed the reader, so wait until one is ready.
     await ask(pool, 'ada', 'SELECT 1');
     const read = ask(pool, 'ada', 'SELECT 1', pauseMs / 2);
-    // It has left. Timers are due before anything is read.
+    // The request has been sent. Timers will fire before the reply is read.
     await new Promise((resolve) => setImmediate(resolve));
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pauseMs);
     return rowsOf(await read) === one;
   };
-  // A reader that others keep from its processor may need longer than the pause.
+  // On a busy machine the reader may take longer than the pause.
   for (let tries = 1; !(await responded()); tries += 1) assert.ok(tries < 50);
 });
 
-test('of the reads that hold up the write-ahead log the oldest is ended, and none that has just begun', async (t) => {
+test('the oldest read that blocks the WAL is killed, but not one that has just started', async (t) => {
   const pool = openPool(t, 2);
   await ask(pool, 'ada', 'SELECT 1');
-  assert.equal(pool.endOldest(0), false, 'nobody reads');
+  assert.equal(pool.endOldest(0), false, 'no read is running');
   const ended: string[] = [];
   const first = ask(pool, 'ada', endless).then((reply) => ended.push(`first ${rowsOf(reply)}`));
   assert.equal(pool.endOldest(patienceMs), false);
-  // The second one needs a second reader, which starts because the first is held up. Whoever asks
-  // before both are held up may be answered.
+  // The second read needs another reader, which starts because the first is busy. A read sent
+  // before both are busy may still complete.
   const second = ask(pool, 'bea', endless).then((reply) => ended.push(`second ${rowsOf(reply)}`));
   while (rowsOf(await ask(pool, 'eve', 'SELECT 1', 1000)) !== 'timeout');
   while (!pool.endOldest(100)) await new Promise((resolve) => setTimeout(resolve, 20));
   await first;
   assert.deepEqual(ended, ['first timeout']);
-  // It may have begun only when the first one was gone.
+  // The second read may have started only after the first was killed.
   while (ended.length < 2) {
     pool.endOldest(100);
     await new Promise((resolve) => setTimeout(resolve, 10));
@@ -123,24 +123,24 @@ test('of the reads that hold up the write-ahead log the oldest is ended, and non
   assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
 });
 
-test('a read that is ended is ended at once, whether it runs or waits, and no other', async (t) => {
+test('cancelling a running or waiting read ends it at once and affects no other', async (t) => {
   const pool = openPool(t, 1);
   await ask(pool, 'ada', 'SELECT 1');
   const running = ask(pool, 'ada', endless, patienceMs, 'endless');
-  // Under way to the same reader, behind the endless one.
+  // Pipelined to the same reader, after the endless read.
   const behind = ask(pool, 'bea', endless, patienceMs, 'behind');
   const other = ask(pool, 'eve', 'SELECT 1', patienceMs, 'other');
   assert.equal(pool.cancel('nobody'), false);
   assert.equal(pool.cancel('behind'), true);
   assert.equal(rowsOf(await behind), 'killed');
-  assert.equal(pool.killed, 0, 'the reader is at another one');
+  assert.equal(pool.killed, 0, 'the reader is running another job');
   assert.equal(pool.cancel('endless'), true);
   assert.equal(rowsOf(await running), 'killed');
-  assert.equal(pool.cancel('endless'), false, 'it is over');
+  assert.equal(pool.cancel('endless'), false, 'the read has already ended');
   assert.equal(rowsOf(await other), one);
 });
 
-test('what was ended before its turn does not hold up its reader when its turn comes', async (t) => {
+test('a read cancelled before it starts does not block its reader', async (t) => {
   const pool = openPool(t, 1);
   await ask(pool, 'ada', 'SELECT 1');
   const slow =
@@ -150,11 +150,11 @@ test('what was ended before its turn does not hold up its reader when its turn c
   pool.cancel('behind');
   assert.equal(rowsOf(await behind), 'killed');
   assert.equal(rowsOf(await first), one);
-  // The reader is at what nobody wants: it is replaced.
+  // The reader is running a cancelled job, so it is replaced.
   assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
 });
 
-test('what waits behind a slow read is answered by another reader before the slow one ends', async (t) => {
+test('a read queued after a slow one completes on another reader first', async (t) => {
   const pool = openPool(t, 2);
   await ask(pool, 'ada', 'SELECT 1');
   let slowIsOver = false;
@@ -169,14 +169,14 @@ test('what waits behind a slow read is answered by another reader before the slo
   assert.equal(rowsOf(await slow), 'killed');
 });
 
-test('the reply to a quick read does not wait for an endless one that came with it', async (t) => {
+test('the reply to a fast read does not wait for an endless read in the same batch', async (t) => {
   const pool = openPool(t, 1);
   await ask(pool, 'ada', 'SELECT 1');
   const together = [ask(pool, 'ada', 'SELECT 1'), ask(pool, 'eve', endless, 4000)];
   assert.deepEqual((await Promise.all(together)).map(rowsOf), [one, 'timeout']);
 });
 
-test('a text that was quick and is endless now keeps back no reply of another user', async (t) => {
+test("a previously fast text that never finishes does not delay another user's reply", async (t) => {
   const pool = openPool(t, 1);
   const counts =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
@@ -189,7 +189,7 @@ test('a text that was quick and is endless now keeps back no reply of another us
   assert.equal(rowsOf(await hostile), 'killed');
 });
 
-test('while slow reads are held, their user reads by key and has writes authorized; held ones can be ended', async (t) => {
+test('while slow reads are delayed, key lookups and authorization proceed, and delayed reads can be cancelled', async (t) => {
   const pool = openPool(t, 1);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
@@ -212,11 +212,11 @@ test('while slow reads are held, their user reads by key and has writes authoriz
   assert.equal(rowsOf(await held), one);
 });
 
-test('a read is not put behind that of another user while a reader is idle', async (t) => {
+test("a read is not queued after another user's while a reader is idle", async (t) => {
   const pool = openPool(t, 2);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
-  // Until both readers are ready it is handed out twice.
+  // Until both readers are ready, the read is sent twice.
   for (let tries = 0; ; tries++) {
     assert.ok(tries < 200);
     for (let run = 0; run < 40; run++) await ask(pool, 'eve', 'SELECT 1');
@@ -226,7 +226,7 @@ test('a read is not put behind that of another user while a reader is idle', asy
   }
 });
 
-test('a flood of slow reads is done once each, or nearly so, by readers that stay', async (t) => {
+test('a flood of slow reads causes little duplicate work and kills no reader', async (t) => {
   const pool = openPool(t, 2);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 300000) SELECT 1 FROM c WHERE x = 1';
@@ -237,11 +237,11 @@ test('a flood of slow reads is done once each, or nearly so, by readers that sta
   assert.deepEqual(new Set(replies.map(rowsOf)), new Set([one]));
   assert.equal(pool.killed, 0);
   assert.ok(pool.pids().includes(reader));
-  // A reader does all that it is handed.
-  assert.ok(sent >= 40 && sent < 80, `40 reads were done ${sent} times`);
+  // A reader runs every job that it is sent.
+  assert.ok(sent >= 40 && sent < 80, `40 reads were sent ${sent} times`);
 });
 
-test('one user with many endless reads never holds the last reader', async (t) => {
+test('one user with many endless reads never occupies the last reader', async (t) => {
   const pool = openPool(t, 2);
   await ask(pool, 'eve', 'SELECT 1');
   let over = 0;
@@ -256,7 +256,7 @@ test('one user with many endless reads never holds the last reader', async (t) =
   assert.deepEqual(new Set((await Promise.all(greedy)).map(rowsOf)), new Set(['killed']));
 });
 
-test('a read that was moved, and is begun where it stood, counts as held and is ended there', () => {
+test('a moved read that also starts on its original reader counts as occupying it and is killed there', () => {
   const job = { user: 'eve', over: false, since: 0, deadlineMs: 9000, runMs: 9000 } as Job;
   const process = { channel: {} } as PooledReader['process'];
   const idle = { ...pooled(process), ready: true };
@@ -312,7 +312,7 @@ test('READ-01 a user that keeps destroying readers waits, but only while others 
   assert.ok(scheduler.readerFor('eve', 4000));
 });
 
-test('SQLD-13 a read that takes more than a gigabyte is killed', async (t) => {
+test('SQLD-13 a read that uses more than a gigabyte of memory is killed', async (t) => {
   if (process.platform !== 'linux') return t.skip('/proc is of Linux');
   const pool = openPool(t, 1);
   const wide = Array.from({ length: 40 }, (_, at) => `hex(zeroblob(${50_000_000 + at}))`);
@@ -320,10 +320,10 @@ test('SQLD-13 a read that takes more than a gigabyte is killed', async (t) => {
   assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
 });
 
-test('users take turns, each in the order of its own requests', async (t) => {
+test('users are served round robin, each in request order', async (t) => {
   const pool = openPool(t, 1);
   const responded: string[] = [];
-  // No reader runs yet: all of these wait for it.
+  // No reader is running yet, so all of these are queued.
   const pending = ['a1', 'a2', 'a3', 'b1', 'c1', 'c2'].map((name) =>
     ask(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => responded.push(name)),
   );
@@ -332,9 +332,9 @@ test('users take turns, each in the order of its own requests', async (t) => {
   assert.deepEqual(responded, ['a1', 'b1', 'c1', 'a2', 'c2', 'a3']);
 });
 
-test('one user with more reads than may wait takes no place from others', async (t) => {
+test('one user who overfills the queue does not displace others', async (t) => {
   const pool = openPool(t, 1);
-  // No reader runs yet: all of these wait for it.
+  // No reader is running yet, so all of these are queued.
   const greedy = Array.from({ length: waitingMax + 1 }, () => ask(pool, 'eve', 'SELECT 1'));
   assert.equal(rowsOf((await greedy.at(-1)) ?? { code: '' }), 'queue_full');
   const other = ask(pool, 'bob', 'SELECT 1');
@@ -344,7 +344,7 @@ test('one user with more reads than may wait takes no place from others', async 
   assert.equal(replies.filter((reply) => reply === one).length, waitingMax - 1);
 });
 
-test('a pool that closes refuses what waits and what comes', async (t) => {
+test('a closed pool refuses waiting and new reads', async (t) => {
   const pool = openPool(t, 1);
   const waiting = ask(pool, 'ada', 'SELECT 1');
   pool.close();

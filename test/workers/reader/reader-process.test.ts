@@ -1,4 +1,4 @@
-// What the shell that starts a reader allows it: memory, files and where they lie.
+// The resource limits and temporary files of a reader process.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, statSync } from 'node:fs';
@@ -33,7 +33,7 @@ const started = (t: TestContext, directory: string): Promise<ReaderProcess> =>
     t.after(() => reader.kill());
   });
 
-test('a reader has bounds on memory and files, and leaves no core', async (t) => {
+test('a reader has memory and file size limits, and core dumps are disabled', async (t) => {
   const reader = await started(t, directoryWithDatabase(t));
   const limits = readFileSync(`/proc/${reader.pid}/limits`, 'utf8');
   assert.match(limits, /^Max core file size +0 +0/m);
@@ -41,12 +41,12 @@ test('a reader has bounds on memory and files, and leaves no core', async (t) =>
   assert.match(limits, /^Max file size +1073741824 +1073741824/m);
 });
 
-test('what a query cannot hold in memory goes into a directory of the server alone', async (t) => {
+test('a query spills to a directory that is private to the server', async (t) => {
   const directory = directoryWithDatabase(t);
   const reader = await started(t, directory);
   const spill = join(directory, 'spill');
   assert.equal(statSync(spill).mode & 0o777, 0o700);
-  // It never comes to its first row, so that its files are open until somebody has seen them.
+  // The query never yields a row, so its temporary files stay open for inspection.
   const text = `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 150000),
       endless(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM endless)
     SELECT (SELECT count(*) FROM endless WHERE x <> length(r))
@@ -68,19 +68,21 @@ test('what a query cannot hold in memory goes into a directory of the server alo
       try {
         return [readlinkSync(join(descriptors, name))];
       } catch {
-        // Closed between the two polls.
+        // The descriptor was closed in the meantime.
         return [];
       }
     });
-  const temporary = await eventually('it spills', () => {
+  const temporary = await eventually('the query spills to disk', () => {
     const paths = opened().filter((path) => path.endsWith(' (deleted)'));
     return Promise.resolve(paths.length > 0 && paths);
   });
   for (const path of temporary) assert.ok(path.startsWith(`${spill}/`), path);
-  await eventually('no file has a name', () => Promise.resolve(readdirSync(spill).length === 0));
+  await eventually('the temporary files are unlinked', () =>
+    Promise.resolve(readdirSync(spill).length === 0),
+  );
 });
 
-test('a query that spills more than a file may hold is an error of its own, and the next one runs', (t) => {
+test('a query that exceeds the file size limit fails, and the next one runs', (t) => {
   const program = fileURLToPath(
     new URL('../../db/reader/spilling-reader-main.ts', import.meta.url),
   );

@@ -1,4 +1,4 @@
-// What a reader does next, over a real socket whose other side does not read for a while.
+// The order of a reader's jobs, over a real socket whose peer temporarily stops reading.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
@@ -10,10 +10,10 @@ const large: Method<undefined, Uint8Array> = { kind: 1, request: emptyCodec, rep
 const quick: Method<undefined, undefined> = { kind: 2, request: emptyCodec, reply: emptyCodec };
 const long: Method<undefined, undefined> = { kind: 3, request: emptyCodec, reply: emptyCodec };
 
-/** More than the kernel holds for a connection. */
+/** Larger than the kernel's socket buffer. */
 const largeBytes = 32 * 1024 * 1024;
 
-test('what may take long begins when a large reply before it has left, and nothing passes it', async (t) => {
+test('a possibly slow job starts only after an earlier large reply is sent, and order is preserved', async (t) => {
   const server = createServer();
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');

@@ -1,4 +1,4 @@
-// Much of the write-ahead log is checkpointed by a thread, while the writer goes on.
+// Large WAL checkpoints run in a background thread while the writer continues.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { renameSync, statSync } from 'node:fs';
@@ -21,7 +21,7 @@ import { backgroundCheckpointer } from '#workers/writer/background-checkpoint.ts
 const mib = 2 ** 20;
 const large = `INSERT INTO t VALUES(zeroblob(${8 * mib}))`;
 
-/** A writer with the real thread, whose clock is always late enough for another try. */
+/** A writer with the real thread, and a clock that always allows another attempt. */
 const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
   const directory = temporaryDirectory(t);
   const seen = { rounds: 0, settle: (): void => undefined };
@@ -51,7 +51,7 @@ const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
   };
 };
 
-test('a large WAL is checkpointed beside writes, and the writer does what is left', (t) => {
+test('a large WAL is checkpointed concurrently with writes, and the writer finishes the rest', (t) => {
   const { directory, paths, writer, maintain, seen } = opened(t);
   executed(writer, [large]);
   assert.equal(maintain(), false);
@@ -65,7 +65,7 @@ test('a large WAL is checkpointed beside writes, and the writer does what is lef
   assert.match(queried(readerIn(t, directory), ['SELECT count(*) FROM t']), /\[\[51\]\]/);
 });
 
-test('a small WAL needs no thread, nor does one that is captured get one', (t) => {
+test('the thread is not used for a small WAL or with change capture', (t) => {
   const small = opened(t);
   executed(small.writer, ['INSERT INTO t VALUES(zeroblob(1500000))']);
   const captured = opened(t, { changes: capturing });
@@ -74,12 +74,12 @@ test('a small WAL needs no thread, nor does one that is captured get one', (t) =
   assert.deepEqual([small.seen.rounds, captured.seen.rounds], [0, 0]);
 });
 
-test('writes that are quicker than the thread wait behind its third round', (t) => {
+test('writes that outpace the thread wait after its third round', (t) => {
   const { paths, writer, maintain, seen } = opened(t);
   const reader = new Database(paths.database, { readonly: true });
   t.after(() => reader.close());
   const done = [1, 2, 3, 4].map(() => {
-    // As if the second came during the round: the reader keeps that from reaching the end.
+    // Simulates a second write during the round: the reader keeps the round from finishing the WAL.
     executed(writer, [large]);
     reader.exec('BEGIN; SELECT count(*) FROM t');
     executed(writer, [large]);
@@ -91,7 +91,7 @@ test('writes that are quicker than the thread wait behind its third round', (t) 
   assert.deepEqual(done, [false, false, false, true]);
 });
 
-test('what a reader has held up is not checkpointed by the writer, however long that took', (t) => {
+test('the writer never checkpoints a backlog caused by a reader itself', (t) => {
   const { paths, writer, maintain, seen } = opened(t);
   const reader = new Database(paths.database, { readonly: true });
   t.after(() => reader.close());
@@ -109,7 +109,7 @@ test('what a reader has held up is not checkpointed by the writer, however long 
   assert.equal(maintain(), true);
 });
 
-test('a round that fails stops the writer', (t) => {
+test('a failed round stops the writer', (t) => {
   const { paths, writer, maintain, seen } = opened(t);
   executed(writer, [large]);
   renameSync(paths.database, `${paths.database}.away`);
@@ -119,12 +119,12 @@ test('a round that fails stops the writer', (t) => {
   assert.throws(() => writer.durableIndex(), { code: 'storage_failed', message: /checkpointed/ });
 });
 
-test('rounds leave the writer its locks, and a writer that closes waits for one', (t) => {
+test("rounds preserve the writer's locks, and closing waits for a running round", (t) => {
   const { paths, writer, maintain, seen } = opened(t);
   executed(writer, [large]);
   maintain();
   seen.settle();
-  // Without the writer's lock this connection would be the last, and remove the log.
+  // Without the writer's lock, this connection would be the last and would delete the WAL.
   const visit = `const d = new (require('node:sqlite').DatabaseSync)(process.argv[1]);
     d.exec('SELECT 1 FROM t'); d.close()`;
   execFileSync(process.execPath, ['--no-warnings', '-e', visit, paths.database]);
@@ -136,7 +136,7 @@ test('rounds leave the writer its locks, and a writer that closes waits for one'
   assert.ok(statSync(paths.database).size > 16 * mib);
 });
 
-test('after a round the writer waits for quick reads, as it does without one', (t) => {
+test('after a round the writer still waits for fast reads', (t) => {
   const { paths, writer, maintain, seen } = opened(t);
   const reader = new Database(paths.database, { readonly: true });
   t.after(() => reader.close());

@@ -1,7 +1,7 @@
-// The writer is killed, and the power cut, while its thread checkpoints what a reader has held up.
-// The next writer ends with the content of one that nobody disturbed.
+// Kills the writer, or simulates a power failure, during a background checkpoint. The next writer
+// must reach the same content as an uninterrupted one.
 //
-//   STOCKADE_CHECKPOINT_CRASHES=200    how many of each (4)
+//   STOCKADE_CHECKPOINT_CRASHES=200    crashes of each kind (default 4)
 import assert from 'node:assert/strict';
 import { rmSync, statSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -17,10 +17,10 @@ import { WriterProcess } from '#workers/writer/writer-process.ts';
 
 const crashes = Number(process.env['STOCKADE_CHECKPOINT_CRASHES'] ?? 4);
 
-/** So many entries are more than the writer would checkpoint by itself. */
+/** More entries than the writer would checkpoint itself. */
 const backlog = 40;
 
-/** Each writes 100 KB again, and counts how often that row was written. */
+/** Each entry rewrites 100 KB and increments the row's write count. */
 const entryAt = (index: number): CommittedEntry => {
   if (index === 1) return commandEntry(1, ['CREATE TABLE t(id INTEGER PRIMARY KEY, times, data)']);
   const text = `INSERT INTO t VALUES(?, 1, randomblob(100000))
@@ -39,7 +39,7 @@ const contentOf = (directory: string): unknown => {
   return content;
 };
 
-/** The content behind an index, which never falls from one call to the next. */
+/** The expected content after an index. The index must not decrease between calls. */
 const undisturbed = (t: TestContext): ((index: number) => unknown) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
@@ -51,14 +51,14 @@ const undisturbed = (t: TestContext): ((index: number) => unknown) => {
   };
 };
 
-/** Holds up every checkpoint until the result is called. */
+/** Blocks all checkpoints until the returned function is called. */
 const readIn = (directory: string): (() => void) => {
   const database = lookInto(directory);
   database.exec('BEGIN; SELECT count(*) FROM sqlite_schema');
   return () => database.close();
 };
 
-test('a writer that is killed in the middle of a round loses nothing and repeats nothing', async (t) => {
+test('killing the writer during a round neither loses nor repeats entries', async (t) => {
   const [directory, expected] = [temporaryDirectory(t), undisturbed(t)];
   const start = {
     directory,
@@ -76,7 +76,7 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
     assert.ok(appliedIndex >= responded);
     if (crash > 0) assert.deepEqual(contentOf(directory), expected(appliedIndex));
     if (crash === crashes) break;
-    // An empty log: all that follows is held up, and whatever reaches the file is the thread's.
+    // Start with an empty WAL, so that only the thread writes to the database file.
     await writer.reap();
     const endRead = readIn(directory);
     await new Promise((done) => writer.apply(entriesBehind(appliedIndex, backlog), done));
@@ -92,7 +92,7 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
   }
 });
 
-test('a power failure in the middle of a round, or behind it, loses nothing that was durable', (t) => {
+test('a power failure during or after a round loses no durable entry', (t) => {
   const [directory, expected, draw] = [temporaryDirectory(t), undisturbed(t), drawer(5)];
   let settle = (): void => undefined;
   const checkpointer: WriterOptions['checkpointer'] = (paths) => {
@@ -110,7 +110,7 @@ test('a power failure in the middle of a round, or behind it, loses nothing that
     const left = directoryWith(t, files);
     const next = writerIn(t, left);
     const [found, last] = [next.state.appliedIndex, writer.state.appliedIndex];
-    assert.ok(found >= durable, `${found} is left of ${durable}`);
+    assert.ok(found >= durable, `recovered up to ${found}, but ${durable} was durable`);
     if (last > found) next.apply(entriesBehind(found, last - found));
     assert.deepEqual(contentOf(left), expected(last));
     next.close();
@@ -118,16 +118,16 @@ test('a power failure in the middle of a round, or behind it, loses nothing that
   };
   for (let crash = 0; crash < crashes; crash++) {
     write(backlog);
-    // Every other round stops at a reader, where SQLite does not sync the database.
+    // Every other round is stopped by a reader, in which case SQLite does not sync the database.
     const endRead = crash % 2 === 0 ? readIn(directory) : undefined;
     write(1 + draw(5));
     const [durable, before] = [writer.durableIndex(), filesOf(directory)];
-    assert.equal(writer.maintain(), false, 'it is left to the thread');
+    assert.equal(writer.maintain(), false, 'the checkpoint is left to the thread');
     settle();
     const written = filesOf(directory).database;
     assert.ok(!written.equals(before.database));
     assertStarts({ ...before, database: survivor(before.database, written, draw) }, durable);
-    // After a round that has reached its end this begins the log again, over what it had.
+    // After a complete round, this write restarts the WAL and overwrites old frames.
     write(1 + draw(5));
     const writeAheadLog = survivor(before.writeAheadLog, filesOf(directory).writeAheadLog, draw);
     assertStarts({ database: written, writeAheadLog }, durable);

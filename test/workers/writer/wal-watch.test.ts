@@ -1,4 +1,4 @@
-// When reads wait, and when one is ended, for the sake of the write-ahead log.
+// Delaying and killing reads to bound the size of the WAL.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -14,7 +14,7 @@ import { WalWatch, walBytesIn, withoutLargestCommit } from '#workers/writer/wal-
 
 const mib = 2 ** 20;
 
-/** A watch, and what it has told its readers. */
+/** A watch and the calls that it made to its readers. */
 const watched = () => {
   const state = { slow: true, oldestMs: 0, holding: 'none', ended: 0 };
   let bytes: number | Error = 0;
@@ -34,7 +34,7 @@ const watched = () => {
     },
   };
   const watch = new WalWatch(size, readers, () => nowMs);
-  /** Whether slow reads wait after a poll, so much later, at a log of this size. */
+  /** Advances the clock, polls at this WAL size, and returns whether slow reads are delayed. */
   const poll = (laterMs: number, seen: number | Error): boolean => {
     nowMs += laterMs;
     bytes = seen;
@@ -44,7 +44,7 @@ const watched = () => {
   return { state, poll };
 };
 
-test('a read is ended each half second in which there are more than 256 MiB, and in no other', () => {
+test('one read is killed every half second, but only while the WAL exceeds 256 MiB', () => {
   const { state, poll } = watched();
   for (const [seen, expected] of [
     [0, 0],
@@ -60,7 +60,7 @@ test('a read is ended each half second in which there are more than 256 MiB, and
   }
 });
 
-test('slow reads wait from 16 MiB on until the log has begun again, again and again', () => {
+test('each time the WAL reaches 16 MiB, slow reads are delayed until it is reset', () => {
   const { poll } = watched();
   for (let round = 0; round < 3; round++) {
     const held = [15, 16, 20, 4].map((size) => poll(50, size * mib));
@@ -68,7 +68,7 @@ test('slow reads wait from 16 MiB on until the log has begun again, again and ag
   }
 });
 
-test('after a gap that does not help others wait a second, then not for four', () => {
+test('an unsuccessful gap delays reads for one second, followed by four seconds without delay', () => {
   const { poll } = watched();
   assert.equal(poll(50, 16 * mib), true);
   assert.equal(poll(999, 20 * mib), true);
@@ -77,7 +77,7 @@ test('after a gap that does not help others wait a second, then not for four', (
   assert.equal(poll(1, 100 * mib), true);
 });
 
-test('while a long read holds the log only long ones wait, and a gap follows when it is over', () => {
+test('while a long read pins the WAL only long reads are delayed, and a gap follows when it ends', () => {
   const { state, poll } = watched();
   const holdings = [
     [15, 5000],
@@ -96,7 +96,7 @@ test('while a long read holds the log only long ones wait, and a gap follows whe
   assert.deepEqual(holdings, ['none', ...waiting, 'none', 'slow-users', 'none']);
 });
 
-test('a long read waits as long as it takes itself, ten seconds at most, and a slow one not at all', () => {
+test('a long read is delayed by its own duration, up to ten seconds, and a slow read not at all', () => {
   for (const [ranMs, expectedMs] of [
     [999, 0],
     [6000, 6000],
@@ -109,7 +109,11 @@ test('a long read waits as long as it takes itself, ten seconds at most, and a s
     held.ran(job, ranMs);
     held.hold('long-texts', 0);
     for (const other of [{ user: 'bob' }, { texts: ['lookup'] }]) {
-      assert.equal(held.keeps({ ...job, ...other }, 0, 0), false, 'only the very same waits');
+      assert.equal(
+        held.keeps({ ...job, ...other }, 0, 0),
+        false,
+        'only the identical request is delayed',
+      );
     }
     if (held.keeps(job, 0, 0)) {
       for (let now = 50; now < 60_000; now += 50) held.hold('long-texts', now);
@@ -119,7 +123,7 @@ test('a long read waits as long as it takes itself, ten seconds at most, and a s
   }
 });
 
-test('from 128 MiB on reads wait by their users, not only by their texts', () => {
+test('above 128 MiB reads are delayed by user as well as by text', () => {
   const holdings = [127, 128].map((size) => {
     const { state, poll } = watched();
     poll(50, size * mib);
@@ -128,7 +132,7 @@ test('from 128 MiB on reads wait by their users, not only by their texts', () =>
   assert.deepEqual(holdings, ['slow-texts', 'slow-users']);
 });
 
-test('a large file to which nothing is written holds up reads once, and not for long', () => {
+test('a large idle WAL delays reads once, briefly', () => {
   const { state, poll } = watched();
   assert.equal(poll(50, 40 * mib), true);
   state.slow = false;
@@ -138,7 +142,7 @@ test('a large file to which nothing is written holds up reads once, and not for 
   assert.equal(poll(60_000, 40 * mib), false);
 });
 
-test('the size is that of the current database, and 0 before there is a log', (t) => {
+test('the size refers to the current database, and is 0 without a WAL', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-wal-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const writer = openWriter({ dataDirectory: directory, ...systemEffects });

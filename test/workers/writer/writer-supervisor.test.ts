@@ -1,4 +1,5 @@
-// Readers are told of another database also when the writer that brought it died before it said so.
+// Writer restarts. A database replacement must be detected even if the writer dies before reporting
+// it.
 import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -13,7 +14,7 @@ import { seedOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { until } from '#test/transport/nodes.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
-test('a writer that starts on another generation counts as an adoption, and no other', async (t) => {
+test('a restart counts as an adoption only if the generation changed', async (t) => {
   const start = {
     directory: temporaryDirectory(t),
     cluster: 'c',
@@ -35,12 +36,12 @@ test('a writer that starts on another generation counts as an adoption, and no o
   });
   for (const writers of [2, 3]) {
     process.kill(supervisor.pid, 'SIGKILL');
-    await until('another writer runs', () => seen.length === writers);
+    await until('a new writer is running', () => seen.length === writers);
   }
   assert.deepEqual(seen, [0, 1, 1]);
 });
 
-test('a writer that was killed on purpose is replaced without a pause, each time', async (t) => {
+test('a deliberately killed writer is always replaced without backoff', async (t) => {
   const start = {
     directory: temporaryDirectory(t),
     cluster: 'c',
@@ -49,7 +50,7 @@ test('a writer that was killed on purpose is replaced without a pause, each time
   };
   const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
   const { supervisor } = await WriterSupervisor.open(start, log);
-  // No pause ever ends.
+  // With mocked timers, any backoff would last forever.
   t.mock.timers.enable({ apis: ['setTimeout'] });
   await new Promise<void>((resolve) => {
     supervisor.attach({
@@ -62,7 +63,7 @@ test('a writer that was killed on purpose is replaced without a pause, each time
   await supervisor.stop(0);
 });
 
-test('the damage that kept writers from starting is no trouble of the database that replaces it', async (t) => {
+test('replacing a damaged database clears its disk error', async (t) => {
   const directory = temporaryDirectory(t);
   writerIn(t, directory).close();
   const { database } = currentDatabaseFiles(directory, systemFiles);

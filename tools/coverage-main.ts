@@ -85,7 +85,7 @@ try {
     process.stdout.write(`listed, but it is run or gone: ${key}\n`);
   }
   process.stdout.write(
-    `${texts.size} files, ${used.size} exceptions, ${surprises} pieces without a reason\n`,
+    `${texts.size} files, ${used.size} exceptions, ${surprises} ranges without a reason\n`,
   );
   process.exitCode = surprises === 0 ? 0 : 1;
 } finally {

@@ -71,7 +71,9 @@ export const ask = (
         );
       },
     );
-    request.on('timeout', () => request.destroy(new Error(`no answer from ${target.url.origin}`)));
+    request.on('timeout', () =>
+      request.destroy(new Error(`no response from ${target.url.origin}`)),
+    );
     request.on('error', failed);
     request.end(body);
   });

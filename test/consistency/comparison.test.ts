@@ -21,7 +21,7 @@ const compare = (holds: Readonly<Record<string, string>>): ComparisonResult => {
 
 const cases: readonly (readonly [string, Readonly<Record<string, string>>, ComparisonResult])[] = [
   ['all agree', { A: 'x', B: 'x', C: 'x' }, { kind: 'agree' }],
-  ['nobody is known', { A: 'x', B: '?', C: '?' }, { kind: 'agree' }],
+  ['all followers are unknown', { A: 'x', B: '?', C: '?' }, { kind: 'agree' }],
   ['one of three differs', { A: 'x', B: 'x', C: 'y' }, { kind: 'followers-differ', nodes: ['C'] }],
   [
     'a learner differs from a leader that is alone',

@@ -45,12 +45,12 @@ export const undocumented = (
   const code = codeOf(text);
   const plain = route.responses[status] !== undefined;
   if (code === undefined && !plain && method !== 'HEAD') {
-    return `${method} ${path} answered ${status}: ${text.slice(0, 200)}`;
+    return `${method} ${path} returned ${status}: ${text.slice(0, 200)}`;
   }
   const codes = errorsByStatus(route).get(status);
   // A response to HEAD has no body, and so no code.
   const known = codes?.some((one) => one === code || (method === 'HEAD' && text === '')) === true;
-  if (!known && !plain) return `${method} ${path} answered ${status} ${code ?? ''}`;
+  if (!known && !plain) return `${method} ${path} returned ${status} ${code ?? ''}`;
   return bodyFault(route, method, path, response);
 };
 
@@ -97,7 +97,7 @@ const bodyFault = (
 ): string | undefined => {
   const name = route.path.replace(':id', '{id}');
   const content = document.paths[name]?.[method.toLowerCase()]?.responses[String(status)]?.content;
-  const output = `${method} ${path} answered ${status}`;
+  const output = `${method} ${path} returned ${status}`;
   const media = type.split(';')[0] ?? '';
   if (text === '') return undefined;
   if (content?.[media] === undefined) return `${output} with a body of type ${type}`;

@@ -53,7 +53,7 @@ const opened = (address: string): Promise<WebSocket> =>
   new Promise((resolve, reject) => {
     const socket = new WebSocket(address);
     socket.addEventListener('open', () => resolve(socket));
-    socket.addEventListener('error', () => reject(new Error(`no answer at ${address}`)));
+    socket.addEventListener('error', () => reject(new Error(`no response at ${address}`)));
   });
 
 /** One browser with one page. */

@@ -152,7 +152,7 @@ const boardPictures = async (nodes: Nodes): Promise<void> => {
     readFileSync(join(root, 'config', 'grafana', 'stockade.json'), 'utf8'),
   ) as { readonly panels: readonly Panel[] };
   const label =
-    'Drawn by tools/pictures from the questions of config/grafana/stockade.json and the answers of a real Prometheus; not by Grafana. Rates are over 20 seconds here.';
+    'Drawn by tools/pictures from the queries of config/grafana/stockade.json and the results of a real Prometheus; not by Grafana. Rates are over 20 seconds here.';
   const source = { port: prometheusPort, from, to: Date.now() / 1000 };
   const board = await boardPage(panels, source, label);
   await load.stop();

@@ -155,7 +155,7 @@ export class Load {
       if (code === 'key_reused') this.#finding(`${key}: ${text}`);
       return `${response.status} ${code}`;
     } catch (error) {
-      return error instanceof Error && 'code' in error ? String(error.code) : 'no answer in time';
+      return error instanceof Error && 'code' in error ? String(error.code) : 'no response in time';
     }
   }
 

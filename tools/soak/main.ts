@@ -166,7 +166,7 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
       repaired.push(await injectFault(stage, load));
     }
     await load.stop();
-    for (const alarm of await alarmsOf(nodes)) finding(`an alarm stands at the end: ${alarm}`);
+    for (const alarm of await alarmsOf(nodes)) finding(`an alarm is active at the end: ${alarm}`);
     const { rows, digest, faults } = await verify(nodes, load.counts);
     for (const fault of faults) finding(fault);
     emit(`${rows} rows, content hash ${digest} on every node`);

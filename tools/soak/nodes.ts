@@ -256,7 +256,7 @@ export class Nodes {
         },
       );
       // An overall deadline: the socket's own timeout restarts with every byte.
-      const late = setTimeout(() => outgoing.destroy(new Error('no answer in time')), timeoutMs);
+      const late = setTimeout(() => outgoing.destroy(new Error('no response in time')), timeoutMs);
       outgoing.on('close', () => clearTimeout(late));
       outgoing.on('error', reject);
       outgoing.end(body);

@@ -75,7 +75,7 @@ const streamed = (
         auth: `admin:${cluster.password}`,
       },
       (incoming) => {
-        if (incoming.statusCode !== 200) reject(new Error(`it answered ${incoming.statusCode}`));
+        if (incoming.statusCode !== 200) reject(new Error(`it returned ${incoming.statusCode}`));
         let text = '';
         incoming.setEncoding('utf8').on('data', (chunk: string) => {
           text += chunk;

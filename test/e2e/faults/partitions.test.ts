@@ -69,7 +69,7 @@ class FaultScenario {
     const pid = cluster.file.nodes[leader]?.pid ?? 0;
     assert.notEqual(pid, 0);
     await this.#write(other, 'before');
-    await this.#during('the leader stands still, parted', async () => {
+    await this.#during('the leader is paused and isolated', async () => {
       process.kill(pid, 'SIGSTOP');
       try {
         for (const at of this.#nodes.filter((node) => node !== leader)) {

@@ -40,7 +40,7 @@ test('the history stays linearizable when the leader pauses for five seconds und
     await whileStopped(whole ? treeOf([pid]) : [pid], async () => {
       const wakesUp = pause(whole ? 0 : pauseMs);
       await cluster.leading((at + 1) % 3, term);
-      await load.progresses('the leader stands still', 20);
+      await load.progresses('the leader is paused', 20);
       await wakesUp;
     });
     // Wait until the old leader learns of the change.

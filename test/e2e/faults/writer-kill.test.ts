@@ -70,6 +70,6 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
   );
   assert.ok(behindCommit > 0, 'no kill occurred between a COMMIT and its response');
   t.diagnostic(
-    `${kills} kills, ${behindCommit} behind a COMMIT with no answer yet; answers: ${JSON.stringify(responses)}`,
+    `${kills} kills, ${behindCommit} between COMMIT and response; responses: ${JSON.stringify(responses)}`,
   );
 });

@@ -105,7 +105,7 @@ class Writer {
           });
         },
       );
-      outgoing.on('timeout', () => outgoing.destroy(new Error('no answer in time')));
+      outgoing.on('timeout', () => outgoing.destroy(new Error('no response in time')));
       outgoing.on('error', (error) => resolve(`n${at + 1}: ${error.message}`));
       outgoing.end(JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', key]]));
     });

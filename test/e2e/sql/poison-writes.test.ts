@@ -30,7 +30,7 @@ const fans = Array.from({ length: 6 }, (_, at) => [
 const poison: readonly (readonly [row: string, ...statements: readonly string[]])[] = [
   ['a recursion that inserts', `INSERT INTO sink ${endless} SELECT x FROM c`],
   ['a recursion that selects nothing', `INSERT INTO sink ${endless} SELECT x FROM c WHERE x < 0`],
-  ['a recursion in front', `${endless} INSERT INTO sink SELECT x FROM c`],
+  ['a leading recursive CTE', `${endless} INSERT INTO sink SELECT x FROM c`],
   ['a recursion in DELETE', `DELETE FROM numbers WHERE n IN (${endless} SELECT x FROM c)`],
   [
     'a recursion in EXISTS',

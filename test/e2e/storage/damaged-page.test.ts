@@ -33,7 +33,7 @@ test('a replica with a damaged page', async (t) => {
         .catch(() => undefined)
     )?.text ?? '';
   const reads = (at: number, what: RegExp) =>
-    eventually(`node ${at} answers ${what}`, async () => what.test(await read(at)));
+    eventually(`node ${at} returns ${what}`, async () => what.test(await read(at)));
   const damaged = async (at: number): Promise<number> => {
     const { pid, config, data } = cluster.file.nodes[at] ?? assert.fail();
     await reads(at, /\[\[1\]\]/);

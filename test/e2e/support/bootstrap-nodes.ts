@@ -115,7 +115,7 @@ export class BootstrapNodes {
           response.on('error', reject);
         },
       );
-      outgoing.on('timeout', () => outgoing.destroy(new Error('no answer in time')));
+      outgoing.on('timeout', () => outgoing.destroy(new Error('no response in time')));
       outgoing.on('error', reject);
       outgoing.end(body);
     });

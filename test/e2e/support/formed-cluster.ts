@@ -119,7 +119,7 @@ export class FormedCluster {
         },
       );
       if (authorization !== undefined) outgoing.setHeader('Authorization', authorization);
-      outgoing.on('timeout', () => outgoing.destroy(new Error('no answer in time')));
+      outgoing.on('timeout', () => outgoing.destroy(new Error('no response in time')));
       outgoing.on('error', reject);
       outgoing.end(body);
     });

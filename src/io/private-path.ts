@@ -26,7 +26,7 @@ export const requirePrivate = (
         // Files written or taken over by root would become unreadable to the node.
         hint:
           self === root
-            ? 'Run the same command as that user: runuser -u NAME -- stockade ...; leave the files their owner.'
+            ? 'Run the same command as that user: runuser -u NAME -- stockade ...; do not change the owner of the files.'
             : `Run as the owner, or: chown ${self} ${path}`,
       },
     );
@@ -34,7 +34,7 @@ export const requirePrivate = (
   if ((status.mode & othersBits) !== 0) {
     const mode = status.mode.toString(8).padStart(4, '0');
     const wanted = (status.mode & ~othersBits).toString(8).padStart(4, '0');
-    throw new CodedError('file_permissions', `${path} has mode ${mode}: others can touch it.`, {
+    throw new CodedError('file_permissions', `${path} has mode ${mode}: other users can access it.`, {
       hint: `chmod ${wanted} ${path}`,
     });
   }
@@ -51,7 +51,7 @@ export const openNoLink = (path: string, files: FileSystem): OpenFile => {
     // A link loop in a parent directory also gives ELOOP.
     if (systemErrorCode(error) !== 'ELOOP' || files.status(path)?.kind !== 'other') throw error;
     throw new CodedError('file_permissions', `${path} is a symbolic link, which is not followed.`, {
-      hint: `Name the file itself (readlink -f ${path}), or put it in the place of the link.`,
+      hint: `Use the path of the target (readlink -f ${path}), or replace the link with the file.`,
       cause: error,
     });
   }

@@ -31,7 +31,7 @@ export const seededRandom = (seed: number): Random => {
   return {
     bytes: (length) => Uint8Array.from({ length }, () => word() & 0xff),
     below: (limit) => {
-      invariant(limit >= 1 && limit <= 2 ** 32, 'a random number is drawn from 1 to 2^32 values');
+      invariant(limit >= 1 && limit <= 2 ** 32, 'the limit is between 1 and 2^32');
       return Math.floor((word() / 2 ** 32) * limit);
     },
   };

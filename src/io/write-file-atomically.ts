@@ -49,7 +49,7 @@ export const writeNewFile = (write: AtomicWrite, effects: AtomicWriteEffects): v
   } catch (error) {
     if (systemErrorCode(error) !== 'EEXIST') throw error;
     throw new CodedError('already_exists', `${write.path} exists already and is not overwritten.`, {
-      hint: 'Choose another name, or move what is there out of the way.',
+      hint: 'Choose another name, or move the existing file.',
       cause: error,
     });
   } finally {

@@ -92,7 +92,7 @@ export class LogClient implements DurableLog {
   }
 
   compact(index: LogIndex): void {
-    invariant(index <= this.#state.terms.lastIndex, 'a log is compacted within what it holds');
+    invariant(index <= this.#state.terms.lastIndex, 'the compaction index is within the log');
     if (this.#failure === undefined) this.#post({ kind: 'compact', index });
   }
 
@@ -228,7 +228,7 @@ export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] =
   // The core may remove entries that it had not handed over yet: nothing to do for the log.
   if (truncateFrom !== undefined && truncateFrom <= state.terms.lastIndex) {
     const previousTerm = state.terms.termOf(indexAfter(truncateFrom, -1));
-    invariant(previousTerm !== undefined, 'what is truncated lies in the log');
+    invariant(previousTerm !== undefined, 'the truncation index is within the log');
     records.push({ kind: 'truncate', from: truncateFrom, previousTerm });
   }
   for (const entry of entries) records.push({ kind: 'entry', entry });

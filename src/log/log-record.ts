@@ -99,13 +99,13 @@ export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
   const reader = new WireReader(bytes);
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag !== bytesTag(batchField.record)) throw broken('a batch holds more than records');
+    if (tag !== bytesTag(batchField.record)) throw broken('a batch has a field that is not a record');
     const batch = reader.enter();
     const kind = reader.tag();
     const record = reader.enter();
     records.push(recordFrom(kind, reader));
     reader.leave(record);
-    if (!reader.done) throw broken('a record is of one kind');
+    if (!reader.done) throw broken('a record has more than one kind');
     reader.leave(batch);
   }
   return records;

@@ -39,11 +39,11 @@ export interface RecoveredSegments {
 export const damaged = (where: string, why: string): CodedError =>
   new CodedError('log_damaged', `The Raft log is damaged at ${where}: ${why}.`, {
     hint:
-      'Nothing was changed. While other nodes go on, remove this one there and let it join again ' +
-      'with an empty directory: "Replacing a node" in docs/guides/recovery.md. Never put an older ' +
-      'copy of the directory in its place: the node would vote a second time in terms it has voted in. ' +
+      'Nothing was changed. If the cluster is still available, remove this node and let it join again ' +
+      'with an empty directory: see "Replacing a node" in docs/guides/recovery.md. Never restore an older ' +
+      'copy of the directory: the node could vote twice in one term. ' +
       'Keep its authority directory, if it has one. ' +
-      'Where no other goes on, keep this directory: "A log or a database cannot be read" there.',
+      'If the cluster is not available, keep this directory and see "A log or a database cannot be read" in the same guide.',
   });
 
 /**
@@ -190,7 +190,7 @@ class Recovery {
     if (!same) {
       throw damaged(
         path,
-        `it begins with frame ${firstFrame} behind entry ${index}, but the segment before it can ` +
+        `it begins with frame ${firstFrame} after entry ${index}, but the segment before it can ` +
           `be read to frame ${this.#nextFrame - 1} and entry ${state.terms.lastIndex} only`,
       );
     }

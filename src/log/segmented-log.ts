@@ -230,7 +230,7 @@ export class SegmentedLog {
   /** Goes on in the last segment. */
   #resume(found: RecoveredSegments): Active {
     const segment = this.#segments.last;
-    invariant(segment !== undefined, 'a log that was found has a segment');
+    invariant(segment !== undefined, 'a recovered log has a segment');
     const path = join(this.#options.directory, segmentNameOf(segment.number));
     const file = this.#effects.files.open(path, 'write');
     if (found.lastFrame !== undefined) {

@@ -62,7 +62,7 @@ export class SpareSegments {
     if (bytes > this.#segmentBytes) return this.#makeLarge(bytes);
     while (this.prepareSlice());
     const path = this.#ready[0];
-    invariant(path !== undefined, 'a spare that was prepared to the end is ready');
+    invariant(path !== undefined, 'a fully prepared spare is ready');
     return path;
   }
 

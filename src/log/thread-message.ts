@@ -56,7 +56,7 @@ export const serializeError = (error: unknown): SerializedError => {
   return {
     code: 'storage_failed',
     message: `The disk of the Raft log reported an error: ${message}.`,
-    hint: 'Look into the kernel log and the health of the disk before starting again.',
+    hint: 'Check the kernel log and the health of the disk before restarting.',
   };
 };
 

@@ -54,7 +54,7 @@ export const refused = (code: ErrorCode, message: string): WriteRefusal => ({
   applied: 'no',
 });
 
-export const notLeader = refused('not_leader', 'this node does not lead');
+export const notLeader = refused('not_leader', 'this node is not the leader');
 
 /** Translates a refusal of the Raft core into an API error. */
 export const backendRefusalOf = (refusal: Refusal): WriteRefusal => {
@@ -64,7 +64,7 @@ export const backendRefusalOf = (refusal: Refusal): WriteRefusal => {
     case 'too-much-uncommitted':
       return refused('queue_full', 'too many writes wait for a quorum; try again');
     case 'transfer-in-progress':
-      return refused('no_leader', 'leadership is being handed over; try again');
+      return refused('no_leader', 'leadership is being transferred; try again');
     case 'configuration-in-progress':
       return refused('queue_full', 'a change of the cluster is under way; try again');
     case 'no-entry-of-own-term-committed':

@@ -13,7 +13,7 @@ export const appendOwn = (
   kind: EntryKind,
   data: Uint8Array,
 ): Entry => {
-  invariant(state.role === role, 'only the leader appends to its log of itself');
+  invariant(state.role === role, 'only the leader creates entries');
   const entry: Entry = { index: indexAfter(state.log.lastIndex), term: state.term, kind, data };
   invariant(entry.index >= role.barrierIndex, 'the first entry of a leadership is its barrier');
   state.log.append([entry]);
@@ -54,6 +54,6 @@ export const followMembers = (state: RaftState, role: Leading): void => {
   // voters.
   invariant(
     transfer === undefined || isVoter(latest.membership, transfer.to),
-    'leadership is handed over to a voter only',
+    'the transfer target is a voter',
   );
 };

@@ -13,7 +13,7 @@ import { indexAfter, type LogIndex, laterOf, logIndex } from './types.ts';
 
 /** Entries up to `index` are committed. */
 export const advanceCommit = (state: RaftState, index: LogIndex): void => {
-  invariant(index >= state.commitIndex, 'the commit index never goes back');
+  invariant(index >= state.commitIndex, 'the commit index never decreases');
   invariant(index <= state.log.lastIndex, 'the log holds what is committed');
   state.commitIndex = index;
 };
@@ -28,11 +28,11 @@ export const maybeCommit = (state: RaftState, role: Leading): void => {
     node === state.self ? state.persistence.durableIndex : (role.progress.get(node)?.match ?? 0),
   );
   if (reached <= state.commitIndex || reached < role.barrierIndex) return;
-  invariant(reached <= state.log.lastIndex, 'a quorum has no more than its leader');
+  invariant(reached <= state.log.lastIndex, 'the quorum index is within the log');
   const index = logIndex(reached);
   invariant(
     state.log.matches(index, state.term),
-    'entries from the barrier on are of the own term',
+    'entries from the barrier on have the current term',
   );
   countCommitted(state, role, index);
   advanceCommit(state, index);

@@ -48,7 +48,7 @@ export const membershipProblem = (membership: Membership): string | undefined =>
   if (voters.length === 0) return 'there is no voter';
   if (learners.some((node) => isVoter(membership, node))) return 'a learner is a voter';
   if (learnersNext.some((node) => !votersOutgoing.includes(node) || voters.includes(node))) {
-    return 'a next learner is no voter of the outgoing half alone';
+    return 'a pending learner must be a voter in the outgoing configuration only';
   }
   if (autoLeave && !isJoint(membership)) return 'a simple configuration cannot be left';
   return undefined;

@@ -94,7 +94,7 @@ export const describeReady = (ready: Ready): readonly string[] => {
   const batch = ready.mustSync ? ` batch=${ready.sequence}` : '';
   return [
     `${role} term=${term} leader=${leader ?? '-'} applicable=${ready.commitIndex}${batch}`,
-    ...(snapshot === undefined ? [] : [`restart behind ${snapshot.index}/${snapshot.term}`]),
+    ...(snapshot === undefined ? [] : [`reset to snapshot ${snapshot.index}/${snapshot.term}`]),
     ...(truncateFrom === undefined ? [] : [`truncate from ${truncateFrom}`]),
     ...ready.entries.map((entry) => `write ${describeEntry(entry)}`),
     ...(hardState === undefined ? [] : [`write ${describeHardState(hardState)}`]),

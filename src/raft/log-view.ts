@@ -144,7 +144,7 @@ export const createLogView = (start: LogViewStart): LogView => {
     append(entries) {
       for (const entry of entries) {
         invariant(entry.index === lastIndex + 1, 'entries are appended without a gap');
-        invariant(entry.term >= (termAt(lastIndex) ?? 0), 'terms never go back along the log');
+        invariant(entry.term >= (termAt(lastIndex) ?? 0), 'entry terms never decrease');
         terms.add(entry.index, entry.term);
         window.push(entry);
         lastIndex = entry.index;

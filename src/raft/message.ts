@@ -109,17 +109,17 @@ export const messageProblem = (
 ): string | undefined => {
   if (message.to !== self) return 'it is for another node';
   if (message.from === self) return 'it is from this node';
-  if (numbersOf(message).some((value) => value > messageNumberMax)) return 'a number is too great';
+  if (numbersOf(message).some((value) => value > messageNumberMax)) return 'a number is too large';
   switch (message.kind) {
     case 'append':
       return appendProblem(message, codec);
     case 'vote-request':
       return message.lastTerm >= message.term
-        ? 'the log is of the term that is asked for'
+        ? 'the last log term is not below the requested term'
         : undefined;
     case 'snapshot':
       if (message.indexTerm > message.term)
-        return 'the snapshot is of a later term than its sender';
+        return 'the snapshot has a later term than its sender';
       return membershipProblem(message.membership);
     case 'append-reply':
     case 'vote-reply':
@@ -156,23 +156,23 @@ const numbersOf = (message: Message): readonly number[] => {
 };
 
 const appendProblem = (message: Append, codec: ConfigurationCodec): string | undefined => {
-  if (message.prevTerm > message.term) return 'the entry before is of a later term than its sender';
+  if (message.prevTerm > message.term) return 'the previous entry has a later term than its sender';
   if ((message.prevIndex === 0) !== (message.prevTerm === 0)) {
-    return 'the entry before the first has term 0, and no other has';
+    return 'prevTerm must be 0 exactly when prevIndex is 0';
   }
   let index: number = message.prevIndex;
   let term: number = message.prevTerm;
   for (const entry of message.entries) {
     index += 1;
     if (entry.index !== index) return 'the entries have a gap';
-    if (entry.term < term || entry.term === 0) return 'the terms of the entries go back';
+    if (entry.term < term || entry.term === 0) return 'the terms of the entries decrease';
     if (entry.kind === 'configuration') {
       const problem = configurationProblem(entry, codec);
       if (problem !== undefined) return problem;
     }
     term = entry.term;
   }
-  return term > message.term ? 'an entry is of a later term than its sender' : undefined;
+  return term > message.term ? 'an entry has a later term than its sender' : undefined;
 };
 
 /** A configuration that this node could not read would stop it later, when it is in the log. */

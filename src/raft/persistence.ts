@@ -113,14 +113,14 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
         handedIndex < log.lastIndex
           ? log.slice(indexAfter(handedIndex), log.lastIndex, Number.POSITIVE_INFINITY)
           : [];
-      invariant(entries !== undefined, 'entries stay in memory until they are handed to the disk');
-      invariant(hardState.term >= handed.term, 'the term never goes back');
-      invariant(hardState.commitIndex >= handed.commitIndex, 'the commit index never goes back');
+      invariant(entries !== undefined, 'entries stay in memory until they are submitted for writing');
+      invariant(hardState.term >= handed.term, 'the term never decreases');
+      invariant(hardState.commitIndex >= handed.commitIndex, 'the commit index never decreases');
       invariant(
         hardState.term > handed.term ||
           handed.votedFor === undefined ||
           hardState.votedFor === handed.votedFor,
-        'a vote is given once a term (dissertation 3.4)',
+        'a node votes once per term (dissertation 3.4)',
       );
       const isNews = !sameVote(hardState, handed) || hardState.commitIndex > handed.commitIndex;
       sequence += 1;
@@ -140,14 +140,14 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
     },
 
     settle(settled) {
-      invariant(settled <= sequence, 'only a batch that was handed out becomes durable');
+      invariant(settled <= sequence, 'only a submitted batch becomes durable');
       for (const batch of underWay) {
         if (batch.sequence > settled) break;
         if (batch.through > durableIndex) durableIndex = batch.through;
         durable = batch.hardState;
       }
       underWay = underWay.filter((batch) => batch.sequence > settled);
-      invariant(durableIndex <= handedIndex, 'nothing is durable that was not handed to the disk');
+      invariant(durableIndex <= handedIndex, 'only submitted entries are durable');
     },
   };
 };

@@ -122,7 +122,7 @@ export const becomeReplicate = (progress: Progress): void => {
 
 /** The follower waits for a snapshot that reaches to `index`. */
 export const becomeSnapshot = (progress: Progress, index: LogIndex): void => {
-  invariant(index >= progress.match, 'a snapshot never falls behind what a follower has');
+  invariant(index >= progress.match, 'the snapshot index is at least the match index');
   progress.state = 'snapshot';
   progress.pendingSnapshot = index;
   progress.probeSent = false;

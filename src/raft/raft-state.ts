@@ -81,17 +81,17 @@ const checkOptions = (options: RaftOptions): void => {
   const { electionTicks, heartbeatTicks } = options;
   invariant(
     Number.isSafeInteger(heartbeatTicks) && heartbeatTicks >= 1,
-    'a heartbeat takes a tick',
+    'the heartbeat interval is at least one tick',
   );
   invariant(
     Number.isSafeInteger(electionTicks) && electionTicks > heartbeatTicks,
-    'an election takes longer than a heartbeat',
+    'the election timeout exceeds the heartbeat interval',
   );
-  invariant(options.appendBytesMax > 0, 'an append may hold an entry');
-  invariant(options.inFlightMessagesMax >= 1, 'one append at least may be in flight');
-  invariant(options.inFlightBytesMax > 0, 'one entry at least may be in flight');
-  invariant(options.uncommittedBytesMax > 0, 'one proposal at least may be uncommitted');
-  invariant(options.cachedBytesMax >= 0, 'a cache has a size');
+  invariant(options.appendBytesMax > 0, 'appendBytesMax is positive');
+  invariant(options.inFlightMessagesMax >= 1, 'inFlightMessagesMax is positive');
+  invariant(options.inFlightBytesMax > 0, 'inFlightBytesMax is positive');
+  invariant(options.uncommittedBytesMax > 0, 'uncommittedBytesMax is positive');
+  invariant(options.cachedBytesMax >= 0, 'cachedBytesMax is not negative');
 };
 
 /** Builds the initial follower state from the persisted term, vote and log (3.8). */
@@ -102,7 +102,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
   invariant(start.compactedIndex <= start.appliedIndex, 'only applied entries are compacted');
   invariant(
     start.appliedIndex <= start.lastIndex,
-    'the log holds what is applied, or begins there',
+    'the applied index is within the log',
   );
   invariant(hardState.commitIndex <= start.lastIndex, 'the log holds what is committed');
   // A torn write may have kept an entry but lost the hard state after it. The entry proves the
@@ -150,8 +150,8 @@ export const checkState = (state: RaftState): void => {
   invariant(state.commitIndex <= log.lastIndex, 'the log holds what is committed');
   invariant(log.compactedIndex <= state.appliedIndex, 'only applied entries are compacted');
   invariant(log.lastTerm <= state.term, 'no entry is from a later term than the present one');
-  invariant(persistence.handedIndex <= log.lastIndex, 'the disk is handed entries of the log only');
-  invariant(persistence.durable.term <= state.term, 'the disk knows no later term');
+  invariant(persistence.handedIndex <= log.lastIndex, 'submitted entries are in the log');
+  invariant(persistence.durable.term <= state.term, 'the durable term does not exceed the current term');
   invariant(
     state.history.latest.index <= log.lastIndex,
     'the configuration in force is in the log',
@@ -167,12 +167,12 @@ export const checkState = (state: RaftState): void => {
   invariant(role.barrierIndex <= log.lastIndex, 'a leadership begins with its barrier');
   invariant(!role.progress.has(state.self), 'a leader does not follow itself');
   for (const progress of role.progress.values()) {
-    invariant(progress.match <= log.lastIndex, 'nobody has more than the leader');
+    invariant(progress.match <= log.lastIndex, 'the match index is within the log');
     invariant(progress.next > progress.match, 'the next index exceeds the match index');
-    invariant(progress.next <= log.lastIndex + 1, 'what is sent next is in the log or its end');
+    invariant(progress.next <= log.lastIndex + 1, 'the next index is at most the last index + 1');
     invariant(
       progress.inFlight.length === 0 || progress.state === 'replicate',
-      'only a follower where the logs meet is sent entries ahead',
+      'entries are pipelined only in the replicate state',
     );
   }
 };
@@ -182,7 +182,7 @@ export const drawElectionTimeout = (options: RaftOptions): number => {
   const drawn = options.random(options.electionTicks);
   invariant(
     Number.isSafeInteger(drawn) && drawn >= 0 && drawn < options.electionTicks,
-    'a random number is from 0 to below the bound that was asked for',
+    'the random number is within the requested range',
   );
   return options.electionTicks + drawn;
 };
@@ -214,8 +214,8 @@ export const hardStateOf = (state: RaftState): HardState => ({
 
 /** Sends a message at the next Ready, before or after the sync as its kind demands. */
 export const send = (state: RaftState, message: Message): void => {
-  invariant(message.from === state.self, 'a node sends in its own name');
-  invariant(message.to !== state.self, 'a node sends itself nothing');
+  invariant(message.from === state.self, 'the sender is this node');
+  invariant(message.to !== state.self, 'the recipient is another node');
   enqueue(state.outbox, message, state.persistence.durable.term === state.term);
 };
 

@@ -23,7 +23,7 @@ export const reportDurable = (state: RaftState, sequence: number): void => {
 export const reportApplied = (state: RaftState, index: LogIndex): void => {
   // A database that is being replaced by a snapshot may still report what it applied before.
   if (index <= state.appliedIndex) return;
-  invariant(index <= state.commitIndexReported, 'only what was handed out is applied');
+  invariant(index <= state.commitIndexReported, 'only entries reported as committed are applied');
   state.appliedIndex = index;
   state.history.forgetBefore(index);
 };

@@ -14,7 +14,7 @@ const leaveRole = (state: RaftState): void => {
 
 /** Enters `term`, in which no vote was given yet (3.4). */
 const enterTerm = (state: RaftState, term: Term): void => {
-  invariant(term > state.term, 'the term never goes back');
+  invariant(term > state.term, 'the term increases');
   state.term = term;
   state.votedFor = undefined;
 };

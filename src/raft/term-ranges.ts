@@ -53,8 +53,8 @@ export const createTermRanges = (initial: readonly TermRange[]): TermRanges => {
 
     add(index, term) {
       const last = ranges.at(-1);
-      invariant(last === undefined || last.from < index, 'an entry is added behind the last range');
-      invariant(last === undefined || last.term <= term, 'terms never go back along the log');
+      invariant(last === undefined || last.from < index, 'an entry is added after the last range');
+      invariant(last === undefined || last.term <= term, 'entry terms never decrease');
       if (last?.term !== term) ranges.push({ from: index, term });
     },
 

@@ -13,7 +13,7 @@ export const transferLeadership = (state: RaftState, to: NodeId): Refusal | unde
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
   if (role.transfer !== undefined) return { kind: 'transfer-in-progress' };
-  if (to === state.self) return { kind: 'invalid', reason: 'this node leads already' };
+  if (to === state.self) return { kind: 'invalid', reason: 'this node is already the leader' };
   if (!membershipOf(state).voters.includes(to)) {
     return { kind: 'invalid', reason: 'only a voter can lead' };
   }
@@ -38,7 +38,7 @@ export const maybeSendTimeoutNow = (state: RaftState, role: Leading): void => {
   const { transfer } = role;
   if (transfer === undefined || transfer.asked) return;
   if (!isFit(state, role, transfer.to)) return;
-  invariant(transfer.to !== state.self, 'a leader hands over to another');
+  invariant(transfer.to !== state.self, 'the transfer target is another node');
   transfer.asked = true;
   askToCampaign(state, transfer.to);
 };

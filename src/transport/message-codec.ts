@@ -208,7 +208,7 @@ const decodeAppend = (payload: Buffer): Append => {
   let latest: number = Math.max(prevTerm, 1);
   const entries = parts.map((bytes, at) => {
     const entry = decodeEntry(bytes, prevIndex + 1 + at);
-    if (entry.term < latest) throw broken(`term ${entry.term} behind term ${latest}`);
+    if (entry.term < latest) throw broken(`term ${entry.term} after term ${latest}`);
     latest = entry.term;
     return entry;
   });

@@ -21,7 +21,7 @@ test('PERM-03 a key or a certificate that is a link is refused as such, with a h
         assert.ok(error instanceof CodedError);
         assert.equal(error.code, 'file_permissions');
         assert.equal(error.message, `${link} is a symbolic link, which is not followed.`);
-        assert.match(error.details.hint ?? '', /Name the file itself/);
+        assert.match(error.details.hint ?? '', /Use the path of the target/);
         return true;
       },
     );

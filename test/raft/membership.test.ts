@@ -278,10 +278,10 @@ test('a membership that no change makes is told with its fault', () => {
     [{ voters: [] }, 'there is no voter'],
     [{ learners: [b] }, 'a learner is a voter'],
     [{ votersOutgoing: [c], learners: [c] }, 'a learner is a voter'],
-    [{ learnersNext: [c] }, 'a next learner is no voter of the outgoing half alone'],
+    [{ learnersNext: [c] }, 'a pending learner must be a voter in the outgoing configuration only'],
     [
       { votersOutgoing: [a, c], learnersNext: [a] },
-      'a next learner is no voter of the outgoing half alone',
+      'a pending learner must be a voter in the outgoing configuration only',
     ],
     [{ votersOutgoing: [a, c], learnersNext: [c], autoLeave: true }, undefined],
     [{ autoLeave: true }, 'a simple configuration cannot be left'],

@@ -136,7 +136,7 @@ const contradiction = (view: View, others: readonly LocatedContact[]): Decision 
   if (others.length + 1 > expect) {
     const names = [self.name, ...others.map(({ name }) => name)].sort().join(', ');
     return refuse(
-      `${others.length + 1} nodes meet (${names}), but ${expect} are expected`,
+      `found ${others.length + 1} nodes (${names}), but ${expect} are expected`,
       'Stop the extra nodes, or set cluster.bootstrapExpect to the actual number on every node.',
     );
   }
@@ -154,7 +154,7 @@ const incomplete = (view: View, others: readonly LocatedContact[]): Decision | u
   }
   const [failures] = view.failures;
   if (failures === undefined) return undefined;
-  return wait(`${view.expect} nodes have met, but an address is left: ${failures}`);
+  return wait(`found ${view.expect} nodes, but an address is still unchecked: ${failures}`);
 };
 
 /** A commitment holds until its creator reports that it has abandoned that configuration. */

@@ -88,7 +88,7 @@ const fetchAuthority = async (
   if (pinned !== undefined) return { pem: pinned };
   throw new CodedError(
     'certificate_invalid',
-    `the node at ${address} is of another cluster than the token: its authority is not the one that the token names`,
+    `the node at ${address} belongs to another cluster: its CA does not match the token`,
     {
       hint: 'Nothing was sent. Use a token for that cluster, or check which server has this address.',
     },
@@ -145,7 +145,7 @@ const connectionError = (why: string): CodedError => {
   return clock
     ? new CodedError(
         'certificate_invalid',
-        `the certificate of the node is outside its dates by the clock of this machine (${new Date().toISOString()})`,
+        `the node's certificate is expired or not yet valid by the clock of this machine (${new Date().toISOString()})`,
         { hint: 'Set the clock, here or there (for example with NTP), then try again.' },
       )
     : new CodedError('unreachable', `the join request did not complete: ${why}`, {

@@ -107,7 +107,7 @@ export class MembershipChanges {
   /** Why a learner cannot be promoted yet, or undefined. Meaningful only on the leader. */
   promotionBlocker(learner: string): string | undefined {
     const { raft } = this.#context;
-    if (!this.isUp(learner)) return `${learner} does not answer`;
+    if (!this.isUp(learner)) return `${learner} does not respond`;
     const behind = raft.commitIndex - (raft.matchOf(nodeId(learner)) ?? 0);
     return behind <= closeEntries ? undefined : `${learner} is ${behind} entries behind`;
   }

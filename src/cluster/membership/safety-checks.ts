@@ -22,7 +22,7 @@ export const removalProblem = ({ voters, up }: VotersSeen, name: string): string
   const needed = majorityOf(rest.length);
   if (reachable.length >= needed) return undefined;
   const dead = rest.filter((voter) => !up.includes(voter));
-  return `of the ${rest.length} voters that would be left, ${needed} must answer and ${dead.join(' and ')} ${dead.length === 1 ? 'does' : 'do'} not`;
+  return `of the ${rest.length} voters that would be left, ${needed} must respond and ${dead.join(' and ')} ${dead.length === 1 ? 'does' : 'do'} not`;
 };
 
 /**
@@ -40,7 +40,7 @@ export const denialProblem = (
   const needed = majorityOf(voters.length);
   if (reachable >= needed) return undefined;
   const without = wanted.length === 1 ? 'it' : 'them';
-  return `of the ${voters.length} voters ${needed} must answer, and without ${without} ${reachable} would`;
+  return `of the ${voters.length} voters ${needed} must respond, and without ${without} only ${reachable} would`;
 };
 
 /**
@@ -52,7 +52,7 @@ export const promotionProblem = ({ voters, up }: VotersSeen): string | undefined
   const needed = majorityOf(voters.length + 1);
   const reachable = voters.filter((voter) => up.includes(voter));
   if (reachable.length >= needed) return undefined;
-  return `with one more voter ${needed} must answer, and of the present ones only ${reachable.length} do`;
+  return `with one more voter ${needed} must respond, and only ${reachable.length} of the current voters do`;
 };
 
 /**
@@ -148,7 +148,7 @@ export const validateDenials = (
   if (problem !== undefined) {
     const names = members.join(' and ');
     throw new CodedError('not_ready', `denying ${names} would lose the quorum: ${problem}`, {
-      hint: `Remove ${members.length === 1 ? 'it' : 'them one by one'} instead (stockade remove NAME), or start the nodes that do not answer.`,
+      hint: `Remove ${members.length === 1 ? 'it' : 'them one by one'} instead (stockade remove NAME), or start the unreachable nodes.`,
     });
   }
   return all.map(({ denial }) => denial);

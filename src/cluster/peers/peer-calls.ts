@@ -58,7 +58,7 @@ export interface PeerCallsContext {
   readonly now: () => number;
 }
 
-const noLeader = refused('no_leader', 'no node leads at the moment');
+const noLeader = refused('no_leader', 'there is currently no leader');
 
 /** Passes a data request to the leader. */
 export const forwardToLeader = (
@@ -126,7 +126,7 @@ const notForwarded = (leader: string, reason: string, sent: boolean): BackendRef
   kind: 'refused',
   code: 'unreachable',
   message: sent
-    ? `the leader ${leader} did not answer: ${reason}; whether a write was applied is not known`
+    ? `the leader ${leader} did not respond: ${reason}; whether a write was applied is not known`
     : `the leader ${leader} cannot be reached: ${reason}`,
   applied: sent ? 'unknown' : 'no',
 });

@@ -61,9 +61,9 @@ const ownNameText = `SELECT name FROM sqlite_schema
 
 const checkContent = (engine: Engine): void => {
   const own = engine.value(ownNameText);
-  if (own !== undefined) throw refuseFile(`the name ${String(own)} is not for users`);
+  if (own !== undefined) throw refuseFile(`the name ${String(own)} is reserved`);
   const encoding = String(engine.value('PRAGMA encoding'));
-  if (encoding !== 'UTF-8') throw refuseFile(`its texts are ${encoding}, not UTF-8`);
+  if (encoding !== 'UTF-8') throw refuseFile(`its encoding is ${encoding}, not UTF-8`);
   // The schema is authorized, so its expressions may now run as they will in the writer.
   engine.execute('PRAGMA trusted_schema = ON');
   const functions = defineDeterministicFunctions(engine);
@@ -74,7 +74,7 @@ const checkContent = (engine: Engine): void => {
     if (table !== undefined) throw refuseFile(`the rowids of its table ${table} are used up`);
     const index = fullIndex(engine);
     if (index !== undefined)
-      throw refuseFile(`its full-text index ${index} is out of segments, or has odd settings`);
+      throw refuseFile(`its full-text index ${index} is out of segments, or has unsupported settings`);
     checkCounters(engine);
   } finally {
     functions.close();
@@ -90,9 +90,9 @@ const wrongCountersText = `SELECT 1 FROM sqlite_sequence
 const checkCounters = (engine: Engine): void => {
   const sql = engine.value("SELECT sql FROM sqlite_schema WHERE name = 'sqlite_sequence'");
   if (sql === undefined) return;
-  if (sql !== sequenceSql) throw refuseFile('its sqlite_sequence is not the one SQLite makes');
+  if (sql !== sequenceSql) throw refuseFile('its sqlite_sequence has a non-standard definition');
   if (engine.prepare(wrongCountersText).all(noBindings, false).length > 0) {
-    throw refuseFile('a counter in its sqlite_sequence is no number');
+    throw refuseFile('a counter in its sqlite_sequence is not a number');
   }
 };
 
@@ -148,7 +148,7 @@ const checkShadows = (engine: Engine): void => {
     for (const made of tablesOf(fresh).filter(({ kind }) => kind === 'shadow')) {
       const table = found.get(folded(made.name));
       if (table !== undefined && shapeOf(engine, table) === shapeOf(fresh, made)) continue;
-      throw refuseFile(`its table ${made.name} is not as the virtual table would have made it`);
+      throw refuseFile(`its table ${made.name} does not match its virtual table`);
     }
   } finally {
     fresh.close();
@@ -163,7 +163,7 @@ const checkShadows = (engine: Engine): void => {
  */
 export const checkRows = (engine: Engine): void => {
   const odd = engine.value(oddRowText);
-  if (odd !== undefined) throw refuseFile(`no statement has made ${String(odd)} in its schema`);
+  if (odd !== undefined) throw refuseFile(`its schema has no statement that creates ${String(odd)}`);
   checkEncoding(engine);
   checkShadows(engine);
 };

@@ -42,7 +42,7 @@ const withoutShadows = (
   for (const { name, sql } of shadows) {
     const isOdd = tokensOf(sql).some((token) => notInShadows.has(keywordOf(sql, token)));
     if (isOdd || triggered.has(folded(name))) {
-      throw refuse(`its table ${name} is not as the virtual table would have made it`);
+      throw refuse(`its table ${name} does not match its virtual table`);
     }
   }
   const names = new Set(shadows.map(({ name }) => name));

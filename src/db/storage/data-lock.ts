@@ -23,7 +23,7 @@ export const takeDataLock = (path: string): DataLock => {
     engine.close();
     const code = sqlErrorFrom(thrown)?.code;
     if (code === 'SQLITE_NOTADB') {
-      throw new CodedError('data_directory_foreign', `${path} is no lock of this program`, {
+      throw new CodedError('data_directory_foreign', `${path} is not a Stockade lock file`, {
         hint: 'it holds no data: remove it while no node runs, then start again',
       });
     }

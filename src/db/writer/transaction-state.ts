@@ -58,7 +58,7 @@ export class TransactionState {
     const fence = this.store.readFence();
     invariant(
       fence.index === this.#committed.index && fence.epoch === this.#epoch,
-      'the database stands where this writer left it',
+      'the stored position matches the position in memory',
     );
   }
 

@@ -51,7 +51,7 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
   if (position < 0) return;
   const news = entries.slice(position);
   const first = news[0];
-  invariant(first !== undefined, 'there is a first of the new entries');
+  invariant(first !== undefined, 'there is at least one new entry');
   if (first.index <= state.log.lastIndex) {
     invariant(first.index > state.commitIndex, 'a committed entry is never truncated');
     state.log.truncateFrom(first.index);

@@ -6,7 +6,7 @@ import { leaderOf, type RaftState } from '#raft/raft-state.ts';
 
 /** Campaigns at once, without a PreVote: the leader itself asked for it. */
 export const receiveTimeoutNow = (state: RaftState, message: TimeoutNow): void => {
-  invariant(message.term === state.term, 'a leader hands over in its own term');
+  invariant(message.term === state.term, 'TimeoutNow has the current term');
   if (state.role.kind !== 'follower' || !mayCampaign(state)) return;
   const leader = leaderOf(state);
   if (leader !== undefined && leader !== message.from) return;

@@ -12,7 +12,7 @@ export const receiveVoteReply = (state: RaftState, message: VoteReply): void => 
   if (role.kind !== (message.preVote ? 'pre-candidate' : 'candidate')) return;
   const campaignTerm = message.preVote && message.granted ? state.term + 1 : state.term;
   if (message.term !== campaignTerm) return;
-  invariant(message.from !== state.self, 'the own vote does not travel');
+  invariant(message.from !== state.self, 'a vote reply comes from another node');
   if (role.votes.has(message.from)) return;
   role.votes.set(message.from, message.granted);
   tally(state);

@@ -9,13 +9,13 @@ import { term as termOf } from '#raft/types.ts';
 export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void => {
   invariant(
     message.preVote ? message.term >= state.term : message.term === state.term,
-    'a vote is asked for in this term, a PreVote in this one or the next',
+    'a vote request has the current term, a PreVote the current or the next',
   );
   const granted = isFree(state, message) && isUpToDate(state, message);
   if (granted && !message.preVote) {
     invariant(
       state.votedFor === undefined || state.votedFor === message.from,
-      'a vote is given once a term (dissertation 3.4)',
+      'a node votes once per term (dissertation 3.4)',
     );
     state.votedFor = message.from;
     state.electionElapsedTicks = 0;

@@ -88,13 +88,13 @@ test('a node that responds at two addresses counts once', () => {
 test('bootstrap waits for missing nodes, unresponsive addresses and differing views', () => {
   assert.match(whyOf(viewOf(1, [met(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
   const left = viewOf(1, [met(2), met(3)], { failures: ['n4.lan:4002: ECONNREFUSED'] });
-  assert.match(whyOf(left), /^wait: 3 nodes have met, but an address is left: n4\.lan/);
-  assert.match(obstacleText(left), /an address is left/);
+  assert.match(whyOf(left), /^wait: found 3 nodes, but an address is still unchecked: n4\.lan/);
+  assert.match(obstacleText(left), /an address is still unchecked/);
   const apart = viewOf(1, [met(2, { seen: [initialMember(1), initialMember(2)] }), met(3)]);
   assert.match(whyOf(apart), /^wait: n2 has found different nodes than n1 so far/);
   assert.equal(obstacleText(apart), '');
-  const blocked = viewOf(1, [met(2, { obstacle: 'an address is left' }), met(3)]);
-  assert.match(whyOf(blocked), /^wait: n2 waits: an address is left/);
+  const blocked = viewOf(1, [met(2, { obstacle: 'an address is still unchecked' }), met(3)]);
+  assert.match(whyOf(blocked), /^wait: n2 waits: an address is still unchecked/);
   assert.match(whyOf(viewOf(1, [met(2, { stage: 'joining' }), met(3)])), /^wait: n2 waits for/);
 });
 
@@ -106,7 +106,7 @@ test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpe
         [2, 3, 4].map((at) => met(at)),
       ),
     ),
-    /^refuse: 4 nodes meet/,
+    /^refuse: found 4 nodes/,
   );
   assert.match(whyOf(viewOf(1, [met(2), met(3, {}, 'n2')])), /^refuse: two processes are n2/);
   assert.match(whyOf(viewOf(1, [met(2, {}, 'n1')])), /^refuse: another process is n1 too/);
@@ -156,9 +156,9 @@ test('an introduction round-trips and malformed ones are rejected', () => {
   const isValid = introduction(1);
   assert.deepEqual(decodeIntroduction(encodeIntroduction(isValid)), isValid);
   const wrong: readonly Readonly<Record<string, unknown>>[] = [
-    ...[{ version: 2 }, { storeId: 'x' }, { peerAddress: 'n1' }, { apiUrl: 'http://n1:1' }],
-    ...[{ stage: 'leader' }, { expect: 1.5 }, { seen: 'all' }, { seen: [{ name: 'n1' }] }],
-    ...[{ obstacle: 'a\nline' }, { commitment: 1 }, { nonMemberReason: undefined }],
+    { version: 2 }, { storeId: 'x' }, { peerAddress: 'n1' }, { apiUrl: 'http://n1:1' },
+    { stage: 'leader' }, { expect: 1.5 }, { seen: 'all' }, { seen: [{ name: 'n1' }] },
+    { obstacle: 'a\nline' }, { commitment: 1 }, { nonMemberReason: undefined },
     { seen: Array.from({ length: 65 }, () => initialMember(1)) },
   ];
   for (const change of wrong) {

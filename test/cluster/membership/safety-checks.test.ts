@@ -20,7 +20,7 @@ test('the last voter cannot be removed, but a learner always can', () => {
 test('a voter can be removed only if a majority of the rest is reachable', () => {
   const seen = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
   assert.equal(removalProblem(seen, 'c'), undefined);
-  assert.match(removalProblem(seen, 'b') ?? '', /2 must answer and c does not/);
+  assert.match(removalProblem(seen, 'b') ?? '', /2 must respond and c does not/);
   assert.equal(removalProblem({ voters: ['a', 'b'], up: ['a'] }, 'b'), undefined);
 });
 
@@ -35,7 +35,7 @@ test('a promotion must tolerate the failure of the new voter, except for the sec
 test('automatic removal needs three remaining voters with a reachable majority', () => {
   const voters = ['a', 'b', 'c', 'd'];
   assert.equal(reapProblem({ voters, up: ['a', 'b', 'c'] }, 'd'), undefined);
-  assert.match(reapProblem({ voters, up: ['a'] }, 'd') ?? '', /2 must answer/);
+  assert.match(reapProblem({ voters, up: ['a'] }, 'd') ?? '', /2 must respond/);
   const three = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
   assert.match(reapProblem(three, 'c') ?? '', /fewer than 3 voters would be left/);
   assert.equal(reapProblem(three, 'a replica'), undefined);
@@ -49,7 +49,7 @@ test('a denial needs a majority of all voters that is reachable and not denied',
   const two = { voters: three, up: ['a', 'b'] };
   assert.match(denialProblem(two, ['b'], []) ?? '', /without it 1 would/);
   const pair = { voters: ['a', 'b'], up: ['a', 'b'] };
-  assert.match(denialProblem(pair, ['b'], []) ?? '', /2 must answer/);
+  assert.match(denialProblem(pair, ['b'], []) ?? '', /2 must respond/);
   assert.equal(denialProblem({ voters: three, up: ['a'] }, ['learner'], []), undefined);
   // Denials in one call add up, as do earlier denials of members that are still connected.
   assert.match(denialProblem(seen, ['b', 'c'], []) ?? '', /without them 1 would/);

@@ -33,7 +33,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
   ],
   'a table in small letters, which a copy would leave out': [
     crafted('CREATE TABLE t(a)', 'UPDATE sqlite_schema SET sql = lower(sql)'),
-    /no statement has made t in its schema/,
+    /no statement that creates t\b/,
   ],
   'a trigger under a name that is passed over': [
     crafted(
@@ -106,21 +106,21 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
       'CREATE TABLE t(a UNIQUE)',
       "INSERT INTO sqlite_schema SELECT 'trigger', name, 'x', rootpage, NULL FROM sqlite_schema WHERE type = 'index'",
     ),
-    /no statement has made sqlite_autoindex_t_1/,
+    /no statement that creates sqlite_autoindex_t_1/,
   ],
   'a trigger with a NUL in its names': [
     crafted(
       'CREATE TABLE t(a); CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT 1; END',
       "UPDATE sqlite_schema SET tbl_name = 't' || char(0) || 'x' WHERE name = 'g'",
     ),
-    /no statement has made g/,
+    /no statement that creates g/,
   ],
   'two views of one name': [
     crafted(
       'CREATE VIEW v AS SELECT 1',
       insertInto('view', 'V', 'V', 'CREATE VIEW IF NOT EXISTS V AS SELECT 2'),
     ),
-    /no statement has made v/i,
+    /no statement that creates v/i,
   ],
   'a virtual table under the name of the counters': [
     crafted(
@@ -174,7 +174,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
   ],
   'the same setting under a key that goes on behind a NUL': [
     "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f_config VALUES ('crisismerge' || char(0), 1999)",
-    /index f .* odd settings/,
+    /index f .* unsupported settings/,
   ],
   'a name that is no UTF-8': [
     crafted(
@@ -375,5 +375,5 @@ test('a full-text index with many empty levels from an older SQLite is accepted'
 test('a file that was not converted, with a table under our prefix, is refused in the log', (t) => {
   const bytes = readFileSync(fileOf(t, 'CREATE TABLE _stockade_meta(a)'));
   const writer = writerIn(t, temporaryDirectory(t));
-  assert.match(applySteps(writer, stepsOf(bytes)), /_stockade_meta is not for users/);
+  assert.match(applySteps(writer, stepsOf(bytes)), /_stockade_meta is reserved/);
 });

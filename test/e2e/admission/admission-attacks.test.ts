@@ -123,7 +123,7 @@ test('TLS-06 an impostor whose CA has the same subject fails the pin check and i
   const { code, stderr } = await tryToJoin(line);
   close();
   assert.equal(code, 78);
-  assert.match(stderr, /is of another cluster than the token/);
+  assert.match(stderr, /another cluster: its CA does not match the token/);
   assert.deepEqual(received, []);
 });
 

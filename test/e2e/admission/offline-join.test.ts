@@ -176,7 +176,7 @@ test('ID-04 a modified admission file, or one for another node, is refused befor
   refused(await altered({ peerCa: clientCa }), 78, /certificate/);
   refused(await altered({ clusterRecord }), 78, /a cluster that has not admitted this node/);
   chmodSync(out, 0o644);
-  refused(await joinFour(out), 78, /n4\.admission has mode 0644: others can touch it/);
+  refused(await joinFour(out), 78, /n4\.admission has mode 0644: other users can access it/);
   chmodSync(out, 0o600);
   const link = carried('link.admission');
   symlinkSync(out, link);

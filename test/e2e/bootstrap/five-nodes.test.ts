@@ -58,7 +58,7 @@ test('six nodes that expect five form no cluster', { skip }, async (context) => 
   const nodes = await prepared(context, 6);
   const six = [...five, 5];
   const runs = six.map((at) => nodes.run(at, 5, nodes.join(six)));
-  assert.match(await refusalAmong(context, runs), /6 nodes meet \(.*\), but 5 are expected/);
+  assert.match(await refusalAmong(context, runs), /found 6 nodes \(.*\), but 5 are expected/);
   assertNoCluster(nodes, six);
 });
 

@@ -32,7 +32,7 @@ test('four nodes that expect three form no cluster', async (context) => {
   const runs = all.map((at) => nodes.run(at, 3, nodes.join(all)));
   assert.match(
     await refusalAmong(runs),
-    /4 nodes meet \(n1, n2, n3, n4\), but 3 are expected\n {2}Stop the extra nodes/,
+    /found 4 nodes \(n1, n2, n3, n4\), but 3 are expected\n {2}Stop the extra nodes/,
   );
   assertNoCluster(nodes, all);
 });

@@ -83,7 +83,7 @@ test('PERM-01 check and run reject a key that others can read, and suggest the f
     chmodSync(at(key), mode);
     const { code, stdout } = await check();
     assert.equal(code, 78);
-    const why = new RegExp(`${key} has mode 0${mode.toString(8)}: others can touch it`);
+    const why = new RegExp(`${key} has mode 0${mode.toString(8)}: other users can access it`);
     assert.match(stdout, /^WRONG +(?:peer|HTTPS) certificate /m);
     assert.match(stdout, why);
     assert.match(stdout, new RegExp(`^ +chmod 0600 .*${key}$`, 'm'));
@@ -98,8 +98,8 @@ test('PERM-04 check and run reject an auth file or data directory that others ca
     ['data', 0o755, 0o700],
   ] as const) {
     chmodSync(at(path), mode);
-    assert.match((await check()).stdout, /^WRONG .*others can touch it/m, path);
-    assert.match(await refusal(), /others can touch it/, path);
+    assert.match((await check()).stdout, /^WRONG .*other users can access it/m, path);
+    assert.match(await refusal(), /other users can access it/, path);
     chmodSync(at(path), right);
   }
 });

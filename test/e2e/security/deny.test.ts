@@ -225,7 +225,7 @@ test('REV-01 REV-02 an attacker with a node key is disconnected everywhere withi
 test('a node refuses to deny itself, or to deny a node that the quorum needs', async () => {
   const second = await deny(0, 'n2');
   assert.equal(second.code, 4);
-  assert.match(second.stderr, /denying n2 would lose the quorum: of the 3 voters 2 must answer/);
+  assert.match(second.stderr, /denying n2 would lose the quorum: of the 3 voters 2 must respond/);
   const own = await deny(0, 'n1');
   assert.equal(own.code, 1);
   assert.match(own.stderr, /n1 is this node itself/);

@@ -29,7 +29,7 @@ const faultOfLayer = (place: string, module: string): string | undefined => {
   return `${from} must not see ${to}`;
 };
 
-const faultOfDoor = (place: string, module: string): string | undefined => {
+const faultOfModule = (place: string, module: string): string | undefined => {
   const rule = moduleRules.find((candidate) =>
     candidate.module.endsWith('/')
       ? module.startsWith(candidate.module)
@@ -55,7 +55,7 @@ const faultOf = (path: string, found: Import): string | undefined => {
   if (module.startsWith('./')) {
     return /^\.\/[\w-]+(?:\/[\w-]+)*\.ts$/.test(module) ? undefined : 'an import names a .ts file';
   }
-  return module.startsWith('#') ? faultOfLayer(place, module) : faultOfDoor(place, module);
+  return module.startsWith('#') ? faultOfLayer(place, module) : faultOfModule(place, module);
 };
 
 const faultsIn = (files: readonly SourceFile[]): readonly string[] =>

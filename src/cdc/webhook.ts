@@ -171,7 +171,7 @@ export class Webhook {
     });
     const sender = { release: createChildCloser(child, channel, senderGraceMs) };
     this.#sender = sender;
-    channel.hear(senderState, (state) => {
+    channel.on(senderState, (state) => {
       if (this.#sender === sender) this.#onState(state);
     });
     channel.call(startSender, { directory, node: self, webhook }, (response) => {

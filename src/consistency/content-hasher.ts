@@ -95,7 +95,7 @@ export class ContentHasher {
       clearTimeout(pause);
       resume();
     };
-    check.reader.channel.hear(snapshotOpen, resumeApply);
+    check.reader.channel.on(snapshotOpen, resumeApply);
     check.reader.channel.call(hashContent, undefined, (response) => {
       resumeApply();
       clearTimeout(deadline);

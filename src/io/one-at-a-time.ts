@@ -4,13 +4,13 @@
  * Runs one call at a time. Callers that arrive during a call share the next one, so no result is
  * stale.
  */
-export const oneAtATime = <Answer>(ask: () => Promise<Answer>): (() => Promise<Answer>) => {
+export const oneAtATime = <Result>(operation: () => Promise<Result>): (() => Promise<Result>) => {
   let last: Promise<unknown> = Promise.resolve();
-  let next: Promise<Answer> | undefined;
+  let next: Promise<Result> | undefined;
   return () => {
     next ??= last.then(() => {
       next = undefined;
-      return ask();
+      return operation();
     });
     last = next.catch(() => undefined);
     return next;

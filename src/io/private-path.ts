@@ -34,9 +34,13 @@ export const requirePrivate = (
   if ((status.mode & othersBits) !== 0) {
     const mode = status.mode.toString(8).padStart(4, '0');
     const wanted = (status.mode & ~othersBits).toString(8).padStart(4, '0');
-    throw new CodedError('file_permissions', `${path} has mode ${mode}: other users can access it.`, {
-      hint: `chmod ${wanted} ${path}`,
-    });
+    throw new CodedError(
+      'file_permissions',
+      `${path} has mode ${mode}: other users can access it.`,
+      {
+        hint: `chmod ${wanted} ${path}`,
+      },
+    );
   }
 };
 

@@ -27,7 +27,7 @@ export interface ChannelEvent<Value> {
 }
 
 /** How a call ended: a response, or the other side is gone (it may have done the work). */
-export type Answer<Reply> =
+export type CallResult<Reply> =
   | { readonly kind: 'reply'; readonly reply: Reply }
   | { readonly kind: 'gone' };
 
@@ -56,9 +56,9 @@ export const cloneCodec = <T>(): ChannelCodec<T> => ({
 });
 
 /** Upper bound on concurrent calls. */
-const placesMax = 2 ** 20;
+const slotsMax = 2 ** 20;
 /** Generations per slot. Slot and generation together fit in 31 bits. */
-const callsApart = 2 ** 11;
+const generationsMax = 2 ** 11;
 
 /** The bit of a frame's kind that marks a reply. */
 const replyBit = 0x80;
@@ -74,7 +74,7 @@ export class Channel {
   readonly #handlers = new Map<number, Handler>();
   readonly #pending = new Slab<(payload: Buffer | undefined) => void>();
   /** The latest call number of each slot. */
-  readonly #numbers: number[] = [];
+  readonly #callIds: number[] = [];
   #calls = 0;
 
   constructor(stream: ByteStream, options: ChannelOptions) {
@@ -82,8 +82,8 @@ export class Channel {
       ...options,
       onFrame: (frame) => this.#dispatch(frame),
       onClose: (reason) => {
-        this.#pending.forEach((done, place) => {
-          this.#pending.take(place);
+        this.#pending.forEach((done, slot) => {
+          this.#pending.take(slot);
           done(undefined);
         });
         options.onClose(reason);
@@ -124,7 +124,7 @@ export class Channel {
   }
 
   /** Registers an event handler. */
-  hear<Value>(event: ChannelEvent<Value>, handler: (value: Value) => void): void {
+  on<Value>(event: ChannelEvent<Value>, handler: (value: Value) => void): void {
     this.#handlers.set(event.kind, (payload) => handler(event.value.decode(payload)));
   }
 
@@ -132,37 +132,37 @@ export class Channel {
   call<Request, Reply>(
     method: Method<Request, Reply>,
     request: Request,
-    done: (answer: Answer<Reply>) => void,
+    done: (result: CallResult<Reply>) => void,
   ): void {
     if (this.#link.closed) {
       done({ kind: 'gone' });
       return;
     }
-    const place = this.#pending.put((payload) => {
+    const slot = this.#pending.put((payload) => {
       done(
         payload === undefined
           ? { kind: 'gone' }
           : { kind: 'reply', reply: method.reply.decode(payload) },
       );
     });
-    this.#calls = (this.#calls + 1) % callsApart;
-    const number = this.#calls * placesMax + place + 1;
-    this.#numbers[place] = number;
+    this.#calls = (this.#calls + 1) % generationsMax;
+    const number = this.#calls * slotsMax + slot + 1;
+    this.#callIds[slot] = number;
     this.#link.send(method.kind, number, method.request.encode(request));
   }
 
   /** {@link call} as a promise, for start and stop; rejects when the other side is gone. */
-  async ask<Request, Reply>(method: Method<Request, Reply>, request: Request): Promise<Reply> {
-    const answer = await new Promise<Answer<Reply>>((resolve) => {
+  async request<Request, Reply>(method: Method<Request, Reply>, request: Request): Promise<Reply> {
+    const result = await new Promise<CallResult<Reply>>((resolve) => {
       this.call(method, request, resolve);
     });
-    switch (answer.kind) {
+    switch (result.kind) {
       case 'reply':
-        return answer.reply;
+        return result.reply;
       case 'gone':
         throw new Error('the process at the other end of the pipe is gone');
       default:
-        return unreachable(answer);
+        return unreachable(result);
     }
   }
 
@@ -188,10 +188,10 @@ export class Channel {
 
   #dispatch(frame: Frame): void {
     if ((frame.kind & replyBit) !== 0) {
-      const place = (frame.request - 1) % placesMax;
+      const slot = (frame.request - 1) % slotsMax;
       // Ignore a duplicate reply whose slot has been reused.
-      if (this.#numbers[place] !== frame.request) return;
-      this.#pending.take(place)?.(frame.payload);
+      if (this.#callIds[slot] !== frame.request) return;
+      this.#pending.take(slot)?.(frame.payload);
       return;
     }
     this.#handlers.get(frame.kind)?.(frame.payload, frame.request);

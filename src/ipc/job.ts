@@ -100,7 +100,7 @@ export const startJob = (
   const call: Job['call'] = async (method, request, deadlineMs = timerMsMax) => {
     const timer = setTimeout(() => child.kill(), Math.min(deadlineMs, timerMsMax));
     const reply = await channel
-      .ask(method, request)
+      .request(method, request)
       .catch((cause: unknown) => {
         throw new CodedError('storage_failed', `the process ${title} ended`, {
           hint: 'It may have needed too much memory or time; see the log.',

@@ -13,15 +13,15 @@ export const watchResponses = (
   checksMax: number,
   onSilent: () => void,
 ): void => {
-  let looks = 0;
+  let checks = 0;
   const timer = setInterval(() => {
-    looks += 1;
-    if (channel.closed || looks > checksMax) clearInterval(timer);
+    checks += 1;
+    if (channel.closed || checks > checksMax) clearInterval(timer);
     if (channel.closed) return;
-    if (looks > checksMax) onSilent();
-    else if (looks === 1) {
+    if (checks > checksMax) onSilent();
+    else if (checks === 1) {
       channel.call(question, undefined, () => {
-        looks = 0;
+        checks = 0;
       });
     }
   }, checkEveryMs).unref();

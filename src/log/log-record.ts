@@ -99,7 +99,8 @@ export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
   const reader = new WireReader(bytes);
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag !== bytesTag(batchField.record)) throw broken('a batch has a field that is not a record');
+    if (tag !== bytesTag(batchField.record))
+      throw broken('a batch has a field that is not a record');
     const batch = reader.enter();
     const kind = reader.tag();
     const record = reader.enter();

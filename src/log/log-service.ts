@@ -35,7 +35,7 @@ export class LogService {
   constructor(options: DurableLogOptions, effects: LogServiceEffects, send: SendFromLog) {
     this.#timers = effects.timers;
     this.#send = send;
-    this.#guarded(() => {
+    this.#catchFailure(() => {
       this.#log = new SegmentedLog(options, effects);
       const { recentEntries, configurationEntries, ...recovered } = this.#log.recovered;
       const recent = bytesOf(recentEntries);
@@ -50,7 +50,7 @@ export class LogService {
   receive(message: ToLogThread): void {
     const log = this.#log;
     if (log === undefined) return;
-    this.#guarded(() => {
+    this.#catchFailure(() => {
       switch (message.kind) {
         case 'batch':
           this.#write(log, message.payload);
@@ -81,7 +81,7 @@ export class LogService {
       if (!(error instanceof CodedError && error.code === 'disk_full')) throw error;
       this.#send({ kind: 'full' }, []);
       this.#cancelRetry = this.#timers.after(fullDiskRetryMs, () =>
-        this.#guarded(() => this.#write(log, payload)),
+        this.#catchFailure(() => this.#write(log, payload)),
       );
     }
   }
@@ -103,18 +103,18 @@ export class LogService {
     if (this.#preparing) return;
     this.#preparing = true;
     this.#timers.whenIdle(() =>
-      this.#guarded(() => {
+      this.#catchFailure(() => {
         this.#preparing = false;
         if (this.#log === undefined) return;
         // A batch that waits for space needs it more than a spare does.
-        const hasMore = log.giveBack() || (this.#cancelRetry === undefined && log.prepare());
+        const hasMore = log.reclaimSpace() || (this.#cancelRetry === undefined && log.prepare());
         if (hasMore) this.#prepareWhenIdle(log);
       }),
     );
   }
 
   /** An unhandled error stops the service. */
-  #guarded(step: () => void): void {
+  #catchFailure(step: () => void): void {
     try {
       step();
     } catch (error) {

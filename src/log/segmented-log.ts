@@ -141,7 +141,7 @@ export class SegmentedLog {
   }
 
   /** Gives back a little of the space of compacted segments; true when there is more. */
-  giveBack(): boolean {
+  reclaimSpace(): boolean {
     return !this.#failed && this.#compacted.step();
   }
 

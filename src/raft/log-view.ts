@@ -31,7 +31,7 @@ export interface LogView {
   append(entries: readonly Entry[]): void;
   truncateFrom(index: LogIndex): void;
   /** The log starts again, empty, behind an adopted snapshot. */
-  restartBehind(index: LogIndex, term: Term): void;
+  resetToSnapshot(index: LogIndex, term: Term): void;
   compactThrough(index: LogIndex): void;
   /** Drops the oldest entries from memory, none behind `through`, until the bounds are kept. */
   evict(through: LogIndex): void;
@@ -163,7 +163,7 @@ export const createLogView = (start: LogViewStart): LogView => {
       lastIndex = indexAfter(index, -1);
     },
 
-    restartBehind(index, term) {
+    resetToSnapshot(index, term) {
       window.clear();
       terms.clear();
       compactedIndex = index;

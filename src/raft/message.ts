@@ -118,8 +118,7 @@ export const messageProblem = (
         ? 'the last log term is not below the requested term'
         : undefined;
     case 'snapshot':
-      if (message.indexTerm > message.term)
-        return 'the snapshot has a later term than its sender';
+      if (message.indexTerm > message.term) return 'the snapshot has a later term than its sender';
       return membershipProblem(message.membership);
     case 'append-reply':
     case 'vote-reply':

@@ -21,7 +21,7 @@ export interface Batch {
   readonly hardState: HardState | undefined;
 }
 
-interface BatchUnderWay {
+interface PendingBatch {
   readonly sequence: number;
   /** The last entry whose durability the batch brings; lowered by truncations. */
   through: LogIndex;
@@ -35,10 +35,10 @@ export interface Persistence {
   readonly durableIndex: LogIndex;
   /** The hard state that is on disk. */
   readonly durable: HardState;
-  readonly handedIndex: LogIndex;
+  readonly submittedIndex: LogIndex;
   readonly isIdle: boolean;
   truncatedFrom(index: LogIndex): void;
-  restartedBehind(index: LogIndex, term: Term): void;
+  pendingSnapshotReset(index: LogIndex, term: Term): void;
   /** Whether there is state that has not yet been passed to the driver for writing. */
   isOwed(log: LogView, hardState: HardState): boolean;
   /** Returns all unwritten state as the next batch. */
@@ -55,14 +55,14 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
   let sequence = 0;
   let durableIndex = lastIndex;
   let durable = start;
-  let handedIndex = lastIndex;
+  let submittedIndex = lastIndex;
   let handed = start;
   let truncateFrom: LogIndex | undefined;
   let snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
-  let underWay: BatchUnderWay[] = [];
+  let pendingBatches: PendingBatch[] = [];
 
   const lower = (through: LogIndex): void => {
-    for (const batch of underWay) if (batch.through > through) batch.through = through;
+    for (const batch of pendingBatches) if (batch.through > through) batch.through = through;
     if (durableIndex > through) durableIndex = through;
   };
 
@@ -76,26 +76,26 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
     get durable() {
       return durable;
     },
-    get handedIndex() {
-      return handedIndex;
+    get submittedIndex() {
+      return submittedIndex;
     },
     get isIdle() {
-      return underWay.length === 0;
+      return pendingBatches.length === 0;
     },
 
     truncatedFrom(index) {
       const kept = indexAfter(index, -1);
-      if (index <= handedIndex) {
+      if (index <= submittedIndex) {
         if (truncateFrom === undefined || index < truncateFrom) truncateFrom = index;
-        handedIndex = kept;
+        submittedIndex = kept;
       }
       lower(kept);
     },
 
-    restartedBehind(index, term) {
+    pendingSnapshotReset(index, term) {
       snapshot = { index, term };
       truncateFrom = undefined;
-      handedIndex = index;
+      submittedIndex = index;
       // The old log stays on disk until the batch with the snapshot is written: nothing of it
       // counts.
       lower(indexZero);
@@ -104,16 +104,19 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
     isOwed: (log, hardState) =>
       snapshot !== undefined ||
       truncateFrom !== undefined ||
-      handedIndex < log.lastIndex ||
+      submittedIndex < log.lastIndex ||
       // The commit index alone is a hint (3.8): it travels with the next batch and costs no sync.
       !sameVote(hardState, handed),
 
     take(log, hardState) {
       const entries =
-        handedIndex < log.lastIndex
-          ? log.slice(indexAfter(handedIndex), log.lastIndex, Number.POSITIVE_INFINITY)
+        submittedIndex < log.lastIndex
+          ? log.slice(indexAfter(submittedIndex), log.lastIndex, Number.POSITIVE_INFINITY)
           : [];
-      invariant(entries !== undefined, 'entries stay in memory until they are submitted for writing');
+      invariant(
+        entries !== undefined,
+        'entries stay in memory until they are submitted for writing',
+      );
       invariant(hardState.term >= handed.term, 'the term never decreases');
       invariant(hardState.commitIndex >= handed.commitIndex, 'the commit index never decreases');
       invariant(
@@ -122,32 +125,32 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
           hardState.votedFor === handed.votedFor,
         'a node votes once per term (dissertation 3.4)',
       );
-      const isNews = !sameVote(hardState, handed) || hardState.commitIndex > handed.commitIndex;
+      const hasChanged = !sameVote(hardState, handed) || hardState.commitIndex > handed.commitIndex;
       sequence += 1;
       const batch: Batch = {
         sequence,
         snapshot,
         truncateFrom,
         entries,
-        hardState: isNews ? hardState : undefined,
+        hardState: hasChanged ? hardState : undefined,
       };
       snapshot = undefined;
       truncateFrom = undefined;
-      handedIndex = log.lastIndex;
+      submittedIndex = log.lastIndex;
       handed = hardState;
-      underWay.push({ sequence, through: handedIndex, hardState });
+      pendingBatches.push({ sequence, through: submittedIndex, hardState });
       return batch;
     },
 
     settle(settled) {
       invariant(settled <= sequence, 'only a submitted batch becomes durable');
-      for (const batch of underWay) {
+      for (const batch of pendingBatches) {
         if (batch.sequence > settled) break;
         if (batch.through > durableIndex) durableIndex = batch.through;
         durable = batch.hardState;
       }
-      underWay = underWay.filter((batch) => batch.sequence > settled);
-      invariant(durableIndex <= handedIndex, 'only submitted entries are durable');
+      pendingBatches = pendingBatches.filter((batch) => batch.sequence > settled);
+      invariant(durableIndex <= submittedIndex, 'only submitted entries are durable');
     },
   };
 };

@@ -47,7 +47,7 @@ export interface Progress {
   /** The commit index that the follower was told last. */
   commitSent: LogIndex;
   /** Ask with an empty append whether what is in flight arrived, even if the window is full. */
-  askAgain: boolean;
+  emptyAppendDue: boolean;
   /** `match` at the last heartbeat exchange: no advance since then means that appends were lost. */
   matchAtHeartbeat: LogIndex;
   /** The latest read-index round that the follower answered (6.4). */
@@ -71,7 +71,7 @@ const createProgress = (next: LogIndex, recentlyActive: boolean): Progress => ({
   inFlightBytes: 0,
   recentlyActive,
   commitSent: indexZero,
-  askAgain: false,
+  emptyAppendDue: false,
   matchAtHeartbeat: indexZero,
   readRound: 0,
   hasLostLog: false,
@@ -97,7 +97,7 @@ export const reconcileProgress = (
 const forgetInFlight = (progress: Progress): void => {
   progress.inFlight = [];
   progress.inFlightBytes = 0;
-  progress.askAgain = false;
+  progress.emptyAppendDue = false;
 };
 
 /** Where the logs meet is open (again): one message at a time, from behind what is known. */
@@ -169,8 +169,11 @@ export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
     progress.window += 1;
   }
   if (progress.next <= index) progress.next = indexAfter(index);
-  const answered = progress.inFlight.findIndex((sent) => sent.lastIndex > index);
-  const gone = progress.inFlight.splice(0, answered < 0 ? progress.inFlight.length : answered);
+  const acknowledgedCount = progress.inFlight.findIndex((sent) => sent.lastIndex > index);
+  const gone = progress.inFlight.splice(
+    0,
+    acknowledgedCount < 0 ? progress.inFlight.length : acknowledgedCount,
+  );
   for (const sent of gone) progress.inFlightBytes -= sent.bytes;
   invariant(progress.inFlightBytes >= 0, 'the bytes in flight are never negative');
   invariant(progress.next > progress.match, 'the next index exceeds the match index');

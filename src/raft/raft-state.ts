@@ -30,7 +30,7 @@ export interface Campaigning {
 export interface Transfer {
   readonly to: NodeId;
   elapsedTicks: number;
-  asked: boolean;
+  timeoutNowSent: boolean;
 }
 
 /** Leader state, discarded on stepping down. */
@@ -100,10 +100,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
   const { hardState } = start;
   const log = createLogView({ ...start, cachedBytesMax: options.cachedBytesMax });
   invariant(start.compactedIndex <= start.appliedIndex, 'only applied entries are compacted');
-  invariant(
-    start.appliedIndex <= start.lastIndex,
-    'the applied index is within the log',
-  );
+  invariant(start.appliedIndex <= start.lastIndex, 'the applied index is within the log');
   invariant(hardState.commitIndex <= start.lastIndex, 'the log holds what is committed');
   // A torn write may have kept an entry but lost the hard state after it. The entry proves the
   // term, and no vote in that term was sent, because it would have waited for this write (3.8).
@@ -150,8 +147,11 @@ export const checkState = (state: RaftState): void => {
   invariant(state.commitIndex <= log.lastIndex, 'the log holds what is committed');
   invariant(log.compactedIndex <= state.appliedIndex, 'only applied entries are compacted');
   invariant(log.lastTerm <= state.term, 'no entry is from a later term than the present one');
-  invariant(persistence.handedIndex <= log.lastIndex, 'submitted entries are in the log');
-  invariant(persistence.durable.term <= state.term, 'the durable term does not exceed the current term');
+  invariant(persistence.submittedIndex <= log.lastIndex, 'submitted entries are in the log');
+  invariant(
+    persistence.durable.term <= state.term,
+    'the durable term does not exceed the current term',
+  );
   invariant(
     state.history.latest.index <= log.lastIndex,
     'the configuration in force is in the log',

@@ -23,11 +23,16 @@ export interface Reads {
   rounds: ReadRound[];
   lastRound: number;
   /** Reads in all rounds in progress. */
-  underWay: number;
+  pendingBatches: number;
 }
 
 /** No reads. */
-export const createReads = (): Reads => ({ waiting: [], rounds: [], lastRound: 0, underWay: 0 });
+export const createReads = (): Reads => ({
+  waiting: [],
+  rounds: [],
+  lastRound: 0,
+  pendingBatches: 0,
+});
 
 /**
  * Takes a read into the next round (6.4, step 1: only with an entry of the node's own term
@@ -37,7 +42,7 @@ export const readIndex = (state: RaftState, context: number): Refusal | undefine
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
   if (state.commitIndex < role.barrierIndex) return { kind: 'no-entry-of-own-term-committed' };
-  if (role.reads.waiting.length + role.reads.underWay >= readsWaitingMax) {
+  if (role.reads.waiting.length + role.reads.pendingBatches >= readsWaitingMax) {
     return { kind: 'invalid', reason: 'too many reads wait for a quorum' };
   }
   role.reads.waiting.push(context);
@@ -57,7 +62,7 @@ export const startReadRound = (state: RaftState, role: Leading): boolean => {
     index: state.commitIndex,
     contexts: reads.waiting,
   });
-  reads.underWay += reads.waiting.length;
+  reads.pendingBatches += reads.waiting.length;
   reads.waiting = [];
   return true;
 };
@@ -78,7 +83,7 @@ export const finishReadRounds = (state: RaftState, role: Leading): void => {
   invariant(confirmed <= reads.lastRound, 'only a round that was begun is confirmed');
   reads.rounds = reads.rounds.filter((round) => round.number > confirmed);
   for (const { contexts, index } of done) {
-    reads.underWay -= contexts.length;
+    reads.pendingBatches -= contexts.length;
     invariant(index <= state.commitIndex, 'a read waits for a committed entry');
     for (const context of contexts) {
       state.outbox.readStates.push({ context, index, refused: false });
@@ -93,10 +98,10 @@ export const refuseReads = (state: RaftState, role: Leading): void => {
     state.outbox.readStates.push({ context, index: indexZero, refused: true });
   }
   invariant(
-    contexts.length === role.reads.underWay + role.reads.waiting.length,
+    contexts.length === role.reads.pendingBatches + role.reads.waiting.length,
     'every read is counted',
   );
   role.reads.rounds = [];
   role.reads.waiting = [];
-  role.reads.underWay = 0;
+  role.reads.pendingBatches = 0;
 };

@@ -27,7 +27,7 @@ export const replicate = (state: RaftState, role: Leading): void => {
 
 const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
   // What is in flight may be lost, and what is behind it compacted: begin again at what is known.
-  if (progress.askAgain && isCompacted(state, progress)) becomeProbe(progress);
+  if (progress.emptyAppendDue && isCompacted(state, progress)) becomeProbe(progress);
   while (!isPaused(progress, state.options)) {
     if (isCompacted(state, progress)) {
       requestSnapshot(state, node, progress);
@@ -43,8 +43,9 @@ const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: 
     sendAppend(state, node, progress, entries);
   }
   const isBehindInCommit = progress.commitSent < state.commitIndex;
-  const mayTell = progress.state === 'replicate' && !isPaused(progress, state.options);
-  if (progress.askAgain || (isBehindInCommit && mayTell)) sendAppend(state, node, progress, []);
+  const maySendCommit = progress.state === 'replicate' && !isPaused(progress, state.options);
+  if (progress.emptyAppendDue || (isBehindInCommit && maySendCommit))
+    sendAppend(state, node, progress, []);
 };
 
 /** Whether the entry before the follower's next is not known any more. */
@@ -79,7 +80,7 @@ const sendAppend = (
     entriesSent(progress, last.index, bytes);
   }
   progress.commitSent = state.commitIndex;
-  progress.askAgain = false;
+  progress.emptyAppendDue = false;
   send(state, {
     kind: 'append',
     from: state.self,

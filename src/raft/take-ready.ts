@@ -97,6 +97,6 @@ const takeMessagesAfterSync = (state: RaftState, withBatch: boolean): readonly M
 
 /** Uncommitted entries and entries not yet handed to the disk stay in memory. */
 const evict = (state: RaftState): void => {
-  const { handedIndex } = state.persistence;
-  state.log.evict(earlierOf(handedIndex, state.commitIndex));
+  const { submittedIndex } = state.persistence;
+  state.log.evict(earlierOf(submittedIndex, state.commitIndex));
 };

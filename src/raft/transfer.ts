@@ -18,12 +18,12 @@ export const transferLeadership = (state: RaftState, to: NodeId): Refusal | unde
     return { kind: 'invalid', reason: 'only a voter can lead' };
   }
   if (role.progress.get(to)?.isStalled === true) return { kind: 'target-stalled' };
-  role.transfer = { to, elapsedTicks: 0, asked: false };
+  role.transfer = { to, elapsedTicks: 0, timeoutNowSent: false };
   maybeSendTimeoutNow(state, role);
   return undefined;
 };
 
-const askToCampaign = (state: RaftState, to: NodeId): void => {
+const sendTimeoutNow = (state: RaftState, to: NodeId): void => {
   send(state, { kind: 'timeout-now', from: state.self, to, term: state.term });
 };
 
@@ -36,11 +36,11 @@ const isFit = (state: RaftState, role: Leading, node: NodeId): boolean => {
 /** Asks the target as soon as it is fit, once. */
 export const maybeSendTimeoutNow = (state: RaftState, role: Leading): void => {
   const { transfer } = role;
-  if (transfer === undefined || transfer.asked) return;
+  if (transfer === undefined || transfer.timeoutNowSent) return;
   if (!isFit(state, role, transfer.to)) return;
   invariant(transfer.to !== state.self, 'the transfer target is another node');
-  transfer.asked = true;
-  askToCampaign(state, transfer.to);
+  transfer.timeoutNowSent = true;
+  sendTimeoutNow(state, transfer.to);
 };
 
 /** A transfer that did not end in an election timeout is given up (3.10). */
@@ -56,9 +56,9 @@ export const tickTransfer = (state: RaftState, role: Leading): void => {
  */
 export const handOver = (state: RaftState, role: Leading): void => {
   const { transfer } = role;
-  if (transfer?.asked === true) return;
+  if (transfer?.timeoutNowSent === true) return;
   const wanted = transfer === undefined ? [] : [transfer.to];
   const candidates = [...wanted, ...membershipOf(state).voters];
   const fit = candidates.find((node) => isFit(state, role, node));
-  if (fit !== undefined) askToCampaign(state, fit);
+  if (fit !== undefined) sendTimeoutNow(state, fit);
 };

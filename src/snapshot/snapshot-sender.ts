@@ -210,7 +210,9 @@ class SnapshotMaker {
 
   /** A chunk of the snapshot; rejects when the process is gone. */
   read(position: number, bytes: number): Promise<Uint8Array> {
-    return this.#process?.channel.ask(readSnapshot, { position, bytes }) ?? Promise.reject(gone);
+    return (
+      this.#process?.channel.request(readSnapshot, { position, bytes }) ?? Promise.reject(gone)
+    );
   }
 
   /** Ends the process, after the last transfer. */
@@ -222,7 +224,7 @@ class SnapshotMaker {
   async #make({ channel }: Job, order: SnapshotOrder): Promise<SnapshotMade> {
     const timer = setTimeout(() => this.release(), makeDeadlineMs);
     const made = await channel
-      .ask(makeSnapshotOf, order)
+      .request(makeSnapshotOf, order)
       .catch((): SnapshotMade => ({ kind: 'failed', reason: 'the snapshot process exited' }));
     clearTimeout(timer);
     if (made.kind === 'made') {

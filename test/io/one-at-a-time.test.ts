@@ -5,20 +5,20 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { oneAtATime } from '#io/one-at-a-time.ts';
 
 test('who ask while a question is under way share the next one, also behind a failure', async () => {
-  const asked: PromiseWithResolvers<string>[] = [];
-  const ask = oneAtATime(() => {
+  const pending: PromiseWithResolvers<string>[] = [];
+  const run = oneAtATime(() => {
     const question = Promise.withResolvers<string>();
-    asked.push(question);
+    pending.push(question);
     return question.promise;
   });
-  const first = ask();
+  const first = run();
   await turn();
-  const later = [ask(), ask(), ask()];
+  const later = [run(), run(), run()];
   await turn();
-  assert.equal(asked.length, 1);
-  asked[0]?.reject(new Error('gone'));
+  assert.equal(pending.length, 1);
+  pending[0]?.reject(new Error('gone'));
   await assert.rejects(first, /gone/);
   await turn();
-  asked[1]?.resolve('second');
-  assert.deepEqual([await Promise.all(later), asked.length], [['second', 'second', 'second'], 2]);
+  pending[1]?.resolve('second');
+  assert.deepEqual([await Promise.all(later), pending.length], [['second', 'second', 'second'], 2]);
 });

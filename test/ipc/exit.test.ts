@@ -15,7 +15,9 @@ const ending = (how: string) => {
     setImmediate(() => { ${how} });`;
   const stress = ['--stress-concurrent-allocation', '--max-old-space-size=64'];
   return spawnSync(process.execPath, [...stress, '--input-type=module', '-e', program], {
-    encoding: 'utf8', timeout: 120_000, killSignal: 'SIGKILL',
+    encoding: 'utf8',
+    timeout: 120_000,
+    killSignal: 'SIGKILL',
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
   });
 };

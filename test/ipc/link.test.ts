@@ -178,18 +178,18 @@ test('calls are answered to whoever asked, in any order of answers', async (t) =
   const waiting: (() => void)[] = [];
   server.serve(double, ({ n }, reply) => {
     waiting.push(() => reply({ n: n * 2 }));
-    if (waiting.length === 3) for (const answer of waiting.reverse()) answer();
+    if (waiting.length === 3) for (const respond of waiting.reverse()) respond();
   });
-  const answers = await Promise.all([1, 2, 3].map((n) => caller.ask(double, { n })));
-  assert.deepEqual(answers, [{ n: 2 }, { n: 4 }, { n: 6 }]);
+  const responses = await Promise.all([1, 2, 3].map((n) => caller.request(double, { n })));
+  assert.deepEqual(responses, [{ n: 2 }, { n: 4 }, { n: 6 }]);
   assert.equal(caller.callsInFlight, 0);
 });
 
 test('events arrive without an answer', async (t) => {
   const [left, right] = await channelPair(t);
-  const heard = new Promise<string>((resolve) => right.hear(news, resolve));
+  const delivered = new Promise<string>((resolve) => right.on(news, resolve));
   left.notify(news, 'leader changed');
-  assert.equal(await heard, 'leader changed');
+  assert.equal(await delivered, 'leader changed');
 });
 
 test('a call whose other side dies ends once, as gone', async (t) => {
@@ -234,10 +234,10 @@ test('a call over a stream that had closed before anybody listened is answered: 
   const [left] = await socketPair(t);
   await once(left.destroy(), 'close');
   const channel = new Channel(left, { frameBytesMax: 1024, onClose: () => undefined });
-  const answer = await new Promise((resolve) => {
+  const respond = await new Promise((resolve) => {
     channel.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
   });
-  assert.deepEqual(answer, { kind: 'gone' });
+  assert.deepEqual(respond, { kind: 'gone' });
 });
 
 test('who answers is left alone; who does not is told of, once', async (t) => {
@@ -249,9 +249,9 @@ test('who answers is left alone; who does not is told of, once', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const onSilent = t.mock.fn();
   watchResponses(node, ping, 3, onSilent);
-  for (let look = 0; look < 10; look += 1) {
+  for (let poll = 0; poll < 10; poll += 1) {
     t.mock.timers.tick(1000);
-    await node.ask(ping, undefined);
+    await node.request(ping, undefined);
   }
   t.mock.timers.tick(3000);
   assert.equal(onSilent.mock.callCount(), 0);

@@ -18,14 +18,14 @@ const batchOf = (index: number, bytes: number): Buffer => {
 };
 
 test('a batch that the disk has no room for is refused, is not there, and can be tried again', () => {
-  for (const roomBytes of [0, 10, 20, 100, 700]) {
+  for (const availableBytes of [0, 10, 20, 100, 700]) {
     const disk = new SimulatedDisk();
     const { log } = openOn(disk);
     log.append(batchOf(1, 50));
-    disk.roomBytes = roomBytes;
+    disk.availableBytes = availableBytes;
     assert.throws(() => log.append(batchOf(2, 800)), isFull);
     assert.equal(openOn(disk.crash()).log.recovered.lastIndex, 1);
-    disk.roomBytes = Number.POSITIVE_INFINITY;
+    disk.availableBytes = Number.POSITIVE_INFINITY;
     log.append(batchOf(2, 800));
     log.append(batchOf(3, 50));
     const again = openOn(disk);
@@ -39,24 +39,24 @@ test('a batch that the disk has no room for is refused, is not there, and can be
 test('a shorter batch after a refused one leaves nothing of it', () => {
   const disk = new SimulatedDisk();
   const { log } = openOn(disk);
-  disk.roomBytes = 900;
+  disk.availableBytes = 900;
   assert.throws(() => log.append(batchOf(1, 1000)), isFull);
-  disk.roomBytes = Number.POSITIVE_INFINITY;
+  disk.availableBytes = Number.POSITIVE_INFINITY;
   log.append(batchOf(1, 10));
   assert.equal(openOn(disk).log.recovered.lastIndex, 1);
 });
 
 test('a segment that the disk has no room for is refused at each size, and nothing of it stays', () => {
-  for (const roomBytes of [0, 1000, 4000, 6143, 6144, 8000]) {
+  for (const availableBytes of [0, 1000, 4000, 6143, 6144, 8000]) {
     const disk = new SimulatedDisk();
     const { log } = openOn(disk);
     log.append(batchOf(1, 1000));
     const before = disk.list(directory);
-    disk.roomBytes = roomBytes;
-    assert.throws(() => log.append(batchOf(2, 1500)), isFull, `${roomBytes}`);
-    assert.throws(() => log.append(batchOf(2, 9000)), isFull, `${roomBytes}`);
-    assert.deepEqual(disk.list(directory), before, `${roomBytes}`);
-    disk.roomBytes = Number.POSITIVE_INFINITY;
+    disk.availableBytes = availableBytes;
+    assert.throws(() => log.append(batchOf(2, 1500)), isFull, `${availableBytes}`);
+    assert.throws(() => log.append(batchOf(2, 9000)), isFull, `${availableBytes}`);
+    assert.deepEqual(disk.list(directory), before, `${availableBytes}`);
+    disk.availableBytes = Number.POSITIVE_INFINITY;
     log.append(batchOf(2, 9000));
     log.append(batchOf(3, 1500));
     assert.deepEqual(
@@ -81,10 +81,10 @@ test('preparing the next segment on a full disk is given up without harm', () =>
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   opened.log.append(batchOf(1, 1200));
-  disk.roomBytes = 100;
+  disk.availableBytes = 100;
   assert.equal(opened.log.prepare(), false);
   assert.deepEqual(logFilesOn(disk).length, 1);
-  disk.roomBytes = Number.POSITIVE_INFINITY;
+  disk.availableBytes = Number.POSITIVE_INFINITY;
   opened.log.append(batchOf(2, 200));
   assert.equal(openOn(disk).log.recovered.lastIndex, 2);
 });

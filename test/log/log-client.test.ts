@@ -75,8 +75,8 @@ const connect = (disk: SimulatedDisk, settings: Partial<DurableLogOptions> = {})
   const turn = (): boolean => {
     const message = toThread.shift();
     if (message !== undefined) service.receive(message);
-    for (let said = fromThread.shift(); said !== undefined; said = fromThread.shift()) {
-      client.receive(said);
+    for (let posted = fromThread.shift(); posted !== undefined; posted = fromThread.shift()) {
+      client.receive(posted);
     }
     return toThread.length > 0;
   };
@@ -245,7 +245,7 @@ test('a failed sync is reported once, ends the log, and nothing more is written 
 test('a full disk is reported, what was handed over waits and becomes durable when there is room', () => {
   const disk = new SimulatedDisk();
   const { client, durable, failures, full, settle, runTimers } = connect(disk);
-  disk.roomBytes = 10;
+  disk.availableBytes = 10;
   for (let index = 1; index <= 5; index++) {
     client.append(index, appendOf({ entries: [entryAt(index)] }));
   }
@@ -253,7 +253,7 @@ test('a full disk is reported, what was handed over waits and becomes durable wh
   runTimers();
   assert.deepEqual(full, [true]);
   assert.deepEqual(durable, []);
-  disk.roomBytes = Number.POSITIVE_INFINITY;
+  disk.availableBytes = Number.POSITIVE_INFINITY;
   runTimers();
   assert.deepEqual(durable, [1, 2, 3, 4, 5]);
   assert.deepEqual(full, [true, false]);
@@ -265,7 +265,7 @@ test('reads are answered while the disk is full', async () => {
   const { client, settle } = connect(disk);
   client.append(1, appendOf({ entries: [entryAt(1)] }));
   settle();
-  disk.roomBytes = 0;
+  disk.availableBytes = 0;
   client.append(2, appendOf({ entries: [entryAt(2)] }));
   settle();
   const read = client.read(logIndex(1), 1 << 20);
@@ -317,7 +317,7 @@ test('a close waits for what was handed over; on a full disk it does not wait fo
   assert.deepEqual(first.durable, [1, 2, 3, 4, 5]);
 
   const second = connect(disk);
-  disk.roomBytes = 0;
+  disk.availableBytes = 0;
   second.client.append(6, appendOf({ entries: [entryAt(6)] }));
   second.settle();
   const gaveUp = second.client.close();
@@ -325,7 +325,7 @@ test('a close waits for what was handed over; on a full disk it does not wait fo
   await gaveUp;
   second.runTimers();
   assert.deepEqual(second.durable, []);
-  disk.roomBytes = Number.POSITIVE_INFINITY;
+  disk.availableBytes = Number.POSITIVE_INFINITY;
   assert.equal(connect(disk).client.recovered.lastIndex, 5);
 });
 

@@ -36,10 +36,10 @@ const threeEntries = () => {
 
 test('files that are no segments are left alone, whatever their names', () => {
   const { disk } = threeEntries();
-  const strangers = ['notes.txt', '1.log', `${'9'.repeat(20)}.log`, `${'0'.repeat(19)}1.log.old`];
-  for (const name of strangers) disk.replace(`${directory}/${name}`, Buffer.from('not a segment'));
+  const unrelated = ['notes.txt', '1.log', `${'9'.repeat(20)}.log`, `${'0'.repeat(19)}1.log.old`];
+  for (const name of unrelated) disk.replace(`${directory}/${name}`, Buffer.from('not a segment'));
   assert.equal(openOn(disk).log.recovered.lastIndex, 3);
-  for (const name of strangers) assert.ok(disk.list(directory).includes(name), name);
+  for (const name of unrelated) assert.ok(disk.list(directory).includes(name), name);
 });
 
 test('a whole frame of records that this version does not know refuses to start', () => {

@@ -34,7 +34,7 @@ export class SimulatedDisk implements FileSystem {
   /** Operations that change the disk until the power goes; undefined: never. */
   operationsLeft: number | undefined;
   /** Writes fail with ENOSPC after this many bytes. */
-  roomBytes = Number.POSITIVE_INFINITY;
+  availableBytes = Number.POSITIVE_INFINITY;
   /** The next sync fails with EIO and, like Linux, forgets what it did not write. */
   failNextSync = false;
   operations = 0;
@@ -157,7 +157,7 @@ export class SimulatedDisk implements FileSystem {
   }
 
   space(): FileSystemSpace {
-    return { freeBytes: this.roomBytes, totalBytes: Number.POSITIVE_INFINITY };
+    return { freeBytes: this.availableBytes, totalBytes: Number.POSITIVE_INFINITY };
   }
 
   #successor(): SimulatedDisk {
@@ -200,10 +200,10 @@ export class SimulatedDisk implements FileSystem {
         owner: process.geteuid?.() ?? 0,
       }),
       read: (into, position) => {
-        const piece = content.current.subarray(position, position + into.length);
-        into.set(piece);
-        this.bytesRead += piece.length;
-        return piece.length;
+        const chunk = content.current.subarray(position, position + into.length);
+        into.set(chunk);
+        this.bytesRead += chunk.length;
+        return chunk.length;
       },
       write: (parts, position) => write(Buffer.concat(parts), position),
       writeZeros: (bytes, position) => write(Buffer.alloc(bytes), position),
@@ -225,8 +225,8 @@ export class SimulatedDisk implements FileSystem {
   }
 
   #write(content: Content, bytes: Buffer, position: number): void {
-    const written = bytes.subarray(0, Math.min(bytes.length, this.roomBytes));
-    this.roomBytes -= written.length;
+    const written = bytes.subarray(0, Math.min(bytes.length, this.availableBytes));
+    this.availableBytes -= written.length;
     // After `bytesOf` they are one.
     if (content.current === content.durable) content.current = Buffer.from(content.current);
     content.current = grown(content.current, position + written.length);

@@ -43,7 +43,7 @@ export interface Cluster {
   deliverAll(): void;
   /** Cuts or fixes the link from one node to another, one way. */
   cut(from: string, to: string): void;
-  mend(): void;
+  heal(): void;
   isolate(name: string): void;
   /** Loses what was not synced and starts again from the rest. */
   restart(name: string, kept?: number): void;
@@ -162,7 +162,7 @@ export const createCluster = (
     cut(from, to) {
       cuts.add(`${from}>${to}`);
     },
-    mend() {
+    heal() {
       cuts.clear();
     },
     isolate(name) {

@@ -22,10 +22,10 @@ test('a joint configuration is told with both halves and who becomes a learner',
 
 test('a refused vote, and a refused PreVote, are told as such', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
-  const [refused] = node.hear(voteRequestTo({ term: 3, last: [1, 1] }));
+  const [refused] = node.receive(voteRequestTo({ term: 3, last: [1, 1] }));
   assert.ok(refused !== undefined);
   assert.equal(describeMessage(refused), 'a->b vote-reply term=3 refused');
-  const [rehearsed] = node.hear(voteRequestTo({ term: 4, last: [1, 1], preVote: true }));
+  const [rehearsed] = node.receive(voteRequestTo({ term: 4, last: [1, 1], preVote: true }));
   assert.ok(rehearsed !== undefined);
   assert.equal(describeMessage(rehearsed), 'a->b vote-reply term=3 refused pre');
 });
@@ -39,14 +39,14 @@ test('a leader tells of followers that wait, for an answer or for a snapshot', (
   node.raft.propose(command('x'));
   cluster.settle('a');
   assert.match(node.raft.describe(), /; b probe match=2 next=3 waits;/);
-  cluster.mend();
+  cluster.heal();
   cluster.cut('a', 'c');
   for (let count = 0; count < 3; count += 1) {
     cluster.tick('a', 2);
     cluster.deliverAll();
   }
   node.compact(logIndex(node.raft.commitIndex));
-  cluster.mend();
+  cluster.heal();
   for (let count = 0; count < 3; count += 1) {
     cluster.tick('a', 2);
     cluster.deliverAll();

@@ -24,8 +24,8 @@ const leaderOfThree = (options = {}): LoneNode => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']), options);
   node.lead();
   for (const follower of [b, c]) {
-    node.hear(acceptedBy(follower, 2, 1));
-    node.hear(acceptedBy(follower, 2, 2));
+    node.receive(acceptedBy(follower, 2, 1));
+    node.receive(acceptedBy(follower, 2, 2));
   }
   node.sent();
   return node;
@@ -41,7 +41,7 @@ test('a follower that does not answer is sent as much as the window holds, by co
   const node = leaderOfThree({ inFlightMessagesMax: 3, appendBytesMax: 1 });
   const texts = ['1', '2', '3', '4', '5'];
   assert.equal(appendsTo('b', propose(node, ...texts)).length, 3);
-  assert.equal(appendsTo('b', node.hear(acceptedBy(b, 2, 4))).length, 2);
+  assert.equal(appendsTo('b', node.receive(acceptedBy(b, 2, 4))).length, 2);
 });
 
 test('a follower that does not answer is sent as much as the window holds, by bytes', () => {
@@ -63,23 +63,23 @@ test('a follower where the logs do not meet yet is probed by one message at a ti
   node.lead();
   node.sent();
   assert.equal(appendsTo('b', propose(node, 'x', 'y')).length, 0, 'the first probe is unanswered');
-  node.hear({ kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 });
+  node.receive({ kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 });
   assert.equal(appendsTo('b', propose(node, 'z')).length, 0, 'it was sent again, once');
-  node.hear(acceptedBy(b, 2, 2));
-  assert.ok(appendsTo('b', node.hear(acceptedBy(b, 2, 5))).length > 0);
+  node.receive(acceptedBy(b, 2, 2));
+  assert.ok(appendsTo('b', node.receive(acceptedBy(b, 2, 5))).length > 0);
 });
 
 test('appends that were lost are sent again after the next sign of life', () => {
   const node = leaderOfThree();
   propose(node, 'x');
   const alive = { kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 } as const;
-  node.hear(alive);
-  const [question] = appendsTo('b', node.hear(alive));
+  node.receive(alive);
+  const [question] = appendsTo('b', node.receive(alive));
   assert.deepEqual([question?.prevIndex, question?.entries.length], [3, 0], 'is entry 3 there?');
   const missing = { rejectedIndex: 3, hintIndex: 2, hintTerm: 2, lastIndex: 2 };
   const [again] = appendsTo(
     'b',
-    node.hear({
+    node.receive({
       ...alive,
       kind: 'append-reply',
       accepted: false,
@@ -98,10 +98,10 @@ test('after a rejection the window opens one message at a time', () => {
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const at2 = { hintIndex: logIndex(2), hintTerm: term(2), lastIndex: logIndex(2) };
   assert.equal(
-    appendsTo('b', node.hear({ ...reply, rejectedIndex: logIndex(4), ...at2 })).length,
+    appendsTo('b', node.receive({ ...reply, rejectedIndex: logIndex(4), ...at2 })).length,
     1,
   );
-  assert.equal(appendsTo('b', node.hear(acceptedBy(b, 2, 3))).length, 2);
+  assert.equal(appendsTo('b', node.receive(acceptedBy(b, 2, 3))).length, 2);
 });
 
 test('a lost connection ends sending ahead', () => {
@@ -122,7 +122,7 @@ test('uncommitted bytes are bounded; one proposal is always taken', () => {
   const refused = node.raft.propose(command('x'));
   assert.deepEqual(refused, { kind: 'refused', refusal: { kind: 'too-much-uncommitted' } });
   node.cluster.settle('a');
-  node.hear(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
   assert.equal(node.raft.propose(command('x')).kind, 'accepted', 'committed bytes do not count');
 });
 
@@ -132,7 +132,7 @@ test('without a leader, and on a follower, nothing is taken and nothing waits', 
   assert.deepEqual(node.raft.propose(command('x')), { kind: 'refused', refusal: nobody });
   assert.deepEqual(node.raft.readIndex(1), nobody);
   assert.deepEqual(node.raft.transferLeadership(b), nobody);
-  node.hear(heartbeatTo(2, 0, c));
+  node.receive(heartbeatTo(2, 0, c));
   const change = node.raft.proposeConfiguration([], new Uint8Array(0));
   assert.deepEqual(change, { kind: 'refused', refusal: { kind: 'not-leader', leader: c } });
   assert.equal(node.raft.lastIndex, 1);
@@ -148,7 +148,7 @@ test('entries that are no longer in memory are loaded for a slow follower', () =
   }
   const { raft } = cluster.member('a').node;
   assert.equal(raft.cachedEntries(logIndex(3), raft.lastIndex, 1000), undefined);
-  cluster.mend();
+  cluster.heal();
   for (let count = 0; count < 6; count += 1) cluster.tick('a');
   cluster.deliverAll();
   assert.equal(appliedBy(cluster.member('c')).length, 20);
@@ -194,12 +194,12 @@ test('a rejection that points below what was acknowledged leads no further back 
   node.sent();
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const none = { hintIndex: logIndex(0), hintTerm: term(0), lastIndex: logIndex(0) };
-  const [probe] = appendsTo('b', node.hear({ ...reply, rejectedIndex: logIndex(2), ...none }));
+  const [probe] = appendsTo('b', node.receive({ ...reply, rejectedIndex: logIndex(2), ...none }));
   assert.equal(probe?.prevIndex, 2);
   node.cluster.tick('a', 2);
-  const told = node.sent().find(({ kind, to }) => kind === 'heartbeat' && to === 'b');
+  const heartbeats = node.sent().find(({ kind, to }) => kind === 'heartbeat' && to === 'b');
   assert.ok(
-    told?.kind === 'heartbeat' && told.commitIndex === 2,
+    heartbeats?.kind === 'heartbeat' && heartbeats.commitIndex === 2,
     'it still counts as acknowledged',
   );
 });
@@ -209,8 +209,8 @@ test('a late answer to something older does not end a probe', () => {
   propose(node, '1', '2', '3', '4', '5', '6');
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const at2 = { hintIndex: logIndex(2), hintTerm: term(2), lastIndex: logIndex(2) };
-  const probes = node.hear({ ...reply, rejectedIndex: logIndex(4), ...at2 });
+  const probes = node.receive({ ...reply, rejectedIndex: logIndex(4), ...at2 });
   assert.equal(appendsTo('b', probes).length, 1, 'entry 3');
-  assert.equal(appendsTo('b', node.hear(acceptedBy(b, 2, 2))).length, 0);
-  assert.ok(appendsTo('b', node.hear(acceptedBy(b, 2, 3))).length > 0);
+  assert.equal(appendsTo('b', node.receive(acceptedBy(b, 2, 2))).length, 0);
+  assert.ok(appendsTo('b', node.receive(acceptedBy(b, 2, 3))).length > 0);
 });

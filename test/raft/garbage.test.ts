@@ -85,7 +85,7 @@ for (const role of roles) {
       const random = createRandom(seed);
       const node = nodeIn(role);
       for (let count = 0; count < 40; count += 1) {
-        node.hear(drawMessage(random));
+        node.receive(drawMessage(random));
         if (random.chance(0.2)) node.cluster.tick('a');
         if (random.chance(0.05)) node.raft.propose(new Uint8Array(1));
         if (random.chance(0.02)) node.cluster.restart('a');
@@ -140,7 +140,7 @@ test('malformed messages change nothing and raise an alarm with the reason', () 
   for (const message of malformed) {
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2]));
     const before = node.raft.describe();
-    assert.deepEqual(node.hear(message), []);
+    assert.deepEqual(node.receive(message), []);
     assert.equal(node.raft.describe(), before);
     assert.equal(node.member.alarms[0]?.kind, 'malformed-message', JSON.stringify(message));
   }

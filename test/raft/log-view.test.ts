@@ -80,7 +80,7 @@ test('after any history the view has the terms and, in memory, the entries of a 
       } else if (action === 8) {
         view.evict(logIndex(last));
       } else if (random.chance(0.2)) {
-        view.restartBehind(logIndex(last + 5), term(inTerm));
+        view.resetToSnapshot(logIndex(last + 5), term(inTerm));
         Object.assign(model, { compactedIndex: last + 5, compactedTerm: inTerm, entries: [] });
       }
       compare(view, model);

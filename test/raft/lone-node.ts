@@ -14,7 +14,7 @@ export interface LoneNode {
   readonly member: Member;
   readonly raft: Raft;
   /** Steps a message from another node and lets `a` do what it owes. */
-  hear(message: Message): readonly Message[];
+  receive(message: Message): readonly Message[];
   /** What `a` has sent since the last look. */
   sent(): readonly Message[];
   /** Makes `a` leader of its next term with the votes of all others. */
@@ -67,7 +67,7 @@ export const createLoneNode = (
   const cluster = createCluster(options);
   const member = cluster.add('a', contents);
   const sent = (): readonly Message[] => cluster.wire.splice(0);
-  const hear = (message: Message): readonly Message[] => {
+  const receive = (message: Message): readonly Message[] => {
     member.node.raft.step(message);
     cluster.settle('a');
     return sent();
@@ -78,7 +78,7 @@ export const createLoneNode = (
     get raft() {
       return member.node.raft;
     },
-    hear,
+    receive,
     sent,
     lead() {
       member.node.raft.campaign();

@@ -42,7 +42,7 @@ const leaderOf = (voters: readonly string[], learners: readonly string[] = []): 
   const node = createLoneNode(contentsWith(voters, [], learners));
   node.lead();
   for (const name of voters) {
-    if (name !== 'a') for (const match of [1, 2]) node.hear(acceptedBy(nodeId(name), 2, match));
+    if (name !== 'a') for (const match of [1, 2]) node.receive(acceptedBy(nodeId(name), 2, match));
   }
   assert.equal(node.raft.commitIndex, 2);
   return node;
@@ -57,15 +57,15 @@ const proposeOn = (node: LoneNode, ...changes: readonly MembershipChange[]): Pro
 test('4.1 a configuration is in force as soon as it is in the log', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const entries = [configurationAt(2, 2, membershipOf(['a', 'b']))];
-  node.hear(appendTo({ term: 2, prev: [1, 1], entries }));
+  node.receive(appendTo({ term: 2, prev: [1, 1], entries }));
   assert.equal(describeMembership(node.raft.membership), 'voters=(a b)');
 });
 
 test('4.1 a truncated configuration is in force no longer', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const entries = [configurationAt(2, 2, membershipOf(['a', 'b']))];
-  node.hear(appendTo({ term: 2, prev: [1, 1], entries }));
-  node.hear(appendTo({ term: 3, prev: [1, 1], entries: entriesOf(2, 3), from: c }));
+  node.receive(appendTo({ term: 2, prev: [1, 1], entries }));
+  node.receive(appendTo({ term: 3, prev: [1, 1], entries: entriesOf(2, 3), from: c }));
   assert.equal(describeMembership(node.raft.membership), 'voters=(a b c)');
 });
 
@@ -86,10 +86,10 @@ test('4.1 one change at a time, and none before an entry of the own term is comm
   const refusal = (kind: string) => ({ kind: 'refused', refusal: { kind } });
   const add = change('add-learner', 'd');
   assert.deepEqual(proposeOn(node, add), refusal('no-entry-of-own-term-committed'));
-  node.hear(acceptedBy(b, 2, 2));
+  node.receive(acceptedBy(b, 2, 2));
   assert.equal(proposeOn(node, add).kind, 'accepted');
   assert.deepEqual(proposeOn(node, change('remove', 'c')), refusal('configuration-in-progress'));
-  node.hear(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
   assert.equal(proposeOn(node, change('remove', 'c')).kind, 'accepted');
 });
 
@@ -104,13 +104,13 @@ test('a change that leaves no voter is refused with its reason', () => {
 test('a learner receives the log and counts for nothing', () => {
   const node = leaderOf(['a', 'b'], ['d']);
   const d = nodeId('d');
-  node.hear(acceptedBy(d, 2, 2));
+  node.receive(acceptedBy(d, 2, 2));
   node.raft.propose(command('x'));
   node.cluster.settle('a');
   assert.ok(node.sent().some((message) => message.kind === 'append' && message.to === 'd'));
-  node.hear(acceptedBy(d, 2, 3));
+  node.receive(acceptedBy(d, 2, 3));
   assert.equal(node.raft.commitIndex, 2);
-  node.hear(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
   assert.equal(node.raft.commitIndex, 3);
 });
 
@@ -126,10 +126,10 @@ test('4.2.1 a learner is promoted when it is caught up, and counts from then on'
 test('4.2.2 a leader that removes itself leads, uncounted, until that is committed', () => {
   const node = leaderOf(['a', 'b', 'c']);
   proposeOn(node, change('remove', 'a'));
-  node.hear(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
   assert.equal(node.raft.softState.role, 'leader');
   assert.equal(node.raft.commitIndex, 2, 'a and b are no majority of b and c');
-  const sent = node.hear(acceptedBy(c, 2, 3));
+  const sent = node.receive(acceptedBy(c, 2, 3));
   assert.equal(node.raft.softState.role, 'follower');
   assert.equal(node.raft.commitIndex, 3);
   assert.ok(sent.some((message) => message.kind === 'append' && message.commitIndex === 3));
@@ -142,8 +142,8 @@ test('4.2.2 a leader that removes itself leads, uncounted, until that is committ
 test('4.2.2 a leader that becomes a learner steps down too', () => {
   const node = leaderOf(['a', 'b', 'c']);
   proposeOn(node, change('add-learner', 'a'));
-  node.hear(acceptedBy(b, 2, 3));
-  node.hear(acceptedBy(c, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(c, 2, 3));
   assert.equal(node.raft.softState.role, 'follower');
 });
 
@@ -176,9 +176,9 @@ test('4.3 a joint configuration commits with both majorities and with neither al
   const node = leaderOf(['a', 'b', 'c']);
   proposeOn(node, change('add-voter', 'd'), change('add-voter', 'e'), change('remove', 'b'));
   const [d, e] = ['d', 'e'].map(nodeId);
-  for (const from of [b, c]) node.hear(acceptedBy(from, 2, 3));
+  for (const from of [b, c]) node.receive(acceptedBy(from, 2, 3));
   assert.equal(node.raft.commitIndex, 2, 'a, b, c of the old; a, c of the new four');
-  if (d !== undefined) node.hear(acceptedBy(d, 2, 3));
+  if (d !== undefined) node.receive(acceptedBy(d, 2, 3));
   assert.equal(node.raft.commitIndex, 3);
   assert.equal(describeMembership(node.raft.membership), 'voters=(a c d e)');
   assert.ok(e);
@@ -196,9 +196,9 @@ test('4.3 a joint configuration elects with both majorities', () => {
   node.raft.campaign();
   node.cluster.settle('a');
   const grant = { kind: 'vote-reply', to: a, term: term(2), granted: true, preVote: true } as const;
-  for (const from of [b, c]) node.hear({ ...grant, from });
+  for (const from of [b, c]) node.receive({ ...grant, from });
   assert.equal(node.raft.softState.role, 'pre-candidate');
-  node.hear({ ...grant, from: nodeId('e') });
+  node.receive({ ...grant, from: nodeId('e') });
   assert.equal(node.raft.softState.role, 'candidate');
 });
 
@@ -245,11 +245,11 @@ test('a configuration that cannot be read or cannot be is dropped with an alarm'
   const impossible = configurationAt(2, 2, { ...membershipOf(['a']), learners: [a] });
   const empty = configurationAt(2, 2, membershipOf([]));
   for (const entry of [unreadable, impossible, empty]) {
-    assert.deepEqual(node.hear(appendTo({ term: 2, prev: [1, 1], entries: [entry] })), []);
+    assert.deepEqual(node.receive(appendTo({ term: 2, prev: [1, 1], entries: [entry] })), []);
   }
   assert.equal(node.member.alarms.length, 3);
   assert.equal(node.raft.lastIndex, 1);
-  assert.deepEqual(node.hear(heartbeatTo(2)).length, 1, 'and the node goes on');
+  assert.deepEqual(node.receive(heartbeatTo(2)).length, 1, 'and the node goes on');
 });
 
 test('6.2 a voter that was just added has an election time-out to be heard', () => {
@@ -270,7 +270,7 @@ test('a joint configuration that would leave no voter is refused', () => {
 });
 
 test('a membership that no change makes is told with its fault', () => {
-  const sound = membershipOf(['a', 'b'], ['d']);
+  const valid = membershipOf(['a', 'b'], ['d']);
   const problems: readonly (readonly [Partial<Membership>, string | undefined])[] = [
     [{}, undefined],
     [{ voters: [b, a] }, 'a list of members is not sorted or has duplicates'],
@@ -287,7 +287,7 @@ test('a membership that no change makes is told with its fault', () => {
     [{ autoLeave: true }, 'a simple configuration cannot be left'],
   ];
   for (const [parts, problem] of problems) {
-    assert.equal(membershipProblem({ ...sound, ...parts }), problem, JSON.stringify(parts));
+    assert.equal(membershipProblem({ ...valid, ...parts }), problem, JSON.stringify(parts));
   }
 });
 
@@ -300,7 +300,7 @@ test('a leader tells how far each follower is; others tell nothing', () => {
   ]);
   assert.equal(node.raft.matchOf(b), 2);
   assert.equal(node.raft.matchOf(nodeId('x')), undefined);
-  node.hear(heartbeatTo(9));
+  node.receive(heartbeatTo(9));
   assert.deepEqual(node.raft.followers, []);
   assert.equal(node.raft.matchOf(b), undefined);
 });

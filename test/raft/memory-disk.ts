@@ -108,7 +108,7 @@ export const createMemoryDisk = (contents: DiskContents): MemoryDisk => {
   let written = copyOf(contents);
   let unsynced: DiskBatch[] = [];
 
-  const trimContents = (target: DiskContents, index: LogIndex): void => {
+  const compactContents = (target: DiskContents, index: LogIndex): void => {
     const compactedTerm = termOn(target, index);
     if (index <= target.compactedIndex || compactedTerm === undefined) return;
     target.entries.splice(0, index - target.compactedIndex);
@@ -136,8 +136,8 @@ export const createMemoryDisk = (contents: DiskContents): MemoryDisk => {
     },
     syncNext,
     compact(index) {
-      trimContents(durable, index);
-      trimContents(written, index);
+      compactContents(durable, index);
+      compactContents(written, index);
     },
     crash(kept) {
       syncNext(kept);

@@ -16,7 +16,7 @@ import {
   type LoneNode,
 } from './lone-node.ts';
 
-const answer = (from: typeof b, readContext: number, inTerm = 2): Message => ({
+const response = (from: typeof b, readContext: number, inTerm = 2): Message => ({
   kind: 'heartbeat-reply',
   from,
   to: a,
@@ -27,7 +27,7 @@ const answer = (from: typeof b, readContext: number, inTerm = 2): Message => ({
 const leader = (voters: readonly string[] = ['a', 'b', 'c'], learners: string[] = []): LoneNode => {
   const node = createLoneNode(contentsWith(voters, [], learners));
   node.lead();
-  for (const from of [b, c]) for (const match of [1, 2]) node.hear(acceptedBy(from, 2, match));
+  for (const from of [b, c]) for (const match of [1, 2]) node.receive(acceptedBy(from, 2, match));
   node.sent();
   return node;
 };
@@ -45,7 +45,7 @@ test('6.4 reads wait for the first commit of the own term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   assert.deepEqual(node.raft.readIndex(1), { kind: 'no-entry-of-own-term-committed' });
-  node.hear(acceptedBy(b, 2, 2));
+  node.receive(acceptedBy(b, 2, 2));
   assert.equal(node.raft.readIndex(1), undefined);
 });
 
@@ -56,7 +56,7 @@ test('6.4 all reads of a turn share one round, asked of the voters only', () => 
     'heartbeat b',
     'heartbeat c',
   ]);
-  node.hear(answer(c, 1));
+  node.receive(response(c, 1));
   assert.deepEqual(confirmed(node), [1, 2, 3]);
 });
 
@@ -64,12 +64,12 @@ test('6.4 only answers to the round, or to a later one, confirm it', () => {
   const node = leader();
   node.cluster.tick('a', 2);
   read(node, 1);
-  node.hear(answer(b, 0));
+  node.receive(response(b, 0));
   assert.deepEqual(confirmed(node), [], 'a heartbeat from before the read');
   read(node, 2);
-  node.hear(answer(b, 1));
+  node.receive(response(b, 1));
   assert.deepEqual(confirmed(node), [1]);
-  node.hear(answer(c, 2));
+  node.receive(response(c, 2));
   assert.deepEqual(confirmed(node), [1, 2]);
 });
 
@@ -77,16 +77,16 @@ test('6.4 a later answer confirms the earlier rounds', () => {
   const node = leader();
   read(node, 1);
   read(node, 2);
-  node.hear(answer(b, 2));
+  node.receive(response(b, 2));
   assert.deepEqual(confirmed(node), [1, 2]);
 });
 
 test('6.4 a round that nobody started, and learners, confirm nothing', () => {
   const node = leader(['a', 'b', 'c'], ['d']);
   read(node, 1);
-  node.hear(answer(b, 99));
-  node.hear(answer(nodeId('d'), 1));
-  node.hear(answer(nodeId('x'), 1));
+  node.receive(response(b, 99));
+  node.receive(response(nodeId('d'), 1));
+  node.receive(response(nodeId('x'), 1));
   assert.deepEqual(confirmed(node), []);
 });
 
@@ -94,8 +94,8 @@ test('6.4 the index of a read is the commit index when its round begins', () => 
   const node = leader();
   node.raft.propose(command('x'));
   read(node, 1);
-  node.hear(acceptedBy(b, 2, 3));
-  node.hear(answer(b, 1));
+  node.receive(acceptedBy(b, 2, 3));
+  node.receive(response(b, 1));
   assert.deepEqual(node.member.readStates, [{ context: 1, index: 2, refused: false }]);
 });
 
@@ -103,9 +103,9 @@ test('6.4 a round ends when a change of configuration leaves a quorum that has a
   const voters = ['a', 'b', 'c', 'd'];
   const node = createLoneNode(contentsWith(voters));
   node.lead();
-  for (const from of [b, c]) node.hear(acceptedBy(from, 2, 2));
+  for (const from of [b, c]) node.receive(acceptedBy(from, 2, 2));
   read(node, 1);
-  node.hear(answer(b, 1));
+  node.receive(response(b, 1));
   assert.deepEqual(confirmed(node), [], 'two of four');
   node.raft.proposeConfiguration([{ kind: 'remove', node: nodeId('d') }], new Uint8Array(0));
   node.cluster.settle('a');
@@ -115,7 +115,7 @@ test('6.4 a round ends when a change of configuration leaves a quorum that has a
 test('6.4 a leader that is left alone answers the reads that waited for others', () => {
   const node = createLoneNode(contentsWith(['a', 'b']));
   node.lead();
-  node.hear(acceptedBy(b, 2, 2));
+  node.receive(acceptedBy(b, 2, 2));
   read(node, 1);
   node.raft.proposeConfiguration([{ kind: 'remove', node: b }], new Uint8Array(0));
   node.cluster.settle('a');
@@ -134,9 +134,9 @@ test('6.4 when the leadership ends, reads that wait are refused', () => {
   const node = leader();
   read(node, 1);
   node.raft.readIndex(2);
-  node.hear(heartbeatTo(9, 0, c));
+  node.receive(heartbeatTo(9, 0, c));
   assert.deepEqual(confirmed(node), [-1, -2]);
-  node.hear(answer(b, 1));
+  node.receive(response(b, 1));
   assert.deepEqual(confirmed(node), [-1, -2]);
 });
 
@@ -151,10 +151,10 @@ test('rounds under way are bounded; what waits goes with the next', () => {
   const node = leader();
   for (let context = 1; context <= 9; context += 1) read(node, context);
   assert.deepEqual(read(node, 10), []);
-  const sent = node.hear(answer(b, 8));
+  const sent = node.receive(response(b, 8));
   assert.equal(confirmed(node).length, 8);
   assert.ok(sent.some((message) => message.kind === 'heartbeat' && message.readContext === 9));
-  node.hear(answer(b, 9));
+  node.receive(response(b, 9));
   assert.equal(confirmed(node).length, 10);
 });
 
@@ -174,7 +174,7 @@ test('3.10 a transfer asks at once where the log is the same, else when it is', 
     other.sent().every(({ kind }) => kind !== 'timeout-now'),
     'b lacks entry 3',
   );
-  assert.ok(other.hear(acceptedBy(b, 2, 3)).some(({ kind }) => kind === 'timeout-now'));
+  assert.ok(other.receive(acceptedBy(b, 2, 3)).some(({ kind }) => kind === 'timeout-now'));
 });
 
 test('3.10 during a transfer nothing is taken; after an election time-out everything is again', () => {
@@ -188,7 +188,7 @@ test('3.10 during a transfer nothing is taken; after an election time-out everyt
   assert.deepEqual(node.raft.transferLeadership(c), refusal);
   for (let count = 0; count < 9; count += 1) node.cluster.tick('a');
   assert.deepEqual(node.raft.propose(command('x')), refused);
-  node.hear(answer(b, 0));
+  node.receive(response(b, 0));
   node.cluster.tick('a');
   assert.equal(node.raft.propose(command('x')).kind, 'accepted');
 });
@@ -208,7 +208,7 @@ test('3.10 a voter whose database stands still is not asked to lead, also in the
   node.raft.propose(command('x'));
   assert.equal(node.raft.transferLeadership(c), undefined);
   node.raft.reportStalled(c, true);
-  node.hear(acceptedBy(c, 2, 3));
+  node.receive(acceptedBy(c, 2, 3));
   assert.deepEqual(asked(), [], 'its log is the leader’s, its database is not');
   node.raft.reportStalled(c, false);
   assert.deepEqual(asked(), ['c']);
@@ -221,7 +221,7 @@ test('4.2.2 a leader that removed itself asks only a voter whose database keeps 
     node.raft.proposeConfiguration([{ kind: 'remove', node: a }], new Uint8Array(0));
     node.cluster.settle('a');
     node.sent();
-    const sent = [b, c].flatMap((from) => node.hear(acceptedBy(from, 2, 3)));
+    const sent = [b, c].flatMap((from) => node.receive(acceptedBy(from, 2, 3)));
     assert.equal(node.raft.softState.role, 'follower');
     return sent.flatMap(({ kind, to }) => (kind === 'timeout-now' ? [to] : []));
   };
@@ -234,7 +234,7 @@ test('what is told of databases counts for followers of the present leadership o
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.reportStalled(b, true);
   node.lead();
-  for (const from of [b, c]) node.hear(acceptedBy(from, 2, 2));
+  for (const from of [b, c]) node.receive(acceptedBy(from, 2, 2));
   node.raft.reportStalled(nodeId('x'), true);
   assert.ok(node.raft.followers.every(({ isStalled }) => !isStalled));
 });
@@ -267,7 +267,7 @@ test('reads that wait are bounded, those of rounds under way counted too', () =>
   }
   const refusal = { kind: 'invalid', reason: 'too many reads wait for a quorum' };
   assert.deepEqual(node.raft.readIndex(0), refusal);
-  node.hear(answer(b, 1));
+  node.receive(response(b, 1));
   assert.equal(confirmed(node).length, 10);
   assert.equal(node.raft.readIndex(0), undefined, 'ten are answered, there is room again');
 });

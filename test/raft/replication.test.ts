@@ -27,8 +27,8 @@ const leaderOfThree = (options = {}): LoneNode => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']), options);
   node.lead();
   for (const follower of [b, c]) {
-    node.hear(acceptedBy(follower, 2, 1));
-    node.hear(acceptedBy(follower, 2, 2));
+    node.receive(acceptedBy(follower, 2, 1));
+    node.receive(acceptedBy(follower, 2, 2));
   }
   node.sent();
   return node;
@@ -43,9 +43,9 @@ const propose = (node: LoneNode, ...texts: readonly string[]): readonly Message[
 test('3.5 entries are refused where the entry before them is missing or another', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
   const entries = entriesOf(6, 4);
-  const [missing] = node.hear(appendTo({ term: 4, prev: [5, 4], entries }));
+  const [missing] = node.receive(appendTo({ term: 4, prev: [5, 4], entries }));
   assert.ok(missing?.kind === 'append-reply' && !missing.accepted);
-  const [another] = node.hear(appendTo({ term: 4, prev: [3, 3], entries: entriesOf(4, 4) }));
+  const [another] = node.receive(appendTo({ term: 4, prev: [3, 3], entries: entriesOf(4, 4) }));
   assert.ok(another?.kind === 'append-reply' && !another.accepted);
   assert.deepEqual(termsOf(node), [1, 2, 2]);
 });
@@ -63,12 +63,12 @@ for (const [name, terms] of [
     const leaderTerms = [1, 1, 4, 4, 5, 5, 6, 6, 6, 8];
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], terms));
     let prev = 10;
-    let answers = 0;
+    let responses = 0;
     for (;;) {
       const prevTerm = prev === 1 ? 1 : (leaderTerms[prev - 2] ?? 0);
       const entries = entriesOf(prev + 1, ...leaderTerms.slice(prev - 1));
-      const [reply] = node.hear(appendTo({ term: 8, prev: [prev, prevTerm], entries }));
-      answers += 1;
+      const [reply] = node.receive(appendTo({ term: 8, prev: [prev, prevTerm], entries }));
+      responses += 1;
       assert.ok(reply?.kind === 'append-reply');
       if (reply.accepted) break;
       // The leader's part of the back-off: the last entry of its own that the hint allows.
@@ -78,15 +78,15 @@ for (const [name, terms] of [
       );
     }
     assert.deepEqual(termsOf(node), [1, ...leaderTerms]);
-    assert.ok(answers <= 4, `${answers} answers`);
+    assert.ok(responses <= 4, `${responses} answers`);
   });
 }
 
 test('3.5 a repeated or delayed append changes nothing', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.hear(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2, 2) }));
+  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2, 2) }));
   const sequence = node.member.node.disk.unsynced.length;
-  const [reply] = node.hear(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
+  const [reply] = node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 2);
   assert.deepEqual(termsOf(node), [1, 2, 2, 2]);
   assert.equal(node.member.node.disk.unsynced.length, sequence);
@@ -94,19 +94,19 @@ test('3.5 a repeated or delayed append changes nothing', () => {
 
 test('3.5 a follower commits no further than the entries that it shares with the leader', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
-  node.hear(appendTo({ term: 3, prev: [2, 2], commit: 4 }));
+  node.receive(appendTo({ term: 3, prev: [2, 2], commit: 4 }));
   assert.equal(node.raft.commitIndex, 2);
 });
 
 test('a heartbeat tells a follower of no commit beyond what it acknowledged', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
-  node.hear(acceptedBy(b, 2, 2));
+  node.receive(acceptedBy(b, 2, 2));
   node.sent();
   node.cluster.tick('a', 2);
-  const told = node.sent().filter((message) => message.kind === 'heartbeat');
+  const heartbeats = node.sent().filter((message) => message.kind === 'heartbeat');
   assert.deepEqual(
-    told.map(({ to, commitIndex }) => [to, commitIndex]),
+    heartbeats.map(({ to, commitIndex }) => [to, commitIndex]),
     [
       ['b', 2],
       ['c', 0],
@@ -118,9 +118,9 @@ test('3.6.2, figure 3.7 an entry of an earlier term is not committed by counting
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2]));
   node.lead();
   assert.equal(node.raft.softState.term, 3);
-  node.hear(acceptedBy(b, 3, 2));
+  node.receive(acceptedBy(b, 3, 2));
   assert.equal(node.raft.commitIndex, 0, 'entry 2 of term 2 is on two of three disks');
-  node.hear(acceptedBy(b, 3, 3));
+  node.receive(acceptedBy(b, 3, 3));
   assert.equal(node.raft.commitIndex, 3, 'with the barrier of term 3 it is committed');
 });
 
@@ -128,7 +128,7 @@ test('10.2.1 the leader sends before its own disk is done, and counts itself onl
   const node = leaderOfThree();
   node.member.autoSync = false;
   assert.equal(appendsTo('b', propose(node, 'x')).length, 1);
-  node.hear(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
   assert.equal(node.raft.commitIndex, 2, 'one disk of three');
   node.cluster.sync('a');
   assert.equal(node.raft.commitIndex, 3);
@@ -138,8 +138,8 @@ test('10.2.1 followers alone can commit, but the leader applies when its own dis
   const node = leaderOfThree();
   node.member.autoSync = false;
   propose(node, 'x');
-  node.hear(acceptedBy(b, 2, 3));
-  node.hear(acceptedBy(c, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(c, 2, 3));
   assert.equal(node.raft.commitIndex, 3);
   assert.deepEqual(appliedBy(node.member), []);
   node.cluster.sync('a');
@@ -186,8 +186,8 @@ test('messages that rest on a batch under way wait for it even without a batch o
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   const append = appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) });
-  node.hear(append);
-  assert.deepEqual(node.hear(append), [], 'the repeated append is acknowledged later too');
+  node.receive(append);
+  assert.deepEqual(node.receive(append), [], 'the repeated append is acknowledged later too');
   assert.deepEqual(node.raft.ready().messagesAfterSync, [], 'even if a Ready is taken for nothing');
   node.cluster.sync('a');
   assert.equal(node.sent().length, 2);
@@ -195,9 +195,9 @@ test('messages that rest on a batch under way wait for it even without a batch o
 
 test('a commit alone is applied but not written, so that a write costs one sync', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.hear(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
+  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
   node.member.autoSync = false;
-  node.hear(appendTo({ term: 2, prev: [2, 2], commit: 2 }));
+  node.receive(appendTo({ term: 2, prev: [2, 2], commit: 2 }));
   assert.equal(node.member.node.disk.unsynced.length, 0);
   assert.equal(node.member.node.database.appliedIndex, 2);
 });
@@ -206,15 +206,15 @@ test('a rejection never takes back what was acknowledged', () => {
   const node = leaderOfThree();
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const none = { hintIndex: logIndex(0), hintTerm: term(0), lastIndex: logIndex(0) };
-  node.hear({ ...reply, rejectedIndex: logIndex(2), ...none });
+  node.receive({ ...reply, rejectedIndex: logIndex(2), ...none });
   propose(node, 'x');
-  node.hear(acceptedBy(b, 2, 3));
+  node.receive(acceptedBy(b, 2, 3));
   assert.equal(node.raft.commitIndex, 3, 'and it counts on');
 });
 
 test('an acknowledgement of more than the leader has is dropped with an alarm', () => {
   const node = leaderOfThree();
-  node.hear(acceptedBy(b, 2, 99));
+  node.receive(acceptedBy(b, 2, 99));
   assert.equal(node.member.alarms[0]?.kind, 'malformed-message');
   assert.equal(node.raft.commitIndex, 2);
 });
@@ -239,10 +239,10 @@ test('a disk that was put back to an older state is noticed at both ends, and no
 
 test('entries that contradict committed ones are refused with an alarm', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.hear(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
+  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
   for (const prev of [1, 2] as const) {
     const message = { from: c, term: 9, prev: [prev, prev] as const };
-    assert.deepEqual(node.hear(appendTo({ ...message, entries: entriesOf(prev + 1, 9) })), []);
+    assert.deepEqual(node.receive(appendTo({ ...message, entries: entriesOf(prev + 1, 9) })), []);
   }
   assert.deepEqual(termsOf(node), [1, 2, 2]);
   assert.equal(node.member.alarms[0]?.kind, 'committed-entry-contradicted');
@@ -274,10 +274,10 @@ test('FRM-08 messages that are heard a second time, in any order, change neither
     appendTo({ term: 3, prev: [3, 2], entries: entriesOf(4, 3), commit: 3 }),
     appendTo({ term: 3, prev: [4, 3], entries: entriesOf(5, 3), commit: 5 }),
   ];
-  for (const message of captured) node.hear(message);
+  for (const message of captured) node.receive(message);
   const state = () => [termsOf(node), node.raft.commitIndex, node.raft.softState];
   const before = state();
   assert.deepEqual(before[0], [1, 1, 2, 3, 3]);
-  for (const message of [...captured, ...captured.toReversed()]) node.hear(message);
+  for (const message of [...captured, ...captured.toReversed()]) node.receive(message);
   assert.deepEqual(state(), before);
 });

@@ -9,7 +9,7 @@ import { appendTo, c, contentsWith, createLoneNode, entriesOf, snapshotTo } from
 import { membershipOf } from './membership-codec.ts';
 
 /** A leader `a` that has compacted what `c`, which was cut off, lacks; c is back. */
-const trimmedCluster = (): Cluster => {
+const compactedCluster = (): Cluster => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.isolate('c');
   for (const text of ['x', 'y', 'z']) {
@@ -18,7 +18,7 @@ const trimmedCluster = (): Cluster => {
     cluster.deliverAll();
   }
   cluster.member('a').node.compact(logIndex(5));
-  cluster.mend();
+  cluster.heal();
   for (let count = 0; count < 4; count += 1) cluster.tick('a');
   cluster.deliverAll();
   for (let count = 0; count < 4; count += 1) cluster.tick('a');
@@ -27,7 +27,7 @@ const trimmedCluster = (): Cluster => {
 };
 
 test('5 a follower behind the compacted log is given a snapshot, and the log goes on behind it', () => {
-  const cluster = trimmedCluster();
+  const cluster = compactedCluster();
   const [request] = cluster.member('a').snapshotRequests;
   assert.ok(request);
   assert.deepEqual([request.to, request.message.index], ['c', 5]);
@@ -42,7 +42,7 @@ test('5 a follower behind the compacted log is given a snapshot, and the log goe
 });
 
 test('5 while a snapshot is on its way nothing else is sent and no second is asked for', () => {
-  const cluster = trimmedCluster();
+  const cluster = compactedCluster();
   for (let count = 0; count < 6; count += 1) cluster.tick('a');
   cluster.member('a').node.raft.propose(command('w'));
   cluster.settle('a');
@@ -51,7 +51,7 @@ test('5 while a snapshot is on its way nothing else is sent and no second is ask
 });
 
 test('5 a snapshot that could not be sent is asked for again at the next sign of life', () => {
-  const cluster = trimmedCluster();
+  const cluster = compactedCluster();
   cluster.member('a').node.raft.reportSnapshot(nodeId('c'), false);
   cluster.settle('a');
   assert.equal(cluster.member('a').snapshotRequests.length, 1);
@@ -74,7 +74,7 @@ test('5 a snapshot is asked for only when the follower gives a sign of life', ()
   cluster.member('a').node.raft.reportUnreachable(nodeId('c'));
   cluster.tick('a', 9);
   assert.equal(cluster.member('a').snapshotRequests.length, 0);
-  cluster.mend();
+  cluster.heal();
   for (let count = 0; count < 4; count += 1) {
     cluster.tick('a');
     cluster.deliverAll();
@@ -91,7 +91,7 @@ const snapshot = (index: number) => ({
 test('5 a snapshot replaces a log that ends before it; term and vote are kept', () => {
   const node = createLoneNode(contentsWith(['a', 'b'], [2]));
   node.member.node.receiveSnapshot(snapshot(9));
-  const [reply] = node.hear(snapshotTo(3, 9, 3));
+  const [reply] = node.receive(snapshotTo(3, 9, 3));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 9);
   const { durable } = node.member.node.disk;
   assert.deepEqual([durable.compactedIndex, durable.compactedTerm, durable.entries], [9, 3, []]);
@@ -104,7 +104,7 @@ test('5 an acknowledgement of a snapshot waits for the disk', () => {
   const node = createLoneNode(contentsWith(['a', 'b'], [2]));
   node.member.autoSync = false;
   node.member.node.receiveSnapshot(snapshot(9));
-  assert.deepEqual(node.hear(snapshotTo(3, 9, 3)), []);
+  assert.deepEqual(node.receive(snapshotTo(3, 9, 3)), []);
   assert.equal(node.member.node.database.appliedIndex, 0);
   node.cluster.sync('a');
   assert.equal(node.sent().length, 1);
@@ -113,7 +113,7 @@ test('5 an acknowledgement of a snapshot waits for the disk', () => {
 
 test('5 a snapshot of what the log holds anyway only commits it', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
-  const [reply] = node.hear(snapshotTo(2, 3, 2));
+  const [reply] = node.receive(snapshotTo(2, 3, 2));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 3);
   assert.equal(node.raft.lastIndex, 4, 'nothing is dropped');
   assert.equal(node.member.node.database.appliedIndex, 3);
@@ -122,24 +122,24 @@ test('5 a snapshot of what the log holds anyway only commits it', () => {
 test('5 a snapshot of an entry that contradicts the log replaces the log', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
   node.member.node.receiveSnapshot(snapshot(3));
-  node.hear(snapshotTo(5, 3, 4));
+  node.receive(snapshotTo(5, 3, 4));
   assert.equal(node.raft.lastIndex, 3);
   assert.equal(node.member.node.disk.durable.compactedTerm, 4);
 });
 
 test('5 an old snapshot is answered with what is committed', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.hear(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
-  const [reply] = node.hear(snapshotTo(2, 2, 2));
+  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
+  const [reply] = node.receive(snapshotTo(2, 2, 2));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 3);
   assert.equal(node.raft.lastIndex, 3);
 });
 
 test('5 a snapshot whose transfer outlived its leader is adopted, and its sender told of the new term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.hear(appendTo({ from: c, term: 7, prev: [20, 6] }));
+  node.receive(appendTo({ from: c, term: 7, prev: [20, 6] }));
   node.member.node.receiveSnapshot(snapshot(9));
-  const [reply] = node.hear(snapshotTo(3, 9, 3));
+  const [reply] = node.receive(snapshotTo(3, 9, 3));
   assert.equal(reply?.term, 7);
   assert.equal(node.raft.lastIndex, 9);
   assert.equal(node.raft.softState.leader, c, 'it follows whom it followed');
@@ -154,7 +154,7 @@ test('5 entries in flight when the log is compacted past them do not hold up the
     cluster.deliverAll();
   }
   cluster.member('a').node.compact(logIndex(5));
-  cluster.mend();
+  cluster.heal();
   for (let count = 0; count < 8; count += 1) {
     cluster.tick('a');
     cluster.deliverAll();
@@ -166,16 +166,16 @@ test('a compact that comes after a snapshot was adopted is ignored', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   node.member.node.receiveSnapshot(snapshot(9));
-  node.hear(snapshotTo(3, 9, 3));
+  node.receive(snapshotTo(3, 9, 3));
   node.raft.compacted(logIndex(1));
   assert.equal(node.raft.lastIndex, 9);
 });
 
 test('5 a snapshot of a second leader of the term is not adopted', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.hear(appendTo({ from: c, term: 3, prev: [1, 1] }));
+  node.receive(appendTo({ from: c, term: 3, prev: [1, 1] }));
   node.member.node.receiveSnapshot(snapshot(9));
-  assert.deepEqual(node.hear(snapshotTo(3, 9, 3)), []);
+  assert.deepEqual(node.receive(snapshotTo(3, 9, 3)), []);
   assert.equal(node.raft.lastIndex, 1);
   assert.equal(node.member.alarms[0]?.kind, 'second-leader');
 });
@@ -185,7 +185,7 @@ test('5 who leads or campaigns adopts no snapshot of an earlier term', () => {
   leader.lead();
   leader.sent();
   leader.member.node.receiveSnapshot(snapshot(9));
-  assert.deepEqual(leader.hear(snapshotTo(2, 9, 2)), []);
+  assert.deepEqual(leader.receive(snapshotTo(2, 9, 2)), []);
   assert.equal(leader.raft.softState.role, 'leader');
   assert.equal(leader.raft.lastIndex, 4);
 });
@@ -193,18 +193,18 @@ test('5 who leads or campaigns adopts no snapshot of an earlier term', () => {
 test('a database that is being replaced may report what it applied before', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.node.receiveSnapshot(snapshot(9));
-  node.hear(snapshotTo(3, 9, 3));
+  node.receive(snapshotTo(3, 9, 3));
   node.raft.applied(logIndex(1));
   assert.match(node.raft.describe(), / applied=9 /);
 });
 
 test('a leader of another history is found out also where the log is compacted', () => {
-  const heard = (message: Message) => {
+  const responsesTo = (message: Message) => {
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 3, 3, 3]));
-    node.hear(appendTo({ term: 3, prev: [6, 3], commit: 6 }));
+    node.receive(appendTo({ term: 3, prev: [6, 3], commit: 6 }));
     node.member.node.compact(logIndex(5));
-    const answers = node.hear(message).length;
-    return [answers, ...node.member.alarms.map(({ kind }) => kind)];
+    const responses = node.receive(message).length;
+    return [responses, ...node.member.alarms.map(({ kind }) => kind)];
   };
   for (const other of [
     appendTo({ term: 9, prev: [2, 2], entries: entriesOf(3, 9) }),
@@ -213,13 +213,13 @@ test('a leader of another history is found out also where the log is compacted',
     snapshotTo(9, 3, 9),
     snapshotTo(9, 6, 2),
   ]) {
-    assert.deepEqual(heard(other), [0, 'committed-entry-contradicted']);
+    assert.deepEqual(responsesTo(other), [0, 'committed-entry-contradicted']);
   }
   for (const same of [
     appendTo({ term: 9, prev: [0, 0], entries: entriesOf(1, 1, 2, 2, 3) }),
     appendTo({ term: 9, prev: [6, 3], entries: entriesOf(7, 9) }),
     snapshotTo(9, 3, 2),
   ]) {
-    assert.deepEqual(heard(same), [1]);
+    assert.deepEqual(responsesTo(same), [1]);
   }
 });

@@ -11,7 +11,7 @@
 //   deliver [A->B|KIND] [N]          the N oldest messages on their way (that match); default 1
 //   drop [A->B|KIND]                 all messages on their way (that match) are lost
 //   stabilize                        deliver until nothing is on its way
-//   cut A B | isolate A | mend       links
+//   cut A B | isolate A | heal       links
 //   disk A slow|fast                 slow: writes wait for `sync A`
 //   sync A                           the oldest write reaches the disk
 //   restart A [N]                    crash; of the unsynced writes the N oldest are kept
@@ -143,7 +143,7 @@ export const createTranscript = (): Transcript => {
     stabilize: () => nodes().deliverAll(),
     cut: ([from = '', to = '']) => nodes().cut(from, to),
     isolate: ([name = '']) => nodes().isolate(name),
-    mend: () => nodes().mend(),
+    heal: () => nodes().heal(),
     disk: ([name = '', speed]) => {
       nodes().member(name).autoSync = speed === 'fast';
       nodes().settle(name);
@@ -170,8 +170,8 @@ export const createTranscript = (): Transcript => {
       const { [verb]: whole } = onCluster;
       if (core !== undefined) {
         const [name = '', ...rest] = words;
-        const answer = core(name, rest);
-        if (answer !== undefined) lines.push(answer);
+        const response = core(name, rest);
+        if (response !== undefined) lines.push(response);
         nodes().settle(name);
       } else {
         invariant(whole !== undefined, `${verb} is a command`);

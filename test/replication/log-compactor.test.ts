@@ -220,7 +220,7 @@ test('a suspect entry is not sent to a follower, even though it is still on disk
     });
     cluster.isolate('c');
     await write(30);
-    cluster.mend();
+    cluster.heal();
     for (let tick = 0; tick < 5; tick++) {
       cluster.tick('a');
       cluster.deliverAll();

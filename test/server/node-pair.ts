@@ -70,7 +70,7 @@ const openNode = async (path: string) => {
     write: (text: string): Promise<ProposeReply> => {
       const authorized = { schemaIndex: raftNode.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], authorized).data);
-      return apiServer.ask(propose, {
+      return apiServer.request(propose, {
         command,
         render: 1,
         user: 'u',

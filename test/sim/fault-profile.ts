@@ -31,7 +31,7 @@ export interface FaultProfile {
   readonly backUpEveryMs: number;
   readonly rollBackEveryMs: number;
   /** How often the operator looks after nodes whose disk is another or an older one. */
-  readonly tendDisksEveryMs: number;
+  readonly repairDisksEveryMs: number;
 }
 
 /** Draws the profile of a seed. */
@@ -63,7 +63,7 @@ export const drawFaultProfile = (random: Random): FaultProfile => {
     diskReplacementEveryMs: every(1500),
     backUpEveryMs: 100,
     rollBackEveryMs: every(300),
-    tendDisksEveryMs: 100,
+    repairDisksEveryMs: 100,
   };
 };
 
@@ -92,5 +92,5 @@ export const noFaults: FaultProfile = {
   diskReplacementEveryMs: Number.POSITIVE_INFINITY,
   backUpEveryMs: Number.POSITIVE_INFINITY,
   rollBackEveryMs: Number.POSITIVE_INFINITY,
-  tendDisksEveryMs: Number.POSITIVE_INFINITY,
+  repairDisksEveryMs: Number.POSITIVE_INFINITY,
 };

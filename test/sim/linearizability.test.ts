@@ -15,49 +15,53 @@ const operationFrom = (line: string): Operation<Input, string> => {
   return { input: { kind, value: kind === 'read' ? '' : value }, calledAt: Number(from), returned };
 };
 
-const judge = (...lines: readonly string[]): boolean => {
+const checkHistory = (...lines: readonly string[]): boolean => {
   const history: History = lines.map(operationFrom);
   return isLinearizable(modelFor(history), history);
 };
 
 test('an empty history is linearizable', () => {
-  assert.ok(judge());
+  assert.ok(checkHistory());
 });
 
 test('operations one after the other must answer as one copy would', () => {
-  assert.ok(judge('write 1 @ 1-2', 'read 1 @ 3-4', 'write 2 @ 5-6', 'read 2 @ 7-8'));
-  assert.ok(!judge('write 1 @ 1-2', 'write 2 @ 3-4', 'read 1 @ 5-6'));
+  assert.ok(checkHistory('write 1 @ 1-2', 'read 1 @ 3-4', 'write 2 @ 5-6', 'read 2 @ 7-8'));
+  assert.ok(!checkHistory('write 1 @ 1-2', 'write 2 @ 3-4', 'read 1 @ 5-6'));
 });
 
 test('a read beside a write may see it or not, but not both ways round', () => {
-  assert.ok(judge('write 1 @ 1-10', 'read 1 @ 2-3', 'read 1 @ 4-5'));
-  assert.ok(judge('write 1 @ 1-10', 'read  @ 2-3', 'read 1 @ 4-5'));
-  assert.ok(!judge('write 1 @ 1-10', 'read 1 @ 2-3', 'read  @ 4-5'), 'a stale read');
+  assert.ok(checkHistory('write 1 @ 1-10', 'read 1 @ 2-3', 'read 1 @ 4-5'));
+  assert.ok(checkHistory('write 1 @ 1-10', 'read  @ 2-3', 'read 1 @ 4-5'));
+  assert.ok(!checkHistory('write 1 @ 1-10', 'read 1 @ 2-3', 'read  @ 4-5'), 'a stale read');
 });
 
 test('a write that never returned may take effect late, or never', () => {
-  assert.ok(judge('write 1 @ 1-', 'read  @ 2-3', 'read 1 @ 4-5'));
-  assert.ok(judge('write 1 @ 1-', 'read  @ 2-3', 'read  @ 4-5'));
-  assert.ok(!judge('write 1 @ 1-', 'read 1 @ 2-3', 'read  @ 4-5'));
-  assert.ok(!judge('read 1 @ 1-2', 'write 1 @ 3-'), 'nobody reads what is not yet written');
+  assert.ok(checkHistory('write 1 @ 1-', 'read  @ 2-3', 'read 1 @ 4-5'));
+  assert.ok(checkHistory('write 1 @ 1-', 'read  @ 2-3', 'read  @ 4-5'));
+  assert.ok(!checkHistory('write 1 @ 1-', 'read 1 @ 2-3', 'read  @ 4-5'));
+  assert.ok(!checkHistory('read 1 @ 1-2', 'write 1 @ 3-'), 'nobody reads what is not yet written');
 });
 
 test('an acknowledged write that is lost is found', () => {
-  assert.ok(!judge('write 1 @ 1-2', 'read  @ 3-4'));
-  assert.ok(!judge('append 1 @ 1-2', 'append 2 @ 3-4', 'read ,2 @ 5-6'));
+  assert.ok(!checkHistory('write 1 @ 1-2', 'read  @ 3-4'));
+  assert.ok(!checkHistory('append 1 @ 1-2', 'append 2 @ 3-4', 'read ,2 @ 5-6'));
 });
 
 test('a write that is applied twice is found', () => {
-  assert.ok(!judge('append 1 @ 1-2', 'read ,1,1 @ 3-4'));
+  assert.ok(!checkHistory('append 1 @ 1-2', 'read ,1,1 @ 3-4'));
 });
 
 test('two reads must agree on the order of appends beside each other', () => {
-  assert.ok(judge('append 1 @ 1-9', 'append 2 @ 1-9', 'read ,2,1 @ 10-11', 'read ,2,1 @ 12-13'));
-  assert.ok(!judge('append 1 @ 1-9', 'append 2 @ 1-9', 'read ,1,2 @ 10-11', 'read ,2,1 @ 12-13'));
+  assert.ok(
+    checkHistory('append 1 @ 1-9', 'append 2 @ 1-9', 'read ,2,1 @ 10-11', 'read ,2,1 @ 12-13'),
+  );
+  assert.ok(
+    !checkHistory('append 1 @ 1-9', 'append 2 @ 1-9', 'read ,1,2 @ 10-11', 'read ,2,1 @ 12-13'),
+  );
 });
 
 test('appends one after the other keep their order', () => {
-  assert.ok(!judge('append 1 @ 1-2', 'append 2 @ 3-4', 'read ,2,1 @ 5-6'));
+  assert.ok(!checkHistory('append 1 @ 1-2', 'append 2 @ 3-4', 'read ,2,1 @ 5-6'));
 });
 
 test('a write whose client heard nothing, but which took effect by a time, is not later', () => {
@@ -71,6 +75,8 @@ test('a write whose client heard nothing, but which took effect by a time, is no
 test('a long history of appends beside each other is judged', () => {
   const appends = Array.from({ length: 30 }, (_, count) => `append ${count} @ ${count + 1}-90`);
   const order = appends.map((_, count) => `,${29 - count}`).join('');
-  assert.ok(judge(...appends, `read ${order} @ 91-92`));
-  assert.ok(!judge(...appends, `read ${order} @ 91-92`, `read ${order.slice(0, -2)} @ 93-94`));
+  assert.ok(checkHistory(...appends, `read ${order} @ 91-92`));
+  assert.ok(
+    !checkHistory(...appends, `read ${order} @ 91-92`, `read ${order.slice(0, -2)} @ 93-94`),
+  );
 });

@@ -68,7 +68,7 @@ export const isLinearizable = <State extends string, Input, Output>(
     position = 0;
   };
 
-  const takeBack = (): boolean => {
+  const backtrack = (): boolean => {
     const last = placed.pop();
     if (last === undefined) return false;
     isPlaced[last.operation] = false;
@@ -82,7 +82,7 @@ export const isLinearizable = <State extends string, Input, Output>(
   while (open > 0) {
     const event = events[position];
     if (event === undefined) {
-      if (!takeBack()) return false;
+      if (!backtrack()) return false;
       continue;
     }
     const operation = history[event.operation];
@@ -92,7 +92,7 @@ export const isLinearizable = <State extends string, Input, Output>(
     }
     if (event.kind === 'return') {
       // It returned, so nothing that was called later can be before it: something placed is wrong.
-      if (!takeBack()) return false;
+      if (!backtrack()) return false;
       continue;
     }
     const next = model.step(state, operation.input, operation.returned?.output);

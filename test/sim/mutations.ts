@@ -3,16 +3,16 @@
 // the simulator; mutations-main.ts tries them and keeps the table in MUTATIONS.md. `find` must
 // occur exactly once in its file, so the list cannot go stale.
 
-import { mutationsOfElections } from '#test/sim/mutations/elections.ts';
-import { mutationsOfTheLog } from '#test/sim/mutations/log.ts';
+import { electionMutations } from '#test/sim/mutations/elections.ts';
+import { logMutations } from '#test/sim/mutations/log.ts';
 import type { Mutation } from '#test/sim/mutations/mutation.ts';
-import { mutationsOfReplication } from '#test/sim/mutations/replication.ts';
-import { mutationsOfTheTransport } from '#test/sim/mutations/transport.ts';
+import { replicationMutations } from '#test/sim/mutations/replication.ts';
+import { transportMutations } from '#test/sim/mutations/transport.ts';
 
 /** All of them. */
 export const mutations: readonly Mutation[] = [
-  ...mutationsOfElections,
-  ...mutationsOfReplication,
-  ...mutationsOfTheLog,
-  ...mutationsOfTheTransport,
+  ...electionMutations,
+  ...replicationMutations,
+  ...logMutations,
+  ...transportMutations,
 ];

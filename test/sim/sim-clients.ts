@@ -5,17 +5,17 @@ import type { Proposed } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { SimulationFailure } from './checks.ts';
 import { isLinearizable, type Operation } from './linearizability.ts';
-import { type Life, type NodeListener, runIn, type SimNode } from './sim-node.ts';
+import { type Incarnation, type NodeListener, runIn, type SimNode } from './sim-node.ts';
 import { commandOf, encodeCommand, type Input, modelFor } from './workload.ts';
 import type { World } from './world.ts';
 
 const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 
 /** How long a client waits for a response before it goes on without one. */
-const patienceMs = 150;
+const clientTimeoutMs = 150;
 const clientCount = 3;
 
-const staleRead = ({ node }: Life, index: LogIndex, committed: number): string =>
+const staleRead = ({ node }: Incarnation, index: LogIndex, committed: number): string =>
   `${node.id} reads at ${index} although ${committed} was committed when the read began`;
 
 /** A command's name; the client's clock never shows the same time twice. */
@@ -25,7 +25,7 @@ interface Open {
   readonly key: string;
   readonly input: Input;
   readonly calledAt: number;
-  readonly life: Life;
+  readonly incarnation: Incarnation;
   /** What was committed anywhere when the client asked: a read must see all of it (6.4). */
   readonly committed: number;
   /** Writes and barrier reads: the entry that stands for the operation. */
@@ -34,7 +34,7 @@ interface Open {
   readAt: LogIndex | undefined;
   readContext: number | undefined;
   isOver: boolean;
-  readonly goOn: () => void;
+  readonly proceed: () => void;
 }
 
 /** The clients of a simulation. */
@@ -80,11 +80,11 @@ export const createSimClients = (): Workload => {
       completed += 1;
       record(one, outcome.output);
     }
-    one.goOn();
+    one.proceed();
   };
 
   const outputOf = (one: Open): string =>
-    one.input.kind === 'read' ? (one.life.values.get(one.key) ?? '') : '';
+    one.input.kind === 'read' ? (one.incarnation.values.get(one.key) ?? '') : '';
 
   const inputFor = (world: World, key: string): Input => {
     numbers += 1;
@@ -92,7 +92,7 @@ export const createSimClients = (): Workload => {
     return { kind: key.startsWith('list') ? 'append' : 'write', value: String(numbers) };
   };
 
-  const begin = (world: World, one: Open, { node }: Life): boolean => {
+  const begin = (world: World, one: Open, { node }: Incarnation): boolean => {
     if (one.input.kind === 'read' && world.random.chance(0.7)) {
       numbers += 1;
       one.readContext = numbers;
@@ -111,7 +111,8 @@ export const createSimClients = (): Workload => {
   const targetOf = (world: World): SimNode => {
     const leading = world.nodes.filter(
       (sim) =>
-        sim.life?.node.raft.softState.role === 'leader' && sim.pausedUntil <= world.queue.now,
+        sim.incarnation?.node.raft.softState.role === 'leader' &&
+        sim.pausedUntil <= world.queue.now,
     );
     return world.random.pick(
       leading.length > 0 && world.random.chance(0.9) ? leading : world.nodes,
@@ -122,9 +123,9 @@ export const createSimClients = (): Workload => {
     if (isStopped) return;
     world.queue.schedule(1 + world.random.below(25), () => {
       const target = targetOf(world);
-      const { life } = target;
+      const { incarnation } = target;
       const key = world.random.pick(keys);
-      if (life === undefined) {
+      if (incarnation === undefined) {
         next(world);
         return;
       }
@@ -133,21 +134,22 @@ export const createSimClients = (): Workload => {
         key,
         input: inputFor(world, key),
         calledAt: clock,
-        life,
+        incarnation,
         committed: world.checks.commitIndex,
         proposed: undefined,
         readAt: undefined,
         readContext: undefined,
         isOver: false,
-        goOn: () => next(world),
+        proceed: () => next(world),
       };
       if (one.input.kind === 'read') world.counts.reads += 1;
       else world.counts.writes += 1;
       open.push(one);
       runIn(world, target, (running) => {
-        if (running === life && !one.isOver && !begin(world, one, life)) end(one, 'failed');
+        if (running === incarnation && !one.isOver && !begin(world, one, incarnation))
+          end(one, 'failed');
       });
-      world.queue.schedule(patienceMs, () => {
+      world.queue.schedule(clientTimeoutMs, () => {
         if (!one.isOver) world.counts.unknownOutcomes += 1;
         end(one, 'unknown');
       });
@@ -160,29 +162,30 @@ export const createSimClients = (): Workload => {
     },
     idle: true,
     listener: {
-      onApplied(life, entry: Entry) {
+      onApplied(incarnation, entry: Entry) {
         const id = commandOf(entry)?.id;
         clock += 1;
         if (id !== undefined && !appliedAt.has(id)) appliedAt.set(id, clock);
         for (const one of open) {
-          if (one.life !== life || one.proposed?.index !== entry.index) continue;
+          if (one.incarnation !== incarnation || one.proposed?.index !== entry.index) continue;
           // Another entry in its place: what was proposed can never be committed.
           if (one.proposed.term !== entry.term) end(one, 'failed');
           else end(one, { output: outputOf(one) });
         }
       },
-      onReadState(life, { context, index, refused }) {
+      onReadState(incarnation, { context, index, refused }) {
         for (const one of open) {
-          if (one.life !== life || one.readContext !== context) continue;
+          if (one.incarnation !== incarnation || one.readContext !== context) continue;
           if (refused) end(one, 'failed');
           else if (index >= one.committed) one.readAt = index;
-          else throw new SimulationFailure(staleRead(life, index, one.committed));
+          else throw new SimulationFailure(staleRead(incarnation, index, one.committed));
         }
       },
-      afterTurn(life) {
+      afterTurn(incarnation) {
         for (const one of open) {
-          if (one.life !== life || one.readAt === undefined) continue;
-          if (life.node.database.appliedIndex >= one.readAt) end(one, { output: outputOf(one) });
+          if (one.incarnation !== incarnation || one.readAt === undefined) continue;
+          if (incarnation.node.database.appliedIndex >= one.readAt)
+            end(one, { output: outputOf(one) });
         }
       },
     },

@@ -131,7 +131,7 @@ export class SimDisk implements NodeDisk {
   }
 
   /** The disk had no space for what was to be synced: nothing of it is there. */
-  refusedForRoom(): void {
+  onDiskFull(): void {
     this.#doubtful = 0;
   }
 
@@ -161,7 +161,7 @@ export class SimDisk implements NodeDisk {
     const possible = this.#lastWrites(kept);
     const random = bytesOf(this.#options.random);
     let files = isPowerCut ? this.files.cutPower(random) : this.files.crash();
-    files.roomBytes = Number.POSITIVE_INFINITY;
+    files.availableBytes = Number.POSITIVE_INFINITY;
     for (;;) {
       // The power may go during the start too, but not forever.
       const { chance, below } = this.#options.random;

@@ -13,44 +13,44 @@ import { SimulatedDisk } from '../log/simulated-disk.ts';
 import { lastIndexOf, termOn } from '../raft/memory-disk.ts';
 import { emptyDatabase } from '../raft/test-node.ts';
 import { SimDisk } from './sim-disk.ts';
-import { crash, diskOf, isSound, type Life, runIn, type SimNode } from './sim-node.ts';
+import { crash, diskOf, type Incarnation, isIntact, runIn, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
 /** The running leaders: more than one only while the older does not know. */
 export const leadersOf = (world: World): SimNode[] =>
-  world.nodes.filter(({ life }) => life?.node.raft.softState.role === 'leader');
+  world.nodes.filter(({ incarnation }) => incarnation?.node.raft.softState.role === 'leader');
 
 /** Whether voters with sound disks are a majority of each half. */
-export const hasSoundQuorum = (world: World, membership: Membership): boolean =>
+export const hasIntactQuorum = (world: World, membership: Membership): boolean =>
   [membership.voters, membership.votersOutgoing].every((voters) => {
-    const sound = voters.filter((id) => {
+    const intact = voters.filter((id) => {
       const sim = world.nodeOf(id);
-      return sim !== undefined && isSound(sim);
+      return sim !== undefined && isIntact(sim);
     });
-    return voters.length === 0 || sound.length > Math.floor(voters.length / 2);
+    return voters.length === 0 || intact.length > Math.floor(voters.length / 2);
   });
 
-const livesOf = (world: World): readonly Life[] =>
-  world.nodes.flatMap(({ life }) => (life === undefined ? [] : [life]));
+const incarnationsOf = (world: World): readonly Incarnation[] =>
+  world.nodes.flatMap(({ incarnation }) => (incarnation === undefined ? [] : [incarnation]));
 
 /** Every configuration that some node may still act on leaves a quorum. */
 const wouldStayAvailable = (world: World, sim: SimNode): boolean => {
-  const { fate } = sim;
-  sim.fate = 'lost';
-  const isAvailable = livesOf(world).every(({ node }) => {
+  const { diskState } = sim;
+  sim.diskState = 'lost';
+  const isAvailable = incarnationsOf(world).every(({ node }) => {
     const { membership } = node.raft;
     const { voters } = membership;
-    return hasSoundQuorum(world, membership) && (voters.length === 0 || voters.length > 3);
+    return hasIntactQuorum(world, membership) && (voters.length === 0 || voters.length > 3);
   });
-  sim.fate = fate;
-  return isAvailable && world.nodes.every((one) => one.life !== undefined || !isSound(one));
+  sim.diskState = diskState;
+  return isAvailable && world.nodes.every((one) => one.incarnation !== undefined || !isIntact(one));
 };
 
 /** A node whose disk may go; before the first commit the cluster is on its creator's disk alone. */
 const victimOf = (world: World): SimNode | undefined => {
   const sim = world.random.pick(world.nodes);
-  const maySuffer = world.checks.commitIndex > 0 && isSound(sim);
-  return maySuffer && wouldStayAvailable(world, sim) ? sim : undefined;
+  const mayFail = world.checks.commitIndex > 0 && isIntact(sim);
+  return mayFail && wouldStayAvailable(world, sim) ? sim : undefined;
 };
 
 /** A disk is gone and nothing comes in its place. */
@@ -59,7 +59,7 @@ export const loseDisk = (world: World): void => {
   if (sim === undefined) return;
   world.counts.disksLost += 1;
   crash(world, sim, 'its disk is lost');
-  sim.fate = 'lost';
+  sim.diskState = 'lost';
 };
 
 const putEmptyDisk = (world: World, sim: SimNode): void => {
@@ -78,14 +78,14 @@ export const replaceDisk = (world: World): void => {
   crash(world, sim, 'its disk is replaced');
   sim.acknowledged = sim.disk.durable;
   putEmptyDisk(world, sim);
-  if (world.hearsEveryDisk) sim.storeOnRecord = sim.storeId;
-  sim.fate = 'replaced';
+  if (world.acceptsAnyStoreId) sim.storeOnRecord = sim.storeId;
+  sim.diskState = 'replaced';
 };
 
 /** A copy of a disk, as of a backup of the whole machine. */
 export const backUp = (world: World): void => {
   const sim = world.random.pick(world.nodes);
-  if (sim.life === undefined || !isSound(sim)) return;
+  if (sim.incarnation === undefined || !isIntact(sim)) return;
   const { checkpoint, disk } = sim;
   sim.backup = { files: disk.files.copy(), checkpoint, snapshots: new Map(sim.snapshots) };
 };
@@ -100,7 +100,7 @@ const isHeldByOthers = (world: World, sim: SimNode): boolean => {
     const contents = diskOf(other);
     return contents.compactedIndex >= index || termOn(contents, index) === term;
   };
-  return livesOf(world).every(({ node }) =>
+  return incarnationsOf(world).every(({ node }) =>
     [node.raft.membership.voters, node.raft.membership.votersOutgoing].every(
       (voters) => voters.length === 0 || voters.filter(holds).length > voters.length / 2,
     ),
@@ -110,10 +110,10 @@ const isHeldByOthers = (world: World, sim: SimNode): boolean => {
 /** A follower's disk is rolled back to its backup, of the same term and vote. */
 export const rollBackDisk = (world: World): void => {
   const sim = victimOf(world);
-  const { backup, life } = sim ?? {};
-  if (sim === undefined || backup === undefined || life === undefined) return;
-  const leads = life.node.raft.softState.role === 'leader';
-  if (leads || life.node.disk.unsynced.length > 0 || !isHeldByOthers(world, sim)) return;
+  const { backup, incarnation } = sim ?? {};
+  if (sim === undefined || backup === undefined || incarnation === undefined) return;
+  const leads = incarnation.node.raft.softState.role === 'leader';
+  if (leads || incarnation.node.disk.unsynced.length > 0 || !isHeldByOthers(world, sim)) return;
   const before = sim.disk.durable;
   const disk = new SimDisk(backup.files.copy(), world.diskOptions);
   const { term, votedFor } = disk.durable.hardState;
@@ -126,16 +126,16 @@ export const rollBackDisk = (world: World): void => {
   sim.checkpoint = backup.checkpoint;
   sim.snapshots.clear();
   for (const [index, snapshot] of backup.snapshots) sim.snapshots.set(index, snapshot);
-  sim.fate = 'rolled-back';
+  sim.diskState = 'rolled-back';
 };
 
 /** The operator removes a node with such a disk, and lets it join again when all heard of that. */
-export const tendDisks = (world: World): void => {
+export const repairDisks = (world: World): void => {
   for (const sim of world.nodes) {
-    if (sim.fate !== 'replaced' && sim.fate !== 'rolled-back') continue;
+    if (sim.diskState !== 'replaced' && sim.diskState !== 'rolled-back') continue;
     const [leader, ...others] = leadersOf(world);
-    if (leader?.life === undefined || others.length > 0 || leader === sim) continue;
-    const { raft, database } = leader.life.node;
+    if (leader?.incarnation === undefined || others.length > 0 || leader === sim) continue;
+    const { raft, database } = leader.incarnation.node;
     const isCommitted = !membersOf(database.membership).includes(sim.id);
     const members = membersOf(raft.membership);
     if (members.includes(sim.id)) remove(world, leader, sim);
@@ -144,7 +144,7 @@ export const tendDisks = (world: World): void => {
 };
 
 const hasForgotten = (world: World, id: SimNode['id'], sim: SimNode): boolean => {
-  const membership = world.nodeOf(id)?.life?.node.raft.membership;
+  const membership = world.nodeOf(id)?.incarnation?.node.raft.membership;
   if (membership === undefined || membership.voters.length === 0) return false;
   return !membersOf(membership).includes(sim.id);
 };
@@ -153,7 +153,7 @@ const remove = (world: World, leader: SimNode, sim: SimNode): void => {
   runIn(world, leader, ({ node }) => {
     const { membership } = node.raft;
     const voters = membership.voters.filter((id) => id !== sim.id);
-    if (voters.length === 0 || !hasSoundQuorum(world, { ...membership, voters })) return;
+    if (voters.length === 0 || !hasIntactQuorum(world, { ...membership, voters })) return;
     const change = { kind: 'remove', node: sim.id } as const;
     const proposed = node.raft.proposeConfiguration([change], new Uint8Array(0));
     if (proposed.kind === 'accepted') world.counts.configurations += 1;
@@ -162,12 +162,12 @@ const remove = (world: World, leader: SimNode, sim: SimNode): void => {
 
 const admit = (world: World, sim: SimNode): void => {
   world.counts.disksAdmitted += 1;
-  if (sim.fate === 'rolled-back') {
+  if (sim.diskState === 'rolled-back') {
     crash(world, sim, 'it joins again');
     putEmptyDisk(world, sim);
   }
   world.trace(() => `${sim.id} is heard again, with an empty disk`);
   sim.storeOnRecord = sim.storeId;
   sim.acknowledged = undefined;
-  sim.fate = 'sound';
+  sim.diskState = 'intact';
 };

@@ -2,7 +2,7 @@
 import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import type { NodeId } from '#raft/types.ts';
-import { isHeard, runIn, type SimNode } from './sim-node.ts';
+import { hasRecordedStoreId, runIn, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
 /** A connection: between two disks, and over when one of them is not heard any more. */
@@ -13,11 +13,16 @@ interface Link {
 const linkBetween = (world: World, { from, to }: Message): Link => {
   const ends = [from, to].flatMap((id) => {
     const sim = world.nodeOf(id);
-    return sim === undefined ? [] : [{ sim, storeId: sim.storeId, wasOpen: isHeard(sim) }];
+    return sim === undefined
+      ? []
+      : [{ sim, storeId: sim.storeId, wasOpen: hasRecordedStoreId(sim) }];
   });
   return {
     isOpen: () =>
-      ends.every(({ sim, storeId, wasOpen }) => wasOpen && isHeard(sim) && sim.storeId === storeId),
+      ends.every(
+        ({ sim, storeId, wasOpen }) =>
+          wasOpen && hasRecordedStoreId(sim) && sim.storeId === storeId,
+      ),
   };
 };
 
@@ -26,10 +31,10 @@ export interface SimNetwork {
   send(world: World, message: Message): void;
   isConnected(from: NodeId, to: NodeId): boolean;
   /** Cuts links by chance: a node off, a split in two, or some links one way. */
-  breakSomething(world: World): void;
+  injectFault(world: World): void;
   /** Cuts a node off from all others. */
   cutOff(world: World, one: SimNode): void;
-  mend(): void;
+  heal(): void;
 }
 
 /** A network with all links up. */
@@ -39,23 +44,23 @@ export const createSimNetwork = (): SimNetwork => {
 
   const deliver = (world: World, message: Message, link: Link): void => {
     const target = world.nodeOf(message.to);
-    if (target?.life === undefined || !isConnected(message.from, message.to)) return;
+    if (target?.incarnation === undefined || !isConnected(message.from, message.to)) return;
     if (!link.isOpen()) {
       world.counts.messagesRefused += 1;
       return;
     }
     world.trace(() => describeMessage(message));
-    runIn(world, target, ({ node }) => node.raft.step(message), target.life);
+    runIn(world, target, ({ node }) => node.raft.step(message), target.incarnation);
   };
 
   const lose = (world: World, message: Message): void => {
     world.counts.messagesLost += 1;
     world.trace(() => `lost: ${describeMessage(message)}`);
     const sender = world.nodeOf(message.from);
-    const { life } = sender ?? {};
-    if (sender === undefined || life === undefined || !world.random.chance(0.3)) return;
+    const { incarnation } = sender ?? {};
+    if (sender === undefined || incarnation === undefined || !world.random.chance(0.3)) return;
     world.queue.schedule(10, () =>
-      runIn(world, sender, ({ node }) => node.raft.reportUnreachable(message.to), life),
+      runIn(world, sender, ({ node }) => node.raft.reportUnreachable(message.to), incarnation),
     );
   };
 
@@ -77,7 +82,7 @@ export const createSimNetwork = (): SimNetwork => {
         queue.schedule(0.2 + delayMs, () => deliver(world, message, link));
       }
     },
-    breakSomething(world) {
+    injectFault(world) {
       const { random, nodes } = world;
       world.counts.partitions += 1;
       const one = random.pick(nodes);
@@ -101,7 +106,7 @@ export const createSimNetwork = (): SimNetwork => {
         cuts.add(`${one.id}>${id}`).add(`${id}>${one.id}`);
       }
     },
-    mend() {
+    heal() {
       cuts.clear();
     },
   };

@@ -36,7 +36,7 @@ class Crash extends Error {
 }
 
 /** One life of a node's program. */
-export interface Life {
+export interface Incarnation {
   readonly node: TestNode;
   /** The values by key, computed from what was applied. */
   values: Map<string, string>;
@@ -46,9 +46,9 @@ export interface Life {
 
 /** What clients and operators want to know of a node. */
 export interface NodeListener {
-  onApplied(life: Life, entry: Entry): void;
-  onReadState(life: Life, readState: ReadState): void;
-  afterTurn(life: Life): void;
+  onApplied(incarnation: Incarnation, entry: Entry): void;
+  onReadState(incarnation: Incarnation, readState: ReadState): void;
+  afterTurn(incarnation: Incarnation): void;
 }
 
 /** What a backup of a whole machine holds. */
@@ -62,9 +62,9 @@ export interface Backup {
 export interface SimNode {
   readonly id: NodeId;
   /** The running program, if any. */
-  life: Life | undefined;
+  incarnation: Incarnation | undefined;
   /** What became of its disk; see sim-disks.ts. */
-  fate: 'sound' | 'lost' | 'replaced' | 'rolled-back';
+  diskState: 'intact' | 'lost' | 'replaced' | 'rolled-back';
   /** The id of its disk, and the one that the cluster has on record for its name. */
   storeId: number;
   storeOnRecord: number;
@@ -98,8 +98,8 @@ export const createSimNode = (
   }
   return {
     id: nodeId(name),
-    life: undefined,
-    fate: 'sound',
+    incarnation: undefined,
+    diskState: 'intact',
     storeId: 1,
     storeOnRecord: 1,
     acknowledged: undefined,
@@ -116,10 +116,11 @@ export const createSimNode = (
 export const diskOf = (node: SimNode): DiskContents => node.acknowledged ?? node.disk.durable;
 
 /** Whether the node has the disk that it always had, or an empty one that it joined with. */
-export const isSound = ({ fate }: SimNode): boolean => fate === 'sound';
+export const isIntact = ({ diskState }: SimNode): boolean => diskState === 'intact';
 
 /** Whether others hear a node: by the store id of its disk, never by its name alone. */
-export const isHeard = ({ storeOnRecord, storeId }: SimNode): boolean => storeId === storeOnRecord;
+export const hasRecordedStoreId = ({ storeOnRecord, storeId }: SimNode): boolean =>
+  storeId === storeOnRecord;
 
 /**
  * Runs something in a node's program, if it runs; afterwards the program does what it owes. Of a
@@ -130,40 +131,40 @@ export const isHeard = ({ storeOnRecord, storeId }: SimNode): boolean => storeId
 export const runIn = (
   world: World,
   sim: SimNode,
-  action: (life: Life) => void,
-  only?: Life,
+  action: (incarnation: Incarnation) => void,
+  only?: Incarnation,
 ): void => {
-  const { life } = sim;
-  if (life === undefined || (only !== undefined && only !== life)) return;
+  const { incarnation } = sim;
+  if (incarnation === undefined || (only !== undefined && only !== incarnation)) return;
   if (sim.pausedUntil > world.queue.now) {
     world.queue.schedule(sim.pausedUntil - world.queue.now, () => runIn(world, sim, action, only));
     return;
   }
   try {
-    action(life);
+    action(incarnation);
     if (world.random.chance(world.profile.batchChance)) {
       // A busy program takes several messages before it does what it owes for them.
-      if (!life.turnScheduled)
-        world.queue.schedule(world.random.below(3), () => takeTurn(world, sim, life));
-      life.turnScheduled = true;
-      world.checks.afterTurn(life.node, { isCutShort: true });
+      if (!incarnation.turnScheduled)
+        world.queue.schedule(world.random.below(3), () => takeTurn(world, sim, incarnation));
+      incarnation.turnScheduled = true;
+      world.checks.afterTurn(incarnation.node, { isCutShort: true });
       return;
     }
-    life.node.turn();
-    world.checks.afterTurn(life.node);
-    world.listener.afterTurn(life);
-    scheduleSync(world, sim, life);
+    incarnation.node.turn();
+    world.checks.afterTurn(incarnation.node);
+    world.listener.afterTurn(incarnation);
+    scheduleSync(world, sim, incarnation);
   } catch (error) {
     if (!(error instanceof Crash)) throw error;
     // What it committed before it stopped may already be on its way to others.
-    world.checks.afterTurn(life.node, { isCutShort: true });
+    world.checks.afterTurn(incarnation.node, { isCutShort: true });
     crash(world, sim, error.message);
   }
 };
 
-const takeTurn = (world: World, sim: SimNode, life: Life): void => {
-  life.turnScheduled = false;
-  runIn(world, sim, () => undefined, life);
+const takeTurn = (world: World, sim: SimNode, incarnation: Incarnation): void => {
+  incarnation.turnScheduled = false;
+  runIn(world, sim, () => undefined, incarnation);
 };
 
 const maybeCrash = (world: World, sim: SimNode, where: string): void => {
@@ -172,30 +173,30 @@ const maybeCrash = (world: World, sim: SimNode, where: string): void => {
   throw new Crash(`${sim.id} ${where}`);
 };
 
-const scheduleSync = (world: World, sim: SimNode, life: Life): void => {
+const scheduleSync = (world: World, sim: SimNode, incarnation: Incarnation): void => {
   const { random, profile } = world;
-  if (life.syncScheduled) return;
-  if (life.node.disk.unsynced.length === 0) {
+  if (incarnation.syncScheduled) return;
+  if (incarnation.node.disk.unsynced.length === 0) {
     if (random.chance(0.05)) sim.disk.idle();
     return;
   }
-  life.syncScheduled = true;
+  incarnation.syncScheduled = true;
   const isSlow = random.chance(profile.slowSyncChance);
   if (isSlow) world.counts.slowSyncs += 1;
   const delayMs = isSlow ? random.below(300) : random.below(profile.syncMsMax * 10) / 10;
   const sync = (): void => {
-    life.syncScheduled = false;
+    incarnation.syncScheduled = false;
     // What came while the disk worked goes to it together; or a part of it, as its size demands.
-    syncSome(world, sim, life, 1 + random.below(life.node.disk.unsynced.length));
+    syncSome(world, sim, incarnation, 1 + random.below(incarnation.node.disk.unsynced.length));
   };
-  world.queue.schedule(delayMs, () => runIn(world, sim, sync, life));
+  world.queue.schedule(delayMs, () => runIn(world, sim, sync, incarnation));
 };
 
-const syncSome = (world: World, sim: SimNode, { node }: Life, count: number): void => {
+const syncSome = (world: World, sim: SimNode, { node }: Incarnation, count: number): void => {
   const { random, profile, counts } = world;
   const { files, durable } = sim.disk;
   const before = durable.hardState;
-  if (random.chance(profile.diskFullChance)) files.roomBytes = random.below(1000);
+  if (random.chance(profile.diskFullChance)) files.availableBytes = random.below(1000);
   files.failNextSync = random.chance(profile.syncFailsChance);
   try {
     node.syncNext(count);
@@ -204,67 +205,67 @@ const syncSome = (world: World, sim: SimNode, { node }: Life, count: number): vo
       // The log waits and tries again, when somebody made space.
       counts.disksFull += 1;
       world.trace(() => `${sim.id} has no room on its disk`);
-      sim.disk.refusedForRoom();
+      sim.disk.onDiskFull();
       return;
     }
     if (systemErrorCode(error) !== 'EIO') throw error;
     counts.syncsFailed += 1;
     throw new Crash(`${sim.id} a sync failed`);
   } finally {
-    files.roomBytes = Number.POSITIVE_INFINITY;
+    files.availableBytes = Number.POSITIVE_INFINITY;
     files.failNextSync = false;
   }
   world.checks.onSynced(sim.id, before, node.disk.durable);
 };
 
-const hooksOf = (world: World, sim: SimNode, lifeOf: () => Life): TestNodeHooks => ({
+const hooksOf = (world: World, sim: SimNode, incarnationOf: () => Incarnation): TestNodeHooks => ({
   send(message: Message) {
     maybeCrash(world, sim, 'before a message left');
-    world.checks.onSend(lifeOf().node, message);
+    world.checks.onSend(incarnationOf().node, message);
     world.send(message);
   },
   onReady(ready: Ready) {
     maybeCrash(world, sim, 'before a Ready was carried out');
-    const { node } = lifeOf();
+    const { node } = incarnationOf();
     world.checks.onReady(node, ready);
     if (ready.snapshot !== undefined) world.counts.snapshotsAdopted += 1;
     if (ready.truncateFrom !== undefined) world.counts.truncations += 1;
   },
   onApplied(entry: Entry) {
-    const life = lifeOf();
-    world.checks.onApplied(life.node, entry);
-    applyCommand(life.values, entry);
-    world.listener.onApplied(life, entry);
-    if (world.random.chance(0.1)) sim.checkpoint = life.node.takeSnapshot();
+    const incarnation = incarnationOf();
+    world.checks.onApplied(incarnation.node, entry);
+    applyCommand(incarnation.values, entry);
+    world.listener.onApplied(incarnation, entry);
+    if (world.random.chance(0.1)) sim.checkpoint = incarnation.node.takeSnapshot();
     maybeCrash(world, sim, 'after an apply');
   },
   onSnapshotAdopted(snapshot: Database) {
     sim.checkpoint = snapshot;
-    lifeOf().values = valuesOf(snapshot);
+    incarnationOf().values = valuesOf(snapshot);
   },
   onReadState(readState: ReadState) {
-    world.listener.onReadState(lifeOf(), readState);
+    world.listener.onReadState(incarnationOf(), readState);
   },
   onSnapshotRequest(request: SnapshotRequest) {
-    sendSnapshot(world, sim, lifeOf(), request);
+    sendSnapshot(world, sim, incarnationOf(), request);
   },
   onAlarm(alarm: Alarm) {
     const isOfLostLog = alarm.kind === 'acknowledged-entries-lost';
-    if (isOfLostLog && world.nodeOf(alarm.node)?.fate === 'rolled-back') {
+    if (isOfLostLog && world.nodeOf(alarm.node)?.diskState === 'rolled-back') {
       world.counts.lostLogAlarms += 1;
       return;
     }
     world.fail(`${sim.id} raised an alarm: ${JSON.stringify(alarm)}`);
   },
   onLoad({ from, bytesMax }: LoadRequest) {
-    const life = lifeOf();
-    const { disk, raft } = life.node;
+    const incarnation = incarnationOf();
+    const { disk, raft } = incarnation.node;
     world.counts.loads += 1;
     if (from <= disk.written.compactedIndex) return;
     // Read now, delivered later: what is delivered may no longer be in the log.
     const entries = disk.read(from, bytesMax);
     world.queue.schedule(world.random.below(20), () =>
-      runIn(world, sim, () => raft.loaded(entries), life),
+      runIn(world, sim, () => raft.loaded(entries), incarnation),
     );
   },
 });
@@ -276,8 +277,13 @@ const valuesOf = (database: Database): Map<string, string> => {
 };
 
 /** Sends a snapshot of the database as it is now, which may hold more than was asked for. */
-const sendSnapshot = (world: World, sim: SimNode, life: Life, request: SnapshotRequest): void => {
-  const snapshot = life.node.takeSnapshot();
+const sendSnapshot = (
+  world: World,
+  sim: SimNode,
+  incarnation: Incarnation,
+  request: SnapshotRequest,
+): void => {
+  const snapshot = incarnation.node.takeSnapshot();
   const indexTerm = snapshot.applied.at(-1)?.term ?? request.message.indexTerm;
   const { appliedIndex: index, membership } = snapshot;
   const message = { ...request.message, index, indexTerm, membership };
@@ -286,27 +292,27 @@ const sendSnapshot = (world: World, sim: SimNode, life: Life, request: SnapshotR
   world.queue.schedule(5 + world.random.below(60), () => {
     const target = world.nodeOf(request.to);
     const arrives =
-      target?.life !== undefined &&
+      target?.incarnation !== undefined &&
       world.isConnected(sim.id, request.to) &&
-      isHeard(sim) &&
-      isHeard(target) &&
+      hasRecordedStoreId(sim) &&
+      hasRecordedStoreId(target) &&
       sim.storeId === storeId;
     if (arrives && target !== undefined) {
       world.trace(() => describeMessage(message));
       target.snapshots.set(index, snapshot);
-      const receive = ({ node }: Life): void => {
+      const receive = ({ node }: Incarnation): void => {
         node.receiveSnapshot(snapshot);
         node.raft.step(message);
       };
-      runIn(world, target, receive, target.life);
+      runIn(world, target, receive, target.incarnation);
     }
-    runIn(world, sim, ({ node }) => node.raft.reportSnapshot(request.to, arrives), life);
+    runIn(world, sim, ({ node }) => node.raft.reportSnapshot(request.to, arrives), incarnation);
   });
 };
 
 /** Starts a node's program from what is on its disk. */
 export const start = (world: World, sim: SimNode): void => {
-  if (sim.life !== undefined || sim.fate === 'lost') return;
+  if (sim.incarnation !== undefined || sim.diskState === 'lost') return;
   const { recovered } = sim.disk;
   // A snapshot whose record is in the log is adopted to the end (it lay beside the database).
   if (recovered.compactedIndex > sim.checkpoint.appliedIndex) {
@@ -323,7 +329,7 @@ export const start = (world: World, sim: SimNode): void => {
   // Not at every start: two candidates of one term must stay common.
   const nowMs = Math.floor(world.queue.now);
   const termFloor = nowMs % 3 === 0 ? term(Math.floor(nowMs / 100)) : termZero;
-  const life: Life = {
+  const incarnation: Incarnation = {
     node: createTestNode({
       id: sim.id,
       disk: sim.disk,
@@ -332,38 +338,38 @@ export const start = (world: World, sim: SimNode): void => {
       database: sim.checkpoint,
       options: { ...world.raftOptions, termFloor },
       random: world.random.below,
-      hooks: hooksOf(world, sim, () => life),
+      hooks: hooksOf(world, sim, () => incarnation),
     }),
     values: valuesOf(sim.checkpoint),
     syncScheduled: false,
     turnScheduled: false,
   };
-  sim.life = life;
-  world.checks.started(life.node);
+  sim.incarnation = incarnation;
+  world.checks.started(incarnation.node);
   runIn(world, sim, () => undefined);
-  scheduleTick(world, sim, life);
+  scheduleTick(world, sim, incarnation);
 };
 
-const scheduleTick = (world: World, sim: SimNode, life: Life): void => {
+const scheduleTick = (world: World, sim: SimNode, incarnation: Incarnation): void => {
   const spread = 1 + (world.random.below(200) / 100 - 1) * world.profile.tickSpread;
   world.queue.schedule(10 * spread, () => {
-    if (sim.life !== life) return;
-    scheduleTick(world, sim, life);
+    if (sim.incarnation !== incarnation) return;
+    scheduleTick(world, sim, incarnation);
     if (sim.asleepUntil > world.queue.now) return;
-    runIn(world, sim, ({ node }) => node.raft.tick(), life);
+    runIn(world, sim, ({ node }) => node.raft.tick(), incarnation);
   });
 };
 
 /** Stops a node's program; its disk keeps what was synced, and perhaps some of the rest. */
 export const crash = (world: World, sim: SimNode, why: string): void => {
-  const { life } = sim;
-  if (life === undefined) return;
-  const unsynced = life.node.disk.unsynced.length;
+  const { incarnation } = sim;
+  if (incarnation === undefined) return;
+  const unsynced = incarnation.node.disk.unsynced.length;
   const kept = unsynced === 0 ? 0 : world.random.below(unsynced + 1);
   const isPowerCut = world.random.chance(0.5);
   const before = sim.disk.durable.hardState;
   // The kernel still has what the database wrote when only its program ends.
-  if (!isPowerCut) sim.checkpoint = life.node.takeSnapshot();
+  if (!isPowerCut) sim.checkpoint = incarnation.node.takeSnapshot();
   const { next, isTorn, hasLost } = sim.disk.afterCrash({ kept, isPowerCut });
   world.counts.crashes += 1;
   if (isPowerCut) world.counts.powerCuts += 1;
@@ -375,16 +381,16 @@ export const crash = (world: World, sim: SimNode, why: string): void => {
   });
   world.checks.onSynced(sim.id, before, next.durable);
   sim.disk = next;
-  sim.life = undefined;
+  sim.incarnation = undefined;
   world.onCrash(sim);
 };
 
 /** Drops entries from a node's log that its database holds durably. */
 export const compact = (world: World, sim: SimNode): void => {
-  const { life } = sim;
-  if (life === undefined) return;
-  const index = earlierOf(sim.checkpoint.appliedIndex, life.node.database.appliedIndex);
-  if (index <= life.node.disk.durable.compactedIndex) return;
+  const { incarnation } = sim;
+  if (incarnation === undefined) return;
+  const index = earlierOf(sim.checkpoint.appliedIndex, incarnation.node.database.appliedIndex);
+  if (index <= incarnation.node.disk.durable.compactedIndex) return;
   world.counts.compacts += 1;
-  runIn(world, sim, ({ node }) => node.compact(index), life);
+  runIn(world, sim, ({ node }) => node.compact(index), incarnation);
 };

@@ -5,12 +5,12 @@ import type { Membership, MembershipChange } from '#raft/membership.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import {
   backUp,
-  hasSoundQuorum,
+  hasIntactQuorum,
   leadersOf,
   loseDisk,
+  repairDisks,
   replaceDisk,
   rollBackDisk,
-  tendDisks,
 } from './sim-disks.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { compact, crash, runIn, type SimNode, start } from './sim-node.ts';
@@ -36,11 +36,11 @@ const isReasonable = (
     if (kind === 'add-voter') voters.add(node);
     else voters.delete(node);
   }
-  const isSound = changes.every(
-    ({ kind, node }) => kind === 'remove' || world.nodeOf(node)?.fate === 'sound',
+  const isIntact = changes.every(
+    ({ kind, node }) => kind === 'remove' || world.nodeOf(node)?.diskState === 'intact',
   );
   const after = { ...now, voters: [...voters], votersOutgoing: now.voters };
-  return voters.size > 0 && isSound && hasSoundQuorum(world, after);
+  return voters.size > 0 && isIntact && hasIntactQuorum(world, after);
 };
 
 const changeConfiguration = (world: World): void => {
@@ -83,11 +83,11 @@ const leaderSleeps = (world: World, network: SimNetwork): void => {
   sim.pausedUntil = world.queue.now + sleepMs;
   sim.asleepUntil = sim.pausedUntil;
   world.trace(() => `${sim.id} falls asleep for ${sleepMs} ms`);
-  world.queue.schedule(sleepMs + 10 + world.random.below(100), () => network.mend());
+  world.queue.schedule(sleepMs + 10 + world.random.below(100), () => network.heal());
 };
 
 /** Starts everything that may befall the cluster; each goes on as long as the profile has it. */
-export const startTroubles = (world: World, network: SimNetwork): void => {
+export const startFaults = (world: World, network: SimNetwork): void => {
   const repeat = (meanMs: (profile: FaultProfile) => number, action: () => void): void => {
     const mean = meanMs(world.profile);
     if (!Number.isFinite(mean)) return;
@@ -132,14 +132,14 @@ export const startTroubles = (world: World, network: SimNetwork): void => {
     () => backUp(world),
   );
   repeat(
-    (profile) => profile.tendDisksEveryMs,
-    () => tendDisks(world),
+    (profile) => profile.repairDisksEveryMs,
+    () => repairDisks(world),
   );
   repeat(
     (profile) => profile.partitionEveryMs,
     () => {
-      network.breakSomething(world);
-      world.queue.schedule(50 + world.random.below(400), () => network.mend());
+      network.injectFault(world);
+      world.queue.schedule(50 + world.random.below(400), () => network.heal());
     },
   );
   repeat(

@@ -68,7 +68,7 @@ test('where a name alone is heard, an empty disk in the place of a lost one brea
       workload: 'raft',
       steps,
       trace: false,
-      hearsEveryDisk: true,
+      acceptsAnyStoreId: true,
     });
     if (failure === undefined) continue;
     t.diagnostic(`seed ${seed}: ${failure}`);

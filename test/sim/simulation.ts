@@ -11,8 +11,8 @@ import { drawFaultProfile, noFaults } from './fault-profile.ts';
 import { createSimClients, type Workload } from './sim-clients.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import { createSimNetwork } from './sim-network.ts';
-import { createSimNode, diskOf, isSound, type SimNode, start } from './sim-node.ts';
-import { restartLater, startTroubles } from './sim-operator.ts';
+import { createSimNode, diskOf, isIntact, type SimNode, start } from './sim-node.ts';
+import { restartLater, startFaults } from './sim-operator.ts';
 import { type Counts, createCounts, type World } from './world.ts';
 import { WritePathClients } from './write-path/clients.ts';
 
@@ -26,7 +26,7 @@ export interface RunOptions {
   /** Keep the last lines of what happened. */
   readonly trace: boolean;
   /** Nodes are heard by their names alone, whatever disk they have. */
-  readonly hearsEveryDisk?: boolean;
+  readonly acceptsAnyStoreId?: boolean;
 }
 
 /** What came of a run. */
@@ -73,7 +73,7 @@ const createNodes = (random: Random, options: DiskOptions): SimNode[] => {
 
 /** Runs one seed. */
 export const runSeed = (options: RunOptions): RunResult => {
-  const { seed, steps, trace, hearsEveryDisk = false } = options;
+  const { seed, steps, trace, acceptsAnyStoreId = false } = options;
   const timeline: string[] = [];
   const counts = createCounts();
   const random = createRandom(seed);
@@ -103,7 +103,7 @@ export const runSeed = (options: RunOptions): RunResult => {
     counts,
     nodes,
     diskOptions,
-    hearsEveryDisk,
+    acceptsAnyStoreId,
     listener: clients.listener,
     raftOptions: {
       electionTicks: 6,
@@ -130,7 +130,7 @@ export const runSeed = (options: RunOptions): RunResult => {
   try {
     for (const sim of nodes) start(world, sim);
     clients.start(world);
-    startTroubles(world, network);
+    startFaults(world, network);
     for (let step = 0; step < steps && queue.runNext(); step += 1);
     recover(world, network, clients, steps);
     clients.check();
@@ -152,7 +152,7 @@ const recover = (
 ): void => {
   world.trace(() => 'the profile clears');
   world.profile = noFaults;
-  network.mend();
+  network.heal();
   for (const sim of world.nodes) {
     sim.pausedUntil = 0;
     start(world, sim);
@@ -160,31 +160,36 @@ const recover = (
   const completedBefore = clients.completed;
   const needed = completedBefore + 5;
   const stepsMax = steps + 10_000;
-  for (let step = 0; !isWell(world) || clients.completed < needed || !clients.idle; step += 1) {
-    if (step > stepsMax) world.fail(whyUnwell(world, clients.completed - completedBefore));
+  for (let step = 0; !isHealthy(world) || clients.completed < needed || !clients.idle; step += 1) {
+    if (step > stepsMax) world.fail(whyUnhealthy(world, clients.completed - completedBefore));
     if (clients.completed >= needed) clients.stop();
     if (!world.queue.runNext()) world.fail('nothing happens any more');
-    network.mend();
+    network.heal();
   }
 };
 
 /** One leader, and every member of its configuration has applied what it committed. */
-const isWell = (world: World): boolean => {
-  const leaders = world.nodes.filter(({ life }) => life?.node.raft.softState.role === 'leader');
+const isHealthy = (world: World): boolean => {
+  const leaders = world.nodes.filter(
+    ({ incarnation }) => incarnation?.node.raft.softState.role === 'leader',
+  );
   const [leader] = leaders;
-  if (leaders.length !== 1 || leader?.life === undefined) return false;
-  const { raft, database } = leader.life.node;
+  if (leaders.length !== 1 || leader?.incarnation === undefined) return false;
+  const { raft, database } = leader.incarnation.node;
   const { voters, votersOutgoing, learners } = raft.membership;
   if (votersOutgoing.length > 0 || raft.commitIndex < raft.lastIndex) return false;
   return [...voters, ...learners].every((id) => {
     const sim = world.nodeOf(nodeId(id));
-    if (sim === undefined || !isSound(sim)) return true;
-    return sim.life?.node.database.appliedIndex === database.appliedIndex;
+    if (sim === undefined || !isIntact(sim)) return true;
+    return sim.incarnation?.node.database.appliedIndex === database.appliedIndex;
   });
 };
 
-const whyUnwell = (world: World, completed: number): string =>
+const whyUnhealthy = (world: World, completed: number): string =>
   `the cluster does not recover (${completed} operations since): ` +
   world.nodes
-    .map(({ id, life, fate }) => `${fate} ${life?.node.raft.describe() ?? `${id} down`}`)
+    .map(
+      ({ id, incarnation, diskState }) =>
+        `${diskState} ${incarnation?.node.raft.describe() ?? `${id} down`}`,
+    )
     .join('; ');

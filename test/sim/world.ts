@@ -106,7 +106,7 @@ export interface World {
   readonly listener: NodeListener;
   readonly nodes: readonly SimNode[];
   /** The rule that store ids are for is off: an empty disk under a known name is heard. */
-  readonly hearsEveryDisk: boolean;
+  readonly acceptsAnyStoreId: boolean;
   /** Changes when the profile clears for the end of the run. */
   profile: FaultProfile;
   nodeOf(id: NodeId): SimNode | undefined;

@@ -150,7 +150,7 @@ test('an installation killed at any disk operation recovers to the old or the ne
     assert.deepEqual(
       {
         applied: start.appliedIndex,
-        trimmed: start.compactedIndex,
+        compacted: start.compactedIndex,
         last: start.lastIndex,
         append,
         term: start.hardState.term,
@@ -158,7 +158,7 @@ test('an installation killed at any disk operation recovers to the old or the ne
       },
       {
         applied: isNew ? index : 2,
-        trimmed: isNew ? index : 0,
+        compacted: isNew ? index : 0,
         last: isNew ? index : 3,
         append: undefined,
         term: 7,

@@ -160,10 +160,10 @@ test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next
       await new Promise(setImmediate);
     }
   };
-  const spoilt = await accepted({ digest: '0'.repeat(64) });
-  spoilt.taker?.onChunk(bytes);
-  await until('it is refused', () => spoilt.end !== undefined);
-  assert.match(spoilt.end ?? '', /digest/);
+  const corrupted = await accepted({ digest: '0'.repeat(64) });
+  corrupted.taker?.onChunk(bytes);
+  await until('it is refused', () => corrupted.end !== undefined);
+  assert.match(corrupted.end ?? '', /digest/);
   assert.deepEqual(leftIn(directory), old);
 
   const broken = await accepted({});

@@ -17,7 +17,7 @@ test('EXP-02 expiry thresholds are relative to the certificate lifetime', () => 
   const at = (days: number) => ageOf(year, born + days * dayMs);
   assert.deepEqual(
     [at(0), at(239), at(241), at(323), at(325), at(360)],
-['good','good','ageing','ageing','ending','ended'],
+    ['good', 'good', 'ageing', 'ageing', 'ending', 'ended'],
   );
   assert.equal(ageOf(end(1), born + 0.5 * dayMs), 'good');
   assert.equal(ageOf(end(1), born + 0.95 * dayMs), 'ending');

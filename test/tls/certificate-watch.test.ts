@@ -29,21 +29,21 @@ test('EXP-01 expiry is logged on each state change and daily while renewal is du
   let notAfterMs = 300 * dayMs;
   const ends = () => [{ name: 'peer', notBeforeMs: 0, notAfterMs }];
   const expiryMonitor = new ExpiryMonitor(ends, log, () => nowMs);
-  const lookAt = (days: number): readonly string[] => {
+  const pollAt = (days: number): readonly string[] => {
     nowMs = days * dayMs;
     lines.length = 0;
     expiryMonitor.poll();
     expiryMonitor.poll();
     return [...lines];
   };
-  assert.deepEqual(lookAt(0), []);
-  assert.deepEqual(lookAt(210), ['warn certificate peer ends in 90 days']);
-  assert.deepEqual(lookAt(210.5), []);
-  assert.deepEqual(lookAt(211), ['warn certificate peer ends in 89 days']);
-  assert.deepEqual(lookAt(280), ['error certificate peer ends in 20 days']);
-  assert.match(lookAt(300).join(), /^error certificate peer expired on .*: renew it with/);
+  assert.deepEqual(pollAt(0), []);
+  assert.deepEqual(pollAt(210), ['warn certificate peer ends in 90 days']);
+  assert.deepEqual(pollAt(210.5), []);
+  assert.deepEqual(pollAt(211), ['warn certificate peer ends in 89 days']);
+  assert.deepEqual(pollAt(280), ['error certificate peer ends in 20 days']);
+  assert.match(pollAt(300).join(), /^error certificate peer expired on .*: renew it with/);
   notAfterMs = 900 * dayMs;
-  assert.deepEqual(lookAt(301), ['info certificate peer ends in 599 days']);
+  assert.deepEqual(pollAt(301), ['info certificate peer ends in 599 days']);
 });
 
 test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged once', () => {

@@ -210,18 +210,19 @@ test('ID-03 a second process of a node replaces the first, and both sides report
 test('ID-03 data from a replaced connection or process is not delivered', () =>
   withNode(async (node) => {
     const beat = (readContext: number) => ({ ...heartbeat('n2', 'n1'), readContext });
-    const say = (peer: FakePeer, readContext: number): Promise<void> => {
+    const sendHeartbeat = (peer: FakePeer, readContext: number): Promise<void> => {
       const frame = frameOf(messageFrameKind.heartbeat, encodeMessage(beat(readContext)));
       return new Promise((resolve) => peer.socket.write(frame, () => resolve()));
     };
     const first = await linkedAs('n2', node, { connection: 'heartbeat' });
     const second = await linkedAs('n2', node, { connection: 'heartbeat' });
-    await say(first, 1);
-    await say(second, 2);
+    await sendHeartbeat(first, 1);
+    await sendHeartbeat(second, 2);
     const third = await linkedAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
-    for (const [readContext, peer] of [first, second].entries()) await say(peer, 3 + readContext);
-    await say(third, 5);
-    await say(third, 6);
+    for (const [readContext, peer] of [first, second].entries())
+      await sendHeartbeat(peer, 3 + readContext);
+    await sendHeartbeat(third, 5);
+    await sendHeartbeat(third, 6);
     await until('it is heard again', () => delivered(node).at(-1) === 6);
     assert.deepEqual(
       delivered(node).filter((readContext) => readContext !== 2),

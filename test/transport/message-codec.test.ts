@@ -233,11 +233,7 @@ test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
     ['heartbeat', message({ commitIndex: 2n ** 53n }, HeartbeatSchema), /2\^53/],
     ['vote-request', message({ term: 0n }, VoteRequestSchema), /term 0/],
     ['vote-request', message({ lastIndex: 1n, lastTerm: 6n }, VoteRequestSchema), /log of term 6/],
-    [
-      'snapshot',
-      message({ membership: { voters: ['n1'] } }, SnapshotSchema),
-      /an empty snapshot/,
-    ],
+    ['snapshot', message({ membership: { voters: ['n1'] } }, SnapshotSchema), /an empty snapshot/],
     ['snapshot', message({ index: 1n, indexTerm: 1n }, SnapshotSchema), /without voters/],
     [
       'snapshot',

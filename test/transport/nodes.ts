@@ -78,14 +78,14 @@ export const openNode = async (
 };
 
 /** A generous timeout for expected events. */
-const patienceMs = 90_000;
+const waitTimeoutMs = 90_000;
 
 /** A frozen clock prevents idle timeouts on a slow machine. */
 export const still: Partial<TransportOptions> = { monotonicMs: () => 0 };
 
 /** Waits until a condition holds; fails when it does not in time. */
 export const until = async (what: string, condition: () => boolean): Promise<void> => {
-  const endMs = performance.now() + patienceMs;
+  const endMs = performance.now() + waitTimeoutMs;
   while (!condition()) {
     if (performance.now() > endMs) throw new Error(`did not happen: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 2));
@@ -120,7 +120,7 @@ export const callTo = (
   from: TestNode,
   to: NodeName,
   payload: Uint8Array,
-  deadlineMs = patienceMs,
+  deadlineMs = waitTimeoutMs,
 ): Promise<CallReply> =>
   new Promise((resolve) => from.transport.call(to, 7, payload, deadlineMs, resolve));
 

@@ -154,7 +154,7 @@ export class ScheduledBackups {
     );
     this.#job = job;
     this.#progress = undefined;
-    job.channel.hear(scheduledProgress, (progress) => {
+    job.channel.on(scheduledProgress, (progress) => {
       this.#progress = progress;
     });
     job.channel.call(takeScheduled, { task, store }, (response) => {

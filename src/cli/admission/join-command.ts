@@ -42,8 +42,8 @@ const run = async (input: CommandInput): Promise<number> => {
   const host = input.text('advertise') === '' ? await ownAddress(token) : input.text('advertise');
   const addresses = nodeAddresses(host, input.integer('http-port'), input.integer('peer-port'));
   const joining = openJoiningDirectory(root, token, effects);
-  const { answer, by } = await becomeMember(token, addresses, joining);
-  completeJoiningDirectory(joining.directory, token, addresses, answer, effects);
+  const { joinResponse, by } = await becomeMember(token, addresses, joining);
+  completeJoiningDirectory(joining.directory, token, addresses, joinResponse, effects);
   report(
     `${by} admitted ${token.name}; certificates and configuration are in ${joining.directory.root}`,
   );
@@ -130,7 +130,7 @@ const becomeMember = async (
       probe,
     };
     const joined = await joinCluster({ token, claim, certificate, key: peerKey });
-    requireUsable(joined.answer, token, { peerKey, httpsKey });
+    requireUsable(joined.joinResponse, token, { peerKey, httpsKey });
     return joined;
   } finally {
     await probeListener.close();

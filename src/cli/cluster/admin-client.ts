@@ -71,7 +71,7 @@ const send = async <Request, Value>(
   method: Method<Request, AdminReply<Value>>,
   request: Request,
 ): Promise<Value> => {
-  const reply = await channel.ask(method, request).catch((error: unknown) => {
+  const reply = await channel.request(method, request).catch((error: unknown) => {
     throw notRunning(directory, error);
   });
   if (reply.kind === 'done') return reply.value;

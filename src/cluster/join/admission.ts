@@ -250,7 +250,7 @@ export class Admission {
   ): Promise<SignedCertificates> {
     const signer = this.#signers.get(name);
     const reply = await signer
-      ?.ask(signCertificates, {
+      ?.request(signCertificates, {
         name,
         peerRequest: request.peerRequest,
         httpsRequest: request.httpsRequest,

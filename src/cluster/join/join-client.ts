@@ -37,7 +37,7 @@ export interface JoiningNode {
 
 /** The response and the node that sent it. */
 export interface Joined {
-  readonly answer: JoinResponse;
+  readonly joinResponse: JoinResponse;
   /** The pinned authority, PEM. */
   readonly ca: string;
   readonly by: string;
@@ -132,10 +132,10 @@ const requestJoin = async (
   });
   if (received.kind === 'nothing') throw connectionError(received.why);
   if (received.frame === joinFrame.refusal) throw refusalOf(received.payload);
-  const answer =
+  const joinResponse =
     received.frame === joinFrame.response ? decodeResponse(received.payload) : undefined;
-  if (answer?.kind !== 'ok') throw connectionError('malformed response');
-  return { answer: answer.value, ca, by };
+  if (joinResponse?.kind !== 'ok') throw connectionError('malformed response');
+  return { joinResponse: joinResponse.value, ca, by };
 };
 
 const pinOfOwn = (certificate: string): string => keyPinOf(new X509Certificate(certificate));

@@ -40,7 +40,10 @@ const sumOf = (name: string, content: Uint8Array): Buffer =>
 
 export const tokenText = (token: JoinToken): string => {
   invariant(token.seed.length === seedBytes, 'a seed has 32 bytes');
-  invariant(token.addresses.length <= tokenAddressesMax, 'the number of addresses is within the limit');
+  invariant(
+    token.addresses.length <= tokenAddressesMax,
+    'the number of addresses is within the limit',
+  );
   const expiry = Buffer.alloc(expiryBytes);
   expiry.writeUInt32BE(Math.floor(token.expiresMs / 1000));
   const content = Buffer.concat([

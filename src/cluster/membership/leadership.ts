@@ -138,7 +138,7 @@ export class Leadership {
     if (method !== peerCalls.handOver) return false;
     const target = payload.toString('utf8');
     if (target === '') {
-      void this.#giveTo(from);
+      void this.#transferTo(from);
       reply(Buffer.alloc(0));
       return true;
     }
@@ -150,7 +150,7 @@ export class Leadership {
     return true;
   }
 
-  async #giveTo(to: NodeName): Promise<void> {
+  async #transferTo(to: NodeName): Promise<void> {
     const { stepDown, log } = this.#context;
     const given = await stepDown(to, 0);
     if (given.kind === 'done') log.info({ to }, 'transferring leadership on request');

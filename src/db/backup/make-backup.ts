@@ -32,7 +32,7 @@ const dropOwnTables = (engine: Engine): void => {
 };
 
 /** Pages are copied verbatim, so corruption would otherwise surface only at restore. */
-const requireSound = (engine: Engine): void => {
+const requireIntact = (engine: Engine): void => {
   const found = damagedPagesQuickly(engine);
   if (found === undefined) return;
   throw new CodedError('storage_failed', `the database of this node is damaged: ${found}`, {
@@ -61,7 +61,7 @@ export const makeBackup = async (
     try {
       dropOwnTables(engine);
       if (vacuum) compactCopy(engine, compact);
-      else requireSound(engine);
+      else requireIntact(engine);
     } finally {
       engine.close();
     }

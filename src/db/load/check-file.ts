@@ -74,7 +74,9 @@ const checkContent = (engine: Engine): void => {
     if (table !== undefined) throw refuseFile(`the rowids of its table ${table} are used up`);
     const index = fullIndex(engine);
     if (index !== undefined)
-      throw refuseFile(`its full-text index ${index} is out of segments, or has unsupported settings`);
+      throw refuseFile(
+        `its full-text index ${index} is out of segments, or has unsupported settings`,
+      );
     checkCounters(engine);
   } finally {
     functions.close();
@@ -163,7 +165,8 @@ const checkShadows = (engine: Engine): void => {
  */
 export const checkRows = (engine: Engine): void => {
   const odd = engine.value(oddRowText);
-  if (odd !== undefined) throw refuseFile(`its schema has no statement that creates ${String(odd)}`);
+  if (odd !== undefined)
+    throw refuseFile(`its schema has no statement that creates ${String(odd)}`);
   checkEncoding(engine);
   checkShadows(engine);
 };

@@ -84,7 +84,7 @@ export const damagedPagesOfCopy = (reader: Engine, path: string): string | undef
  * Whether the b-trees of a live database are intact, ignoring index mismatches. Reads the whole
  * file on a new connection. No write may be in progress.
  */
-export const hasSoundPages = (path: string): boolean => {
+export const hasIntactPages = (path: string): boolean => {
   try {
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
     try {

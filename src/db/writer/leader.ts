@@ -1,7 +1,7 @@
 // What only the leader's writer does: it executes requests that are not in the log yet, and turns
 // those that finish into entries. Their transaction stays open until Raft has committed them.
 
-import { hasSoundPages } from '#db/snapshot/find-damage.ts';
+import { hasIntactPages } from '#db/snapshot/find-damage.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -329,7 +329,7 @@ export class Leader {
       // The check is not on the request's clock.
       this.#marker.write(0);
       this.#machine.txState.transactions.rollback();
-      if (!this.#hasSoundPages()) throw machineFault('the database cannot be written', error);
+      if (!this.#hasIntactPages()) throw machineFault('the database cannot be written', error);
     }
     this.#machine.discardFrom(index);
     if (thrown instanceof ForeignKeysConflict) return mixedForeignKeys;
@@ -344,10 +344,10 @@ export class Leader {
       : refused('statement_refused', message, 'Send its statements separately to find the cause.');
   }
 
-  #hasSoundPages(): boolean {
+  #hasIntactPages(): boolean {
     if (this.#clock.monotonicMs() - this.#pagesCheckedMs < pageCheckEveryMs) return true;
     const { dataDirectory, files } = this.#machine.options.effects;
-    if (!hasSoundPages(currentDatabaseFiles(dataDirectory, files).database)) return false;
+    if (!hasIntactPages(currentDatabaseFiles(dataDirectory, files).database)) return false;
     this.#pagesCheckedMs = this.#clock.monotonicMs();
     return true;
   }
@@ -380,13 +380,9 @@ const refused = (code: ErrorCode, message: string, hint: string): Refused => ({
 });
 
 const tooLarge = (): CodedError =>
-  new CodedError(
-    'body_too_large',
-    `the writes exceed one log entry (${payloadBytesMax} bytes)`,
-    {
-      hint: 'Split them into several transactions.',
-    },
-  );
+  new CodedError('body_too_large', `the writes exceed one log entry (${payloadBytesMax} bytes)`, {
+    hint: 'Split them into several transactions.',
+  });
 
 const lockedByLoad = (): CodedError =>
   new CodedError(

@@ -33,13 +33,13 @@ const accepted = (
     raise(state.outbox, { kind: 'malformed-message', node: from, reason });
     return;
   }
-  const isNews = acknowledge(progress, matchIndex);
+  const hasChanged = acknowledge(progress, matchIndex);
   // Only the response to the probe itself: a late response to something older would set off a burst
   // of appends each time, and their responses further bursts.
   const meets = progress.state === 'probe' && matchIndex >= progress.probeEnd;
   const hasSnapshot = progress.state === 'snapshot' && progress.match >= state.log.compactedIndex;
-  if (meets || (isNews && hasSnapshot)) becomeReplicate(progress);
-  if (!isNews) return;
+  if (meets || (hasChanged && hasSnapshot)) becomeReplicate(progress);
+  if (!hasChanged) return;
   maybeCommit(state, role);
   // Committing may have ended the leadership.
   if (state.role === role) maybeSendTimeoutNow(state, role);

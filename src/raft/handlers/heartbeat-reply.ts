@@ -15,7 +15,7 @@ export const receiveHeartbeatReply = (state: RaftState, message: HeartbeatReply)
   progress.probeSent = false;
   const isStill = progress.match === progress.matchAtHeartbeat;
   if (progress.state === 'replicate' && isStill && progress.next > progress.match + 1) {
-    progress.askAgain = true;
+    progress.emptyAppendDue = true;
   }
   progress.matchAtHeartbeat = progress.match;
   const { lastRound } = role.reads;

@@ -36,8 +36,8 @@ const adoptSnapshot = (state: RaftState, message: Snapshot): void => {
     return;
   }
   // Entries behind a conflict with a committed one cannot be committed, so none is lost here.
-  state.log.restartBehind(index, indexTerm);
-  state.persistence.restartedBehind(index, indexTerm);
+  state.log.resetToSnapshot(index, indexTerm);
+  state.persistence.pendingSnapshotReset(index, indexTerm);
   retractAcknowledgements(state.outbox, indexAfter(index));
   state.history.restart({ index, membership });
   state.commitIndex = index;

@@ -111,7 +111,7 @@ const openApiServer = async (
   const walBytes = withoutLargestCommit(() => walBytesIn(start.dataDirectory, systemEffects.files));
   new WalWatch(walBytes, readers, nowMs).start();
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
-  channel.hear(pushView, (view) => backend.update(view, machineMs()));
+  channel.on(pushView, (view) => backend.update(view, machineMs()));
   const ends = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
@@ -246,12 +246,12 @@ const channel = new Channel(pipeToParent(), {
 // Readers exit when their pipe closes, but one that is busy in SQLite would not notice.
 process.on('exit', () => open?.readers.close());
 
-channel.hear(pushDenied, (list) => {
+channel.on(pushDenied, (list) => {
   denied = list;
   open?.apiServer.sweepCertificates();
 });
 
-channel.hear(pushCertificates, (ends) => {
+channel.on(pushCertificates, (ends) => {
   nodeEnds = ends;
 });
 

@@ -88,7 +88,7 @@ export const startApiServerProcess = async (
   channel.notify(pushView, state.view());
   channel.notify(pushDenied, state.denied());
   channel.notify(pushCertificates, state.certificates());
-  const starting = channel.ask(startApiServer, start).catch((cause: unknown) => {
+  const starting = channel.request(startApiServer, start).catch((cause: unknown) => {
     throw new CodedError('internal', 'the API server process exited during startup', {
       cause,
       hint: 'See its error earlier in the log.',
@@ -109,12 +109,12 @@ export const startApiServerProcess = async (
     pid: child.pid,
     channel,
     push: (next) => channel.notify(pushView, next),
-    replaceUsers: (text) => channel.ask(replaceUsers, { text }),
-    reload: async () => (await channel.ask(reloadApiServer, undefined)).report,
+    replaceUsers: (text) => channel.request(replaceUsers, { text }),
+    reload: async () => (await channel.request(reloadApiServer, undefined)).report,
     stop: async (graceMs) => {
       running = false;
       const timer = setTimeout(() => child.kill(), graceMs);
-      await channel.ask(drainApiServer, undefined).catch(() => undefined);
+      await channel.request(drainApiServer, undefined).catch(() => undefined);
       child.kill();
       await child.ended;
       clearTimeout(timer);

@@ -132,7 +132,7 @@ export class ApiServers {
   async samples(): Promise<readonly (readonly Sample[])[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     const pending = running.map(({ channel }) =>
-      channel.ask(sampleApiServer, undefined).catch(() => []),
+      channel.request(sampleApiServer, undefined).catch(() => []),
     );
     return Promise.all(pending);
   }
@@ -141,7 +141,7 @@ export class ApiServers {
   async queries(): Promise<readonly RunningQuery[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     const pending = running.map(({ channel }) =>
-      channel.ask(apiServerQueries, undefined).catch(() => []),
+      channel.request(apiServerQueries, undefined).catch(() => []),
     );
     return (await Promise.all(pending)).flat();
   }
@@ -151,7 +151,7 @@ export class ApiServers {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     return Promise.all(
       running.map(({ channel }) =>
-        channel.ask(killInApiServer, { id }).catch(() => 'unknown' as const),
+        channel.request(killInApiServer, { id }).catch(() => 'unknown' as const),
       ),
     );
   }

@@ -6,7 +6,7 @@ import { CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { oneAtATime } from '#io/one-at-a-time.ts';
 import { Deadlines } from '#io/timers.ts';
-import type { Answer, Channel } from '#ipc/channel.ts';
+import type { CallResult, Channel } from '#ipc/channel.ts';
 import { payloadBytesMax } from '#limits.ts';
 import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#protocol/backend.ts';
 import {
@@ -256,23 +256,23 @@ export class ApiServerBackend implements Backend {
     );
 
   nodes: Backend['nodes'] = (replicas, timeoutMs) =>
-    this.#channel.ask(probeNodes, { replicas, timeoutMs });
+    this.#channel.request(probeNodes, { replicas, timeoutMs });
 
-  stepDown: Backend['stepDown'] = (to, waitMs) => this.#channel.ask(stepDown, { to, waitMs });
+  stepDown: Backend['stepDown'] = (to, waitMs) => this.#channel.request(stepDown, { to, waitMs });
 
-  snapshot: Backend['snapshot'] = (trailing) => this.#channel.ask(takeSnapshot, { trailing });
+  snapshot: Backend['snapshot'] = (trailing) => this.#channel.request(takeSnapshot, { trailing });
   consistency: Backend['consistency'] = (check, waitMs) =>
-    this.#channel.ask(consistencyReport, { check, waitMs });
-  removeMember: Backend['removeMember'] = (name) => this.#channel.ask(removeMember, { name });
+    this.#channel.request(consistencyReport, { check, waitMs });
+  removeMember: Backend['removeMember'] = (name) => this.#channel.request(removeMember, { name });
 
-  reap: Backend['reap'] = () => this.#channel.ask(reapDisk, undefined);
+  reap: Backend['reap'] = () => this.#channel.request(reapDisk, undefined);
   reloadUsers: Backend['reloadUsers'] = (requestId) =>
-    this.#channel.ask(reloadAuthFile, { requestId });
+    this.#channel.request(reloadAuthFile, { requestId });
 
-  metrics: Backend['metrics'] = oneAtATime(() => this.#channel.ask(nodeMetrics, undefined));
+  metrics: Backend['metrics'] = oneAtATime(() => this.#channel.request(nodeMetrics, undefined));
 
-  queries: Backend['queries'] = oneAtATime(() => this.#channel.ask(listQueries, undefined));
-  kill: Backend['kill'] = (id) => this.#channel.ask(killQuery, { id });
+  queries: Backend['queries'] = oneAtATime(() => this.#channel.request(listQueries, undefined));
+  kill: Backend['kill'] = (id) => this.#channel.request(killQuery, { id });
   abandon: Backend['abandon'] = (id) => this.#channel.notify(abandonQuery, { id });
   cancel: Backend['cancel'] = (requestId) =>
     this.#gate.cancel(requestId) || this.#readers.cancel(requestId);
@@ -285,7 +285,7 @@ export class ApiServerBackend implements Backend {
     return this.#readers.killed;
   }
 
-  status: Backend['status'] = oneAtATime(() => this.#channel.ask(nodeStatus, undefined));
+  status: Backend['status'] = oneAtATime(() => this.#channel.request(nodeStatus, undefined));
 
   /** Runs `open` under a node-wide permit, which is held until the job's process exits. */
   async #permitted<Opened extends { readonly ended: Promise<unknown> }>(
@@ -293,7 +293,7 @@ export class ApiServerBackend implements Backend {
     full: string,
     open: () => Promise<Opened>,
   ): Promise<Opened> {
-    const { granted } = await this.#channel.ask(beginWork, { kind });
+    const { granted } = await this.#channel.request(beginWork, { kind });
     if (!granted) throw new CodedError('queue_full', full, { applied: 'no' });
     const over = (): void => this.#channel.notify(endWork, { kind });
     try {
@@ -360,7 +360,7 @@ const forwardedFrom = (bytes: Buffer): ForwardedReply => {
   }
 };
 
-const replyOf = <Reply>(response: Answer<Reply>): Reply | BackendRefusal =>
+const replyOf = <Reply>(response: CallResult<Reply>): Reply | BackendRefusal =>
   response.kind === 'reply' ? response.reply : gone;
 
 const tooLarge = refused(

@@ -61,7 +61,7 @@ export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permit
     else leaderReadIndex(calls, reply);
   });
   channel.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
-  channel.hear(abandonQuery, ({ id }) => abandonAtLeader(calls, id));
+  channel.on(abandonQuery, ({ id }) => abandonAtLeader(calls, id));
   channel.serve(probeNodes, ({ replicas, timeoutMs }, reply) => {
     void probeMembers(calls, replicas, timeoutMs).then(reply);
   });
@@ -84,7 +84,7 @@ export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permit
       .then((reaped) => reply({ kind: 'reaped', ...reaped }), replyWithError(reply));
   });
   channel.serve(beginWork, ({ kind }, reply) => reply({ granted: permits.take(channel, kind) }));
-  channel.hear(endWork, ({ kind }) => permits.giveBack(channel, kind));
+  channel.on(endWork, ({ kind }) => permits.giveBack(channel, kind));
   channel.serve(nodeMetrics, (_request, reply) => void collectMetrics(node).then(reply));
   channel.serve(consistencyReport, ({ check, waitMs }, reply) => {
     void node.checker.report(check, waitMs).then(reply);

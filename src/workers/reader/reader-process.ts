@@ -1,4 +1,5 @@
 // Starts a reader process under resource limits.
+
 import { fileURLToPath } from 'node:url';
 import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
@@ -80,7 +81,7 @@ export const startReaderProcess = (
     frameBytesMax: resultFrameBytesMax,
     onClose: () => end(() => events.onEnded(reason)),
   });
-  channel.hear(readerFailed, (failure) => {
+  channel.on(readerFailed, (failure) => {
     reason = failure;
   });
   channel.call(startReader, start, (response) => {

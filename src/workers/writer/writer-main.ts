@@ -202,16 +202,16 @@ serve(executeBatch, (open, batch) => {
 
 // On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
 serve(commitBatch, (open) => commit(() => open.commit()), maintain);
-channel.hear(rollbackBatch, () => withFaultHandling(() => writer?.rollback()));
+channel.on(rollbackBatch, () => withFaultHandling(() => writer?.rollback()));
 
-channel.hear(beginHeld, (begin) => {
+channel.on(beginHeld, (begin) => {
   startOrphanCheck();
   withFaultHandling(() => writer?.beginHeld(begin));
 });
 serve(stepHeld, (open, step) => open.stepHeld(step));
 serve(finishHeld, (open, finish) => open.finishHeld(finish));
 
-channel.hear(changesSent, ({ index }) => withFaultHandling(() => writer?.noteHighWater(index)));
+channel.on(changesSent, ({ index }) => withFaultHandling(() => writer?.noteHighWater(index)));
 serve(durableIndexOf, (open) => ({ index: open.durableIndex() }));
 serve(usedBytesOf, (open) => open.usedBytes());
 serve(reusableBytesOf, (open) => open.reusableBytes());

@@ -109,14 +109,14 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
         events.onLost(failure, writer.#isAbandoned ? child.ended : undefined);
       },
     });
-    channel.hear(writerFailed, ({ code, message, hint }) => {
+    channel.on(writerFailed, ({ code, message, hint }) => {
       failure = new CodedError(code as ErrorCode, message, { hint });
       log.error({ code, reason: message, hint }, 'the writer stops');
     });
-    channel.hear(captureFailed, ({ reason }) => {
+    channel.on(captureFailed, ({ reason }) => {
       log.error({ reason }, 'changes could not be captured: their stream has a gap');
     });
-    const started = await channel.ask(startWriter, start).catch((cause: unknown) => {
+    const started = await channel.request(startWriter, start).catch((cause: unknown) => {
       throw new CodedError('storage_failed', 'the writer process exited during startup', {
         cause,
         hint: 'See its error earlier in the log.',
@@ -173,45 +173,45 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
 
   /** The highest applied index that survives a power cut. */
   async durableIndex(): Promise<number> {
-    return (await this.#channel.ask(durableIndexOf, undefined)).index;
+    return (await this.#channel.request(durableIndexOf, undefined)).index;
   }
 
   /** Bytes of the database that are in use. */
   usedBytes(): Promise<number> {
-    return this.#channel.ask(usedBytesOf, undefined);
+    return this.#channel.request(usedBytesOf, undefined);
   }
 
   /** See `Writer.reusableBytes`. */
   reusableBytes(): Promise<number> {
-    return this.#channel.ask(reusableBytesOf, undefined);
+    return this.#channel.request(reusableBytesOf, undefined);
   }
 
   /** The fingerprint of the SQL engine. */
   async engine(): Promise<string> {
-    return (await this.#channel.ask(engineOfWriter, undefined)).engine;
+    return (await this.#channel.request(engineOfWriter, undefined)).engine;
   }
 
   samples(): Promise<readonly Sample[]> {
-    return this.#channel.ask(writerSamples, undefined);
+    return this.#channel.request(writerSamples, undefined);
   }
 
   /** Closes the database and ends the process; kills it when that takes longer than `graceMs`. */
   async stop(graceMs: number): Promise<void> {
     this.#stopping = true;
     const timer = setTimeout(() => this.#child.kill(), graceMs);
-    await this.#channel.ask(stopWriter, undefined).catch(() => undefined);
+    await this.#channel.request(stopWriter, undefined).catch(() => undefined);
     await this.#child.ended;
     clearTimeout(timer);
   }
 
   /** Deletes unused generations and, with `temporary`, unfinished snapshots. */
   async removeLeftovers(temporary: boolean): Promise<void> {
-    await this.#channel.ask(removeLeftovers, { temporary });
+    await this.#channel.request(removeLeftovers, { temporary });
   }
 
   /** Deletes unused generations and checkpoints the WAL. */
   reap(): Promise<Reaped> {
-    return this.#channel.ask(reapDirectory, undefined);
+    return this.#channel.request(reapDirectory, undefined);
   }
 
   /** Sends SIGKILL without calling `onLost`. Resolves when the locks are released. */

@@ -115,9 +115,9 @@ test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpe
 
 test('an existing cluster is joined by its members and never bootstrapped again', () => {
   const host = met(3, { stage: 'member' });
-  const deaf = met(2, { stage: 'member', nonMemberReason: 'n1 is not in the cluster record' });
-  assert.deepEqual(decide(viewOf(1, [deaf, host])), { kind: 'follow', by: 'n3' });
-  assert.match(whyOf(viewOf(1, [deaf, met(3)])), /^refuse: n2 .* member of a cluster already/);
+  const rejecting = met(2, { stage: 'member', nonMemberReason: 'n1 is not in the cluster record' });
+  assert.deepEqual(decide(viewOf(1, [rejecting, host])), { kind: 'follow', by: 'n3' });
+  assert.match(whyOf(viewOf(1, [rejecting, met(3)])), /^refuse: n2 .* member of a cluster already/);
 });
 
 const commitment = { proposal: digest, creator: 'n1', creatorStoreId: initialMember(1).storeId };
@@ -156,9 +156,17 @@ test('an introduction round-trips and malformed ones are rejected', () => {
   const isValid = introduction(1);
   assert.deepEqual(decodeIntroduction(encodeIntroduction(isValid)), isValid);
   const wrong: readonly Readonly<Record<string, unknown>>[] = [
-    { version: 2 }, { storeId: 'x' }, { peerAddress: 'n1' }, { apiUrl: 'http://n1:1' },
-    { stage: 'leader' }, { expect: 1.5 }, { seen: 'all' }, { seen: [{ name: 'n1' }] },
-    { obstacle: 'a\nline' }, { commitment: 1 }, { nonMemberReason: undefined },
+    { version: 2 },
+    { storeId: 'x' },
+    { peerAddress: 'n1' },
+    { apiUrl: 'http://n1:1' },
+    { stage: 'leader' },
+    { expect: 1.5 },
+    { seen: 'all' },
+    { seen: [{ name: 'n1' }] },
+    { obstacle: 'a\nline' },
+    { commitment: 1 },
+    { nonMemberReason: undefined },
     { seen: Array.from({ length: 65 }, () => initialMember(1)) },
   ];
   for (const change of wrong) {

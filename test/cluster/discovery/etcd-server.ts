@@ -51,10 +51,24 @@ export class EtcdServer {
     const url = `https://127.0.0.1:${await freePort()}`;
     const peers = `http://127.0.0.1:${await freePort()}`;
     const words = [
-      '--data-dir', join(directory, 'data'), '--log-level', 'error',
-      '--listen-client-urls', url, '--advertise-client-urls', url,
-      '--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers,
-      '--initial-cluster', `default=${peers}`, '--cert-file', certificate, '--key-file', key,
+      '--data-dir',
+      join(directory, 'data'),
+      '--log-level',
+      'error',
+      '--listen-client-urls',
+      url,
+      '--advertise-client-urls',
+      url,
+      '--listen-peer-urls',
+      peers,
+      '--initial-advertise-peer-urls',
+      peers,
+      '--initial-cluster',
+      `default=${peers}`,
+      '--cert-file',
+      certificate,
+      '--key-file',
+      key,
     ];
     const child = spawn(program, words, { stdio: 'ignore', env: { PATH: '/usr/bin:/bin' } });
     const etcd = new EtcdServer(directory, url, ca, child);

@@ -10,12 +10,12 @@ const self = nodeNameFrom('n1');
 
 /** A node that learns of a leader only on poll number `knownAt`. */
 const leadershipOf = (knownAt: number) => {
-  let looks = 0;
+  let polls = 0;
   let nowMs = 0;
   const raft = {
     get softState() {
-      looks += 1;
-      return { role: 'follower', ...(looks >= knownAt ? { leader: nodeId('n2') } : {}) };
+      polls += 1;
+      return { role: 'follower', ...(polls >= knownAt ? { leader: nodeId('n2') } : {}) };
     },
   };
   const context = {

@@ -93,16 +93,16 @@ const leader = (context: TestContext) => {
   });
   context.after(() => changes.close());
   const envelope = (inTerm: number) => ({ from: other, to: self, term: term(inTerm) });
-  const hear = (message: Message): void => {
+  const receive = (message: Message): void => {
     raft.step(message);
     drain();
   };
   const acknowledge = (index: number): void =>
-    hear({ kind: 'append-reply', ...envelope(2), accepted: true, matchIndex: logIndex(index) });
+    receive({ kind: 'append-reply', ...envelope(2), accepted: true, matchIndex: logIndex(index) });
   raft.campaign();
   drain();
   for (const preVote of [true, false]) {
-    hear({ kind: 'vote-reply', ...envelope(2), preVote, granted: true });
+    receive({ kind: 'vote-reply', ...envelope(2), preVote, granted: true });
   }
   // The follower's log ends where the leadership began; then it has the barrier.
   acknowledge(1);
@@ -111,14 +111,14 @@ const leader = (context: TestContext) => {
   return {
     raft,
     changes,
-    hear,
+    receive,
     acknowledge,
     envelope,
     /** Another leader sends a snapshot at `index`, whose database holds this record. */
     adopt: (index: number, holds: ClusterRecord): void => {
       snapshot = encodeClusterRecord(holds);
       const voters = holds.members.map(({ name }) => name);
-      hear({
+      receive({
         kind: 'snapshot',
         ...envelope(5),
         index: logIndex(index),
@@ -157,14 +157,14 @@ test('a change overtaken by a snapshot has an unknown outcome, whether or not it
 });
 
 test('a change overwritten by another leader is retried once this node is leader again', async (context) => {
-  const { hear, envelope, raft, removal } = await removing(context);
+  const { receive, envelope, raft, removal } = await removing(context);
   const replacement = {
     index: logIndex(3),
     term: term(5),
     kind: 'barrier',
     data: new Uint8Array(0),
   } as const;
-  hear({
+  receive({
     kind: 'append',
     ...envelope(5),
     prevIndex: logIndex(2),
@@ -173,11 +173,11 @@ test('a change overwritten by another leader is retried once this node is leader
     commitIndex: logIndex(3),
   });
   assert.equal(raft.commitIndex, 3);
-  hear({ kind: 'timeout-now', ...envelope(5) });
-  hear({ kind: 'vote-reply', ...envelope(6), preVote: false, granted: true });
+  receive({ kind: 'timeout-now', ...envelope(5) });
+  receive({ kind: 'vote-reply', ...envelope(6), preVote: false, granted: true });
   assert.equal(raft.softState.role, 'leader');
   for (const index of [3, 4]) {
-    hear({
+    receive({
       kind: 'append-reply',
       ...envelope(6),
       accepted: true,
@@ -185,7 +185,7 @@ test('a change overwritten by another leader is retried once this node is leader
     });
   }
   while (raft.lastIndex < 5) await new Promise((resolve) => setTimeout(resolve, 5));
-  hear({ kind: 'append-reply', ...envelope(6), accepted: true, matchIndex: logIndex(5) });
+  receive({ kind: 'append-reply', ...envelope(6), accepted: true, matchIndex: logIndex(5) });
   await removal;
   assert.deepEqual(raft.membership.voters, ['n1', 'n2']);
 });

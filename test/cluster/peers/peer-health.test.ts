@@ -105,41 +105,41 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     },
   });
   /** Polls, then evaluates the responses a second later. */
-  const look = (): void => {
+  const poll = (): void => {
     health.poll();
     state.nowMs += 1000;
     health.poll();
   };
-  return { health, state, look, raft, isUp };
+  return { health, state, poll, raft, isUp };
 };
 
 test('skew under two seconds raises no alarm, regardless of round-trip time', () => {
-  const { look, state } = leaderOf({
+  const { poll, state } = leaderOf({
     n2: { offsetMs: 1900, tripMs: 900 },
     n3: { offsetMs: -1900, tripMs: 10 },
   });
-  look();
+  poll();
   assert.equal(state.alarm, '');
 });
 
 test('larger skew raises an alarm that names the node, until it is corrected', () => {
   const n3 = { offsetMs: -7000 };
-  const { look, state } = leaderOf({ n2: { offsetMs: 100 }, n3 });
-  look();
+  const { poll, state } = leaderOf({ n2: { offsetMs: 100 }, n3 });
+  poll();
   assert.match(state.alarm, /^the clock of n3 is about 7 s behind the median/);
   assert.equal(state.givenUp, 0);
   n3.offsetMs = 0;
-  look();
+  poll();
   assert.equal(state.alarm, '');
 });
 
 test('a leader ten seconds ahead steps down, but one that is behind does not', () => {
   const ahead = leaderOf({ n2: { offsetMs: -10_500 }, n3: { offsetMs: -10_400 } });
-  ahead.look();
+  ahead.poll();
   assert.ok(ahead.state.givenUp > 0);
   assert.match(ahead.state.alarm, /the clock of n1 is about 10 s ahead/);
   const behind = leaderOf({ n2: { offsetMs: 60_000 }, n3: { offsetMs: 60_000 } });
-  behind.look();
+  behind.poll();
   assert.equal(behind.state.givenUp, 0);
   assert.match(behind.state.alarm, /the clock of n1 is about 60 s behind/);
 });
@@ -147,7 +147,7 @@ test('a leader ten seconds ahead steps down, but one that is behind does not', (
 test('stale readings and fewer than a quorum of readings are ignored', () => {
   const far = { offsetMs: 60_000 };
   const alone = leaderOf({ n2: far, n3: { ...far, isUp: false }, n4: { ...far, isUp: false } });
-  alone.look();
+  alone.poll();
   assert.equal(alone.state.alarm, '');
   const peers = { n2: { ...far, isUp: true }, n3: { ...far, isUp: true } };
   const late = leaderOf(peers);
@@ -160,15 +160,15 @@ test('stale readings and fewer than a quorum of readings are ignored', () => {
 });
 
 test('a follower neither polls nor raises the clock alarm', () => {
-  const { look, state, raft } = leaderOf({
+  const { poll, state, raft } = leaderOf({
     n2: { offsetMs: 9000 },
     n3: { offsetMs: 0 },
   });
-  look();
+  poll();
   assert.notEqual(state.alarm, '');
   state.role = 'follower';
   raft.reportStalled(nodeId('n2'), true);
-  look();
+  poll();
   assert.equal(state.alarm, '');
   assert.ok(
     raft.followers.some(({ isStalled }) => isStalled),
@@ -178,8 +178,8 @@ test('a follower neither polls nor raises the clock alarm', () => {
 
 test('the transfer target is neither stalled nor excluded by the caller', () => {
   const n2: Peer = { offsetMs: 0, stalledMs: 1000 };
-  const { look, raft, isUp } = leaderOf({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
-  look();
+  const { poll, raft, isUp } = leaderOf({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
+  poll();
   const context = { raft, transport: { isUp } };
   assert.equal(transferTarget(context), 'n3');
   assert.equal(
@@ -187,7 +187,7 @@ test('the transfer target is neither stalled nor excluded by the caller', () => 
     undefined,
   );
   n2.stalledMs = 0;
-  look();
+  poll();
   assert.equal(
     transferTarget(context, (name) => name === 'n2'),
     'n2',
@@ -201,14 +201,14 @@ test('peer call numbers are unique', () => {
 
 test('voters with full disks are reported if the quorum depends on them', () => {
   const [n2, n3]: [Peer, Peer] = [{ offsetMs: 0, isFull: true }, { offsetMs: 0 }];
-  const { look, state } = leaderOf({ n2, n3 });
+  const { poll, state } = leaderOf({ n2, n3 });
   const seen = [{}, { isFull: true }, { isFull: false }, { isUp: false }].map((change) => {
     Object.assign(n3, change);
-    look();
+    poll();
     return state.full;
   });
   assert.deepEqual(seen, ['', 'n2,n3', '', 'n2']);
   state.role = 'follower';
-  look();
+  poll();
   assert.equal(state.full, '');
 });

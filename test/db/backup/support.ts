@@ -6,7 +6,7 @@ import type { Writer } from '#db/writer/writer.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
-import { lookInto } from '#test/db/writer/counted-log.ts';
+import { inspectDatabase } from '#test/db/writer/counted-log.ts';
 import { executed, type Written, writerIn } from '../support.ts';
 
 /** A store id that no backup may hold. */
@@ -113,7 +113,7 @@ const contentOf = (database: Database.Database): unknown => ({
 
 /** Asserts that the other database is intact, has the same content, and has no internal tables. */
 export const assertSameContent = (directory: string, other: Database.Database): void => {
-  const origin = lookInto(directory);
+  const origin = inspectDatabase(directory);
   assert.equal(other.pragma('integrity_check', { simple: true }), 'ok');
   assert.deepEqual(contentOf(other), contentOf(origin));
   const own = "SELECT name FROM sqlite_schema WHERE name LIKE '%stockade%'";

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Writer } from '#db/writer/writer.ts';
 import { executed, temporaryDirectory, type Written, writerIn } from '#test/db/support.ts';
-import { lookInto } from '#test/db/writer/counted-log.ts';
+import { inspectDatabase } from '#test/db/writer/counted-log.ts';
 
 const exhausted = '{"error":"rowid_space_exhausted: rowids end at 9223372032559808511"}';
 
@@ -152,7 +152,7 @@ for (const { name, schema, statement, table } of cases) {
       executed(writer, schema);
       assert.equal(executed(writer, [statement], { transaction }), `[${exhausted}]`);
       assert.equal(count(writer, table), noRows);
-      const database = lookInto(directory);
+      const database = inspectDatabase(directory);
       assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
       database.close();
     });

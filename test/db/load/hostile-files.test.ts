@@ -258,7 +258,7 @@ for (const [what, [make, reason]] of Object.entries(hostile)) {
   });
 }
 
-const sound = (t: TestContext): Buffer =>
+const validFile = (t: TestContext): Buffer =>
   readFileSync(
     fileOf(
       t,
@@ -267,14 +267,14 @@ const sound = (t: TestContext): Buffer =>
   );
 
 test('LOAD-01 a file truncated at any page is refused', (t) => {
-  const bytes = sound(t);
+  const bytes = validFile(t);
   for (const length of [0, 15, 99, 100, 4095, 4096, 8192, bytes.length - 4096, bytes.length - 1]) {
     assert.match(refusalOf(t, fileWith(t, bytes.subarray(0, length))), /refused/, `${length}`);
   }
 });
 
 test('LOAD-02 LOAD-04 a wrong magic, page size or page count is refused', (t) => {
-  const bytes = sound(t);
+  const bytes = validFile(t);
   const changed = (at: number, ...values: number[]): string => {
     const copy = Buffer.from(bytes);
     copy.set(values, at);
@@ -295,7 +295,7 @@ test('LOAD-02 LOAD-04 a wrong magic, page size or page count is refused', (t) =>
 });
 
 test('LOAD-05 a file with modified pages is refused unless it is still valid', (t) => {
-  const bytes = sound(t);
+  const bytes = validFile(t);
   let refused = 0;
   for (let at = 100; at < bytes.length; at += 997) {
     const copy = Buffer.from(bytes);

@@ -162,12 +162,12 @@ test('a reader process returns the hash at its applied index while the writer is
   t.after(() => reader.kill());
   await ready.promise;
   const hashed = async () => {
-    const response = await reader.channel.ask(hashContent, undefined);
+    const response = await reader.channel.request(hashContent, undefined);
     assert.ok(response.kind === 'content');
     return response.content;
   };
   const snapshots: number[] = [];
-  reader.channel.hear(snapshotOpen, ({ appliedIndex }) => snapshots.push(appliedIndex));
+  reader.channel.on(snapshotOpen, ({ appliedIndex }) => snapshots.push(appliedIndex));
   assert.deepEqual(await hashed(), before);
   executed(writer, ['UPDATE t SET b = 3']);
   const after = await hashed();

@@ -143,7 +143,7 @@ test('every kind of schema object passes snapshot validation', async (t) => {
   assert.deepEqual([...active].sort(), ['table f', 'table r', 'trigger t', 'view lost', 'view v']);
 });
 
-interface Spoilt {
+interface Corruption {
   readonly offer?: (offer: SnapshotOffer) => SnapshotOffer;
   readonly bytes?: (bytes: Buffer) => Buffer;
   /** Changes the database file in the snapshot; digest and sizes follow. */
@@ -183,7 +183,7 @@ const changedBySql = (directory: string, bytes: Buffer, sql: string): Buffer => 
   return changed;
 };
 
-const spoilt: Readonly<Record<string, Spoilt>> = {
+const corrupted: Readonly<Record<string, Corruption>> = {
   'a flipped bit': { bytes: (bytes) => flipped(bytes, bytes.length >> 1), reason: /digest/ },
   'a byte too few': { bytes: (bytes) => bytes.subarray(1), reason: /shorter than announced/ },
   'a byte too many': {
@@ -265,7 +265,7 @@ const spoilt: Readonly<Record<string, Spoilt>> = {
   },
 };
 
-const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }: Spoilt) => {
+const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }: Corruption) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, rows).close();
   filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
@@ -289,9 +289,9 @@ const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }
   assert.equal(await refusalOf(take(follower, snapshot.offer, bytesOf(snapshot))), 'taken');
 };
 
-for (const [what, spoiltSnapshot] of Object.entries(spoilt)) {
+for (const [what, corruptSnapshot] of Object.entries(corrupted)) {
   test(`FRM-10 a snapshot with ${what} is refused, the old state stays, nothing is left over`, (t) =>
-    unchanged(t, spoiltSnapshot));
+    unchanged(t, corruptSnapshot));
 }
 
 test('a schema that an earlier version allowed passes snapshot validation', async (t) => {

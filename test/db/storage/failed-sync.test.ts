@@ -7,7 +7,7 @@ import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { assertEachOnce, countedEntries, lookInto } from '#test/db/writer/counted-log.ts';
+import { assertEachOnce, countedEntries, inspectDatabase } from '#test/db/writer/counted-log.ts';
 import { directoryWith, filesOf } from './power-cut-files.ts';
 
 const pageBytes = 4096;
@@ -84,7 +84,7 @@ test('the durable index is correct after a failed sync in the previous writer', 
   const left = directoryWith(t, { database, writeAheadLog: disk.durable });
   const found = writerIn(t, left).state.appliedIndex;
   assert.ok(found >= durable, `${found} after a power cut, ${durable} was reported as durable`);
-  const content = lookInto(left);
+  const content = inspectDatabase(left);
   assertEachOnce(content, found);
   content.close();
 });

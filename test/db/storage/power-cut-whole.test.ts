@@ -11,7 +11,12 @@ import { systemFiles } from '#io/file-system.ts';
 import { seededRandom } from '#io/random.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
 import { effects, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { assertEachOnce, chainIn, countedEntries, lookInto } from '#test/db/writer/counted-log.ts';
+import {
+  assertEachOnce,
+  chainIn,
+  countedEntries,
+  inspectDatabase,
+} from '#test/db/writer/counted-log.ts';
 import { SimulatedDisk } from '#test/log/simulated-disk.ts';
 import { contentOf, openOn } from '#test/log/simulated-log.ts';
 import {
@@ -73,7 +78,7 @@ const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }
     'what the database lost is in the log, without a hole',
   );
   if (missing.length > 0) writer.apply(missing.map((entry) => ({ ...entry, render: 1 })));
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   assertEachOnce(database, lastIndex);
   if (chain !== undefined && lastIndex === acknowledged) assert.equal(chainIn(database), chain);
   database.close();
@@ -88,7 +93,7 @@ const large = requestOf(1, ['INSERT INTO counted VALUES(0, zeroblob(34000000))']
 });
 
 const chainNow = (directory: string): string => {
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   const chain = chainIn(database);
   database.close();
   return chain;
@@ -113,7 +118,7 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
   const log = openOn(disk, { segmentBytes });
   let acknowledged = 0;
   let durable = 0;
-  let trims = 0;
+  let compactions = 0;
   let checkpoints = 0;
   const losses: number[] = [];
   const cut = (chain: string | undefined, now = filesOf(directory)): void => {
@@ -148,13 +153,13 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
     if (draw(3) === 0 || durable === 0) durable = writer.durableIndex();
     if (draw(4) === 0) {
       log.log.compact(logIndex(Math.max(0, durable - draw(10))));
-      trims += 1;
+      compactions += 1;
       cut(chain);
     }
   }
-  assert.ok(trims >= batches / 10 && checkpoints > 0);
+  assert.ok(compactions >= batches / 10 && checkpoints > 0);
   assert.ok(new Set(losses).size > 5, 'the cuts lose something each time, and not the same');
   t.diagnostic(
-    `${batches} batches, ${losses.length} cuts, ${trims} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
+    `${batches} batches, ${losses.length} cuts, ${compactions} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
   );
 });

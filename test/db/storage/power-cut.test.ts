@@ -10,7 +10,7 @@ import {
   assertEachOnce,
   chainIn,
   countedEntries,
-  lookInto,
+  inspectDatabase,
 } from '#test/db/writer/counted-log.ts';
 import {
   directoryWith,
@@ -35,13 +35,13 @@ const assertRecovers = (
     appliedIndex >= expected.durable && appliedIndex <= expected.through,
     `${appliedIndex} after a cut, ${expected.durable} was reported durable`,
   );
-  const before = lookInto(directory);
+  const before = inspectDatabase(directory);
   if (appliedIndex > 0) assertEachOnce(before, appliedIndex);
   before.close();
   if (appliedIndex < expected.through) {
     writer.apply(countedEntries(appliedIndex + 1, expected.through));
   }
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   assertEachOnce(database, expected.through);
   assert.equal(chainIn(database), expected.chain);
   database.close();
@@ -50,7 +50,7 @@ const assertRecovers = (
 };
 
 const chainOf = (directory: string): string => {
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   const chain = chainIn(database);
   database.close();
   return chain;
@@ -124,7 +124,7 @@ test('a power failure during or after a checkpoint loses nothing durable', (t) =
   const check = (files: Files, least: number): number => {
     const left = directoryWith(t, files);
     writerIn(t, left).close();
-    const database = lookInto(left);
+    const database = inspectDatabase(left);
     const applied = appliedIn(database);
     assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
     assert.equal(database.prepare('SELECT count(*) FROM t').pluck().get(), applied - 2);

@@ -24,7 +24,7 @@ export const countedEntries = (from: number, through: number): CommittedEntry[] 
   Array.from({ length: through - from + 1 }, (_, at) => countedEntry(from + at));
 
 /** Opens the current database for inspection, bypassing the writer. */
-export const lookInto = (directory: string): Database.Database =>
+export const inspectDatabase = (directory: string): Database.Database =>
   new Database(currentDatabaseFiles(directory, systemFiles).database, { readonly: true });
 
 /** The applied index in the file now. */

@@ -8,7 +8,7 @@ import { renderBits } from '#protocol/outcome.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
 import { type Draw, drawFrom } from '#test/db/invariance/draw.ts';
 import { executed, temporaryDirectory, type Written, writerIn } from '#test/db/support.ts';
-import { lookInto } from './counted-log.ts';
+import { inspectDatabase } from './counted-log.ts';
 
 const seeds = Number(process.env['STOCKADE_MERGE_SEEDS'] ?? 1);
 
@@ -80,7 +80,7 @@ const replica = (t: TestContext, table: string, seed: number, merges: boolean) =
     };
     return executed(writer, [...bulk, behind], options);
   });
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   const pages = database.prepare('SELECT name, path, pageno, ncell, unused FROM dbstat').all();
   database.close();
   return { results, content: contentIn(directory), pages };

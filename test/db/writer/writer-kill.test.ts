@@ -9,7 +9,13 @@ import { CodedError } from '#errors.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
-import { appliedIn, assertEachOnce, chainIn, countedEntries, lookInto } from './counted-log.ts';
+import {
+  appliedIn,
+  assertEachOnce,
+  chainIn,
+  countedEntries,
+  inspectDatabase,
+} from './counted-log.ts';
 
 const log = createLogger('fatal', 'json', { node: 'n', part: 'writer' });
 
@@ -58,7 +64,7 @@ const undisturbedChain = (t: TestContext, through: number): string => {
   for (let from = 1; from <= through; from += 100) {
     writer.apply(countedEntries(from, Math.min(through, from + 99)));
   }
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   const chain = chainIn(database);
   database.close();
   return chain;
@@ -73,7 +79,7 @@ test('repeated kills between COMMIT and the response apply each entry exactly on
   const directory = temporaryDirectory(t);
   const first = await startWriter(t, directory);
   await first.stop(5000);
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   t.after(() => database.close());
   for (let round = 0; round < kills; round++) {
     const { promise: lost, resolve: onLost } = Promise.withResolvers<void>();
@@ -159,7 +165,7 @@ test('the writer of a killed node ends by itself and leaves every entry exactly 
   const { appliedIndex } = writer.started;
   await writer.stop(5000);
   assert.ok(appliedIndex > 0);
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   t.after(() => database.close());
   assertEachOnce(database, appliedIndex);
 });
@@ -184,7 +190,7 @@ test('a paused orphan blocks other writers, exits when resumed, and nothing is a
   await new Promise((resolve) => {
     writer.apply(countedEntries(appliedIndex + 1, through), resolve);
   });
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   t.after(() => database.close());
   assertEachOnce(database, through);
   assert.equal(chainIn(database), undisturbedChain(t, through));

@@ -223,7 +223,7 @@ const applyIn = async (
       environment,
     });
     const channel = new Channel(child.stream, { frameBytesMax, onClose: () => undefined });
-    const started = await channel.ask(startWriter, {
+    const started = await channel.request(startWriter, {
       directory,
       cluster: 'c',
       foreignKeys: false,
@@ -234,12 +234,12 @@ const applyIn = async (
     assert.equal(started.kind, 'open', JSON.stringify(started));
     const isKilled = starts % 2 === 1;
     for (let count = 0; count < restartEvery && from < entries.length; count += 1) {
-      const applied = await channel.ask(applyEntries, entries.slice(from, from + batch));
+      const applied = await channel.request(applyEntries, entries.slice(from, from + batch));
       from = applied.appliedIndex;
       chain = Buffer.from(applied.outcomeChain).toString('hex');
     }
     if (isKilled) child.kill();
-    else await channel.ask(stopWriter, undefined);
+    else await channel.request(stopWriter, undefined);
     await child.ended;
   }
   return `${chain}\n${contentIn(directory)}`;

@@ -2,7 +2,7 @@
 import type { Mutation } from './mutation.ts';
 
 /** The faults. */
-export const mutationsOfElections: readonly Mutation[] = [
+export const electionMutations: readonly Mutation[] = [
   {
     name: 'a vote reply does not wait for the disk',
     file: 'raft/outbox.ts',
@@ -54,7 +54,7 @@ export const mutationsOfElections: readonly Mutation[] = [
   {
     name: 'an entry of an older term is committed by counting',
     file: 'raft/commit.ts',
-    find: "reached < role.barrierIndex) return;\n  invariant(reached <= state.log.lastIndex, 'a quorum has no more than its leader');\n  const index = logIndex(reached);\n  invariant(\n    state.log.matches(index, state.term),\n    'entries from the barrier on are of the own term',\n  );\n  countCommitted(state, role, index);",
+    find: "reached < role.barrierIndex) return;\n  invariant(reached <= state.log.lastIndex, 'the quorum index is within the log');\n  const index = logIndex(reached);\n  invariant(\n    state.log.matches(index, state.term),\n    'entries from the barrier on have the current term',\n  );\n  countCommitted(state, role, index);",
     replace:
       'false) return;\n  const index = logIndex(reached);\n  if (index >= role.barrierIndex) countCommitted(state, role, index);',
   },

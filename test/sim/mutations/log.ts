@@ -2,7 +2,7 @@
 import type { Mutation } from './mutation.ts';
 
 /** The faults. */
-export const mutationsOfTheLog: readonly Mutation[] = [
+export const logMutations: readonly Mutation[] = [
   {
     name: 'log: a batch is acknowledged without a sync',
     file: 'log/segmented-log.ts',

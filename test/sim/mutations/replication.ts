@@ -2,7 +2,7 @@
 import type { Mutation } from './mutation.ts';
 
 /** The faults. */
-export const mutationsOfReplication: readonly Mutation[] = [
+export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a removed leader leads on',
     file: 'raft/commit.ts',
@@ -65,7 +65,7 @@ export const mutationsOfReplication: readonly Mutation[] = [
   {
     name: 'a durable batch counts entries that were truncated since',
     file: 'raft/persistence.ts',
-    find: 'for (const batch of underWay) if (batch.through > through) batch.through = through;',
+    find: 'for (const batch of pendingBatches) if (batch.through > through) batch.through = through;',
     replace: '',
   },
   {
@@ -114,7 +114,7 @@ export const mutationsOfReplication: readonly Mutation[] = [
   {
     name: 'lost appends are not asked after',
     file: 'raft/handlers/heartbeat-reply.ts',
-    find: '    progress.askAgain = true;',
+    find: '    progress.emptyAppendDue = true;',
     replace: '',
   },
   {
@@ -174,7 +174,7 @@ export const mutationsOfReplication: readonly Mutation[] = [
   {
     name: 'a removed leader that hands over already asks a second voter',
     file: 'raft/transfer.ts',
-    find: '  if (transfer?.asked === true) return;\n',
+    find: '  if (transfer?.timeoutNowSent === true) return;\n',
     replace: '',
   },
   {
@@ -222,14 +222,14 @@ export const mutationsOfReplication: readonly Mutation[] = [
   {
     name: 'a compacted window is never asked after',
     file: 'raft/replication.ts',
-    find: '  if (progress.askAgain && isCompacted(state, progress)) becomeProbe(progress);\n',
-    replace: '  if (progress.askAgain && isCompacted(state, progress)) return;\n',
+    find: '  if (progress.emptyAppendDue && isCompacted(state, progress)) becomeProbe(progress);\n',
+    replace: '  if (progress.emptyAppendDue && isCompacted(state, progress)) return;\n',
   },
   {
     name: 'entries are evicted before they are committed',
     file: 'raft/take-ready.ts',
-    find: 'state.log.evict(earlierOf(handedIndex, state.commitIndex));',
-    replace: 'state.log.evict(handedIndex);',
+    find: 'state.log.evict(earlierOf(submittedIndex, state.commitIndex));',
+    replace: 'state.log.evict(submittedIndex);',
   },
   {
     name: 'the term of a torn write is forgotten',

@@ -4,7 +4,7 @@
 import type { Mutation } from './mutation.ts';
 
 /** The faults. */
-export const mutationsOfTheTransport: readonly Mutation[] = [
+export const transportMutations: readonly Mutation[] = [
   {
     name: 'transport: a former connection is heard beside the one that took its place',
     file: 'transport/peer-transport.ts',

@@ -13,7 +13,7 @@ import type { Entry } from '#raft/types.ts';
 import { noFaults } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
 import { leadersOf } from '#test/sim/sim-disks.ts';
-import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';
+import { type Incarnation, runIn, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import {
   type Command,
@@ -26,7 +26,7 @@ import { ModelWriter } from './model-writer.ts';
 
 const attacker = 'mallory';
 const users = ['alice', 'alice', 'bob', 'carol', attacker];
-const patienceMs = 200;
+const clientTimeoutMs = 200;
 
 const requestOf = (command: Command): WriteRequest => ({
   user: command.user,
@@ -49,18 +49,18 @@ interface Operation {
 export class WritePathClients implements Workload {
   completed = 0;
   readonly #worldOf: () => World;
-  readonly #writers = new Map<Life, ModelWriter>();
+  readonly #writers = new Map<Incarnation, ModelWriter>();
   readonly #logged = new Map<string, Executed & { readonly index: number }>();
   readonly #notApplied = new Set<string>();
-  readonly #unanswered = new Map<Respond, ModelWriter>();
+  readonly #awaitingResponse = new Map<Respond, ModelWriter>();
   readonly #lastKeys = new Map<string, string>();
   #requests = 0;
   #stopped = false;
 
   readonly listener = {
-    onApplied: (_life: Life, entry: Entry): void => this.#noteCommitted(entry),
+    onApplied: (_incarnation: Incarnation, entry: Entry): void => this.#noteCommitted(entry),
     onReadState: (): void => undefined,
-    afterTurn: (life: Life): void => this.#writerOf(life).afterTurn(),
+    afterTurn: (incarnation: Incarnation): void => this.#writerOf(incarnation).afterTurn(),
   };
 
   constructor(worldOf: () => World) {
@@ -72,8 +72,10 @@ export class WritePathClients implements Workload {
   }
 
   get idle(): boolean {
-    const running = this.#world.nodes.map(({ life }) => life && this.#writers.get(life));
-    return ![...this.#unanswered.values()].some((writer) => running.includes(writer));
+    const running = this.#world.nodes.map(
+      ({ incarnation }) => incarnation && this.#writers.get(incarnation),
+    );
+    return ![...this.#awaitingResponse.values()].some((writer) => running.includes(writer));
   }
 
   start(): void {
@@ -100,10 +102,10 @@ export class WritePathClients implements Workload {
       over = true;
     };
     world.queue.schedule(1 + world.random.below(user === attacker ? 200 : 25), () => {
-      world.queue.schedule(patienceMs, done);
-      runIn(world, this.#target(), (life) => {
+      world.queue.schedule(clientTimeoutMs, done);
+      runIn(world, this.#target(), (incarnation) => {
         const { commitIndex } = world.checks;
-        const writer = this.#writerOf(life);
+        const writer = this.#writerOf(incarnation);
         const operation = { command: this.#command(user), writer, commitIndex, done };
         if (world.random.chance(0.2)) this.#transact(operation);
         else if (world.random.chance(0.15)) this.#read(operation);
@@ -201,10 +203,10 @@ export class WritePathClients implements Workload {
 
   #once(writer: ModelWriter, handle: Respond): Respond {
     const respond: Respond = (reply) => {
-      if (!this.#unanswered.delete(respond)) this.#world.fail('a request gets two responses');
+      if (!this.#awaitingResponse.delete(respond)) this.#world.fail('a request gets two responses');
       handle(reply);
     };
-    this.#unanswered.set(respond, writer);
+    this.#awaitingResponse.set(respond, writer);
     return respond;
   }
 
@@ -213,8 +215,8 @@ export class WritePathClients implements Workload {
     const world = this.#world;
     world.queue.schedule(world.random.below(2 * everyMs), () => {
       if (world.profile === noFaults) return;
-      runIn(world, this.#target(), (life) => {
-        const writer = this.#writerOf(life);
+      runIn(world, this.#target(), (incarnation) => {
+        const writer = this.#writerOf(incarnation);
         if (world.random.chance(0.3)) {
           const id = `r${this.#requests - world.random.below(3)}`;
           writer.sequencer.cancel(id, refused('timeout', 'cancelled'));
@@ -248,10 +250,11 @@ export class WritePathClients implements Workload {
     this.#logged.set(id, { ...executed, index });
   }
 
-  #writerOf(life: Life): ModelWriter {
-    const node = this.#world.nodeOf(life.node.id) ?? this.#world.fail('unknown node');
-    const writer = this.#writers.get(life) ?? new ModelWriter(this.#world, node, life);
-    this.#writers.set(life, writer);
+  #writerOf(incarnation: Incarnation): ModelWriter {
+    const node = this.#world.nodeOf(incarnation.node.id) ?? this.#world.fail('unknown node');
+    const writer =
+      this.#writers.get(incarnation) ?? new ModelWriter(this.#world, node, incarnation);
+    this.#writers.set(incarnation, writer);
     return writer;
   }
 }

@@ -10,7 +10,7 @@ import {
   Sequencer,
   type StepDone,
 } from '#replication/sequencer.ts';
-import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';
+import { type Incarnation, runIn, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import {
@@ -52,7 +52,7 @@ export class ModelWriter implements SequencedWriter {
   readonly hung = new Set<string>();
   readonly #world: World;
   readonly #node: SimNode;
-  readonly #life: Life;
+  readonly #incarnation: Incarnation;
   #state = emptyState;
   #process: WriterProcess | undefined;
   #marker = 0;
@@ -63,13 +63,13 @@ export class ModelWriter implements SequencedWriter {
   /** The entries that Raft has committed on this node. A snapshot replaces the array. */
   #log: readonly Entry[];
 
-  constructor(world: World, node: SimNode, life: Life) {
+  constructor(world: World, node: SimNode, incarnation: Incarnation) {
     this.#world = world;
     this.#node = node;
-    this.#life = life;
-    this.#log = life.node.database.applied;
+    this.#incarnation = incarnation;
+    this.#log = incarnation.node.database.applied;
     this.sequencer = new Sequencer({
-      raft: life.node.raft,
+      raft: incarnation.node.raft,
       writer: this,
       clock: { monotonicMs: () => world.queue.now },
       wake: () => this.#wake(),
@@ -83,7 +83,7 @@ export class ModelWriter implements SequencedWriter {
 
   /** Passes on what Raft did in the last turn. */
   afterTurn(): void {
-    const { applied, appliedIndex } = this.#life.node.database;
+    const { applied, appliedIndex } = this.#incarnation.node.database;
     if (applied !== this.#log) {
       this.#log = applied;
       this.crash();
@@ -102,7 +102,9 @@ export class ModelWriter implements SequencedWriter {
 
   /** Runs `action` in the node process after a delay, unless the node has crashed by then. */
   later(delayMs: number, action: () => void): void {
-    this.#world.queue.schedule(delayMs, () => runIn(this.#world, this.#node, action, this.#life));
+    this.#world.queue.schedule(delayMs, () =>
+      runIn(this.#world, this.#node, action, this.#incarnation),
+    );
   }
 
   applyThrough(index: LogIndex): void {

@@ -45,10 +45,10 @@ test('a possibly slow job starts only after an earlier large reply is sent, and 
   serve(quick, 'quick', undefined);
   serve(long, 'long', undefined);
   const responses = [
-    apiServer.ask(large, undefined),
-    apiServer.ask(quick, undefined),
-    apiServer.ask(long, undefined),
-    apiServer.ask(quick, undefined),
+    apiServer.request(large, undefined),
+    apiServer.request(quick, undefined),
+    apiServer.request(long, undefined),
+    apiServer.request(quick, undefined),
   ];
   socket.pause();
   while (done.length < 2) await new Promise((resolve) => setImmediate(resolve));

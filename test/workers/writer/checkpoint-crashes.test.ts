@@ -11,7 +11,7 @@ import type { CommittedEntry } from '#db/writer/writer.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { directoryWith, drawer, filesOf, survivor } from '#test/db/storage/power-cut-files.ts';
 import { commandEntry, effects, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { chainIn, lookInto } from '#test/db/writer/counted-log.ts';
+import { chainIn, inspectDatabase } from '#test/db/writer/counted-log.ts';
 import { backgroundCheckpointer } from '#workers/writer/background-checkpoint.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 
@@ -32,7 +32,7 @@ const entriesBehind = (index: number, count: number): CommittedEntry[] =>
   Array.from({ length: count }, (_, at) => entryAt(index + 1 + at));
 
 const contentOf = (directory: string): unknown => {
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
   const content = [chainIn(database), database.prepare('SELECT * FROM t').raw().all()];
   database.close();
@@ -53,7 +53,7 @@ const undisturbed = (t: TestContext): ((index: number) => unknown) => {
 
 /** Blocks all checkpoints until the returned function is called. */
 const readIn = (directory: string): (() => void) => {
-  const database = lookInto(directory);
+  const database = inspectDatabase(directory);
   database.exec('BEGIN; SELECT count(*) FROM sqlite_schema');
   return () => database.close();
 };

@@ -17,7 +17,7 @@ import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/c
 const prometheus = '/usr/bin/prometheus';
 const promtool = '/usr/bin/promtool';
 const influxd = '/usr/bin/influxd';
-/** Not packaged by distributions; build it from its Go module (see docs/guides/monitoring.md). */
+/** Not packaged by distributions; build it from its Go module. */
 const telegraf = process.env['STOCKADE_TELEGRAF'] ?? '/usr/bin/telegraf';
 const configuredTelegraf = fileURLToPath(
   new URL('../../../config/telegraf/telegraf.conf', import.meta.url),

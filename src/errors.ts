@@ -69,18 +69,18 @@ export const isErrorCode = (text: string): text is ErrorCode => Object.hasOwn(er
 /** Whether the request's changes were applied. */
 export type Applied = 'no' | 'unknown' | 'yes';
 
-/** What a coded error carries besides its code and its sentence. */
+/** Optional details of a {@link CodedError}. */
 export interface ErrorDetails {
   /** What to do next, as a sentence. */
   readonly hint?: string;
-  /** Set by whatever could have changed data. */
+  /** Set by every operation that could have changed data. */
   readonly applied?: Applied;
-  /** After how many seconds a new attempt makes sense. */
+  /** Suggested delay before a retry. */
   readonly retryAfterSeconds?: number;
   readonly cause?: unknown;
 }
 
-/** An error that crosses a layer: a code, a sentence for a person, and what to do. */
+/** An error with a stable code, a human-readable message and an optional hint. */
 export class CodedError extends Error {
   override readonly name = 'CodedError';
   readonly code: ErrorCode;

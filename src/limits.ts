@@ -7,14 +7,14 @@ const mib = 1024 * kib;
  * Largest frame between processes of one node and between nodes: an 8 MiB batch and its envelope.
  */
 export const frameBytesMax = 16 * mib;
-/** A command, a forwarded request or its response: with any envelope it fits into such a frame. */
+/** Largest command, forwarded request or response. Leaves space in a frame for the envelope. */
 export const payloadBytesMax = 15 * mib;
 /** Total size of a batch's outcomes, excluding short ones. Any excess is reported as lost. */
 export const batchOutcomesBytesMax = 32 * mib;
 /** Largest frame to and from writer, readers and API servers: it holds whole results. */
 export const resultFrameBytesMax = 96 * mib;
 
-/** Largest frame before the other side is known to be a node of this cluster: a hello is small. */
+/** Largest frame accepted before the peer is known to belong to this cluster. */
 export const helloBytesMax = 4 * kib;
 
 /** Appended but uncommitted bytes a leader holds before it refuses proposals. */
@@ -24,7 +24,7 @@ export const uncommittedBytesMax = 16 * mib;
 export const readerResidentBytesMax = 1024 * mib;
 export const readerTempBytesMax = 1024 * mib;
 
-/** Frames and bytes on their way to the writer. */
+/** Frames and bytes in flight to the writer. */
 export const writerFramesInFlightMax = 64;
 export const writerBytesInFlightMax = 8 * mib;
 
@@ -51,16 +51,14 @@ export const statementsMax = 100_000;
 export const parametersMax = 32_766;
 export const statementBytesMax = payloadBytesMax;
 
-/**
- * A result: an error beyond either, never a cut result (defaults of `db.maxRows`, `db.maxBytes`).
- */
+/** Defaults of `db.maxRows` and `db.maxBytes`. A larger result fails and is never truncated. */
 export const rowsMax = 1_000_000;
 export const resultBytesMax = 16 * mib;
 
 /** How long one read may run before its reader is killed (default of `db.statementDeadlineMs`). */
 export const statementDeadlineMs = 30_000;
 
-/** HTTP: what a connection may cost. */
+/** Limits per HTTP connection. */
 export const headerBytesMax = 64 * kib;
 export const headersMax = 100;
 export const headersTimeoutMs = 10_000;
@@ -71,7 +69,7 @@ export const connectionsMax = 10_000;
 /** Connections to one API server on which no user has authenticated yet. */
 export const connectionsUnauthenticatedMax = 2048;
 
-/** TLS: a handshake that is not over by then is closed. */
+/** Time allowed for a TLS handshake. */
 export const handshakeTimeoutMs = 5000;
 /**
  * Extra time for an overdue handshake: after a pause, the peer's response may be waiting unread.
@@ -90,13 +88,13 @@ export const keptBytesMax = 64 * mib;
 /** Default of `db.transactionTotalMs`, and the shortest time that an idle libSQL stream is kept. */
 export const transactionTotalMs = 120_000;
 /**
- * Committed transactions that are remembered, so that a commit may be sent again: for `keptMs` by
- * the time of the log, and so many (about 12 MiB). Part of what a command does: see `keptMs`.
+ * Number of committed transactions remembered so that a commit can be retried (about 12 MiB). They
+ * expire after `keptMs`, and like that limit this one affects replicated state.
  */
 export const endedTransactionsMax = 100_000;
 
-/** How long reads wait for a database file that lacks answered writes, milliseconds. */
+/** How long a read waits for acknowledged writes to become visible in the database file. */
 export const visibleWaitMs = 5000;
 
-/** How long a new leader's weak reads wait until what it inherited is applied, milliseconds. */
+/** How long weak reads on a new leader wait for entries of earlier terms to be applied. */
 export const takingLeadershipMs = 3000;

@@ -1,4 +1,4 @@
-// The version of this program; a test holds it to package.json.
+// The program version. A test checks that it matches package.json.
 
 /** Semantic version, as in package.json. */
 export const version = '0.1.0';

@@ -1,6 +1,6 @@
-// What a certificate says about its holder: exactly one URI, `spiffe://<cluster>/node/<name>` for a
-// node and `spiffe://<cluster>/user/<name>` for a user. The rules are those of SPIFFE X509-SVID,
-// made narrower: no escapes, no query, no fragment, no dot segments, nothing after the name.
+// A certificate identifies its holder by exactly one URI: `spiffe://<cluster>/node/<name>` or
+// `spiffe://<cluster>/user/<name>`. This is a subset of SPIFFE X509-SVID, without escapes, query,
+// fragment, dot segments or further path segments.
 import {
   type ClusterId,
   clusterIdFrom,
@@ -10,7 +10,7 @@ import {
   type UserName,
 } from './names.ts';
 
-/** Who a certificate of this cluster names. */
+/** The holder of a certificate. */
 export type CertificateIdentity =
   | { readonly kind: 'node'; readonly cluster: ClusterId; readonly name: NodeName }
   | { readonly kind: 'user'; readonly cluster: ClusterId; readonly name: UserName };
@@ -21,7 +21,7 @@ const pattern = /^spiffe:\/\/([0-9a-f]{32})\/(node|user)\/([A-Za-z0-9._@-]{1,64}
 export const certificateUriOf = (identity: CertificateIdentity): string =>
   `spiffe://${identity.cluster}/${identity.kind}/${identity.name}`;
 
-/** The identity in a URI, or undefined when the URI is not of the one form that is accepted. */
+/** Parses a certificate URI. Returns undefined if it is not in the accepted form. */
 export const identityFromUri = (uri: string): CertificateIdentity | undefined => {
   const match = pattern.exec(uri);
   const [, cluster, kind, name] = match ?? [];

@@ -4,6 +4,6 @@
 export const isLoopbackAddress = (host: string): boolean =>
   /^(?:::1|\[::1\]|127\.\d+\.\d+\.\d+)$/.test(host);
 
-/** Such an address, or `localhost`. */
+/** Whether `host` is a loopback address or `localhost`. */
 export const isLoopback = (host: string): boolean =>
   host === 'localhost' || isLoopbackAddress(host);

@@ -2,7 +2,7 @@
 
 /** Monotonic, wall and CPU clocks. */
 export interface Clock {
-  /** Milliseconds with fractions since some moment in the past; never decreases. */
+  /** Fractional milliseconds since an arbitrary origin. Never decreases. */
   monotonicMs(): number;
   /** Integer Unix time in milliseconds. Jumps when the system clock is set. */
   wallMs(): number;
@@ -20,5 +20,5 @@ export const systemClock: Clock = {
   },
 };
 
-/** Milliseconds with fractions, never going back, and the same in all processes of this machine. */
+/** Monotonic fractional milliseconds, comparable between processes on this machine. */
 export const machineMs = (): number => Number(process.hrtime.bigint()) / 1e6;

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 
 const path = fileURLToPath(new URL('../../build/code-cache', import.meta.url));
 
-/** The variable that gives the cache to a child before it loads anything. */
+/** Enables the cache in a child process before it loads any module. */
 export const codeCacheEnvironment = { NODE_COMPILE_CACHE: path } as const;
 
 /** Enables the cache for modules loaded from now on. */
@@ -14,7 +14,7 @@ export const useCodeCache = (): void => {
   enableCompileCache(path);
 };
 
-/** How long after a start everything that a start needs has been compiled. */
+/** Time by which the startup code has been compiled. */
 const compiledMs = 3000;
 
 /** The hook that tools/load-program.cjs installs for bundles. */

@@ -18,7 +18,7 @@ import { pipeline } from 'node:stream/promises';
 
 const privateMode = 0o600;
 
-/** Syncs a file or directory without blocking this thread. Errors are the operating system's. */
+/** Syncs a file or directory asynchronously. Rejects with a system error. */
 export const syncPath = async (path: string): Promise<void> => {
   const opened = await open(path, 'r');
   try {
@@ -57,7 +57,7 @@ export const saveStream = async (
   }
 };
 
-/** A file as a stream, and its size. Errors are the operating system's. */
+/** Returns a read stream and the file's size. Rejects with a system error. */
 export const openStream = async (
   path: string,
 ): Promise<{ readonly stream: Readable; readonly bytes: number }> => {
@@ -66,8 +66,8 @@ export const openStream = async (
 };
 
 /**
- * The first byte of the file whose name is that of `path` and `suffix`, beside where links lead. 0
- * where there is none; 1 where it has one that may not be read.
+ * Resolves symbolic links in `path`, appends `suffix` and returns that file's first byte: 0 if it
+ * is missing or empty, 1 if it is unreadable.
  */
 export const firstByteBeside = async (path: string, suffix: string): Promise<number> => {
   const beside = (await realpath(path).catch(() => path)) + suffix;
@@ -81,20 +81,20 @@ export const firstByteBeside = async (path: string, suffix: string): Promise<num
   }
 };
 
-/** The whole text. Errors are the operating system's; RangeError beyond `bytesMax`. */
+/** Reads a text file. Rejects with a system error, or RangeError if it exceeds `bytesMax`. */
 export const readTextFile = async (path: string, bytesMax: number): Promise<string> => {
   const { size } = await stat(path);
   if (size > bytesMax) throw new RangeError(`${path} is larger than ${bytesMax} bytes`);
   return readFile(path, 'utf8');
 };
 
-/** Replaces a text that only its owner may read (0600). */
+/** Writes a text file with mode 0600. */
 export const writePrivateText = async (path: string, text: string): Promise<void> => {
   await writeFile(path, text, { mode: privateMode });
-  // The mode above counts for new files only.
+  // The mode above applies only to new files.
   await chmod(path, privateMode);
 };
 
-/** Appends to a file, which is made (0600) if it is not there. */
+/** Appends to a file, creating it with mode 0600 if needed. */
 export const appendText = (path: string, text: string): Promise<void> =>
   appendFile(path, text, { mode: privateMode });

@@ -27,12 +27,12 @@ import {
 import { constants as systemConstants } from 'node:os';
 import { join } from 'node:path';
 
-/** Mode of files that nobody else may read; the default everywhere. */
+/** The default file mode: owner only. */
 export const privateFileMode = 0o600;
-/** Mode of directories that nobody else may enter; the default everywhere. */
+/** The default directory mode: owner only. */
 export const privateDirectoryMode = 0o700;
 
-/** What a path or an open file is. */
+/** File metadata. */
 export interface FileStatus {
   readonly kind: 'file' | 'directory' | 'other';
   readonly bytes: number;
@@ -40,15 +40,15 @@ export interface FileStatus {
   readonly mode: number;
   /** User id of the owner. */
   readonly owner: number;
-  /** Tells a file from another one that has taken its name; not every file system has one. */
+  /** Detects a replaced file. Not available on every file system. */
   readonly inode?: number;
-  /** How many names it has, where that is known. */
+  /** The number of hard links, if known. */
   readonly links?: number;
 }
 
 /** Space on the file system that holds a path. */
 export interface FileSystemSpace {
-  /** What an unprivileged process may still write. */
+  /** Space available to an unprivileged process. */
   readonly freeBytes: number;
   readonly totalBytes: number;
 }
@@ -56,17 +56,15 @@ export interface FileSystemSpace {
 /** An open file. Not for use after `close`. */
 export interface OpenFile {
   status(): FileStatus;
-  /** Fills `into` from `position` on as far as the file goes; gives the number of bytes read. */
+  /** Reads from `position` until `into` is full or the file ends. Returns the bytes read. */
   read(into: Uint8Array, position: number): number;
-  /**
-   * Writes all parts one behind the other at `position`; after an error any prefix may be written.
-   */
+  /** Writes the parts consecutively at `position`. An error may leave any prefix written. */
   write(parts: readonly Uint8Array[], position: number): void;
   /** Writes zeros, page by page: see `zeroPages`. After an error any prefix may be written. */
   writeZeros(bytes: number, position: number): void;
-  /** Makes it so long. */
+  /** Sets the file size. */
   truncate(bytes: number): void;
-  /** What was written is durable when this returns (fdatasync: content and size). */
+  /** Makes the content and size durable (fdatasync). */
   syncData(): void;
   close(): void;
 }
@@ -75,33 +73,33 @@ export interface OpenFile {
 export interface FileSystem {
   /** Opens a file that exists. ELOOP for a symbolic link. */
   open(path: string, access: 'read' | 'write'): OpenFile;
-  /** Makes a file that must not exist yet (EEXIST) and opens it for reading and writing. */
+  /** Creates a file and opens it for reading and writing. EEXIST if the path exists. */
   create(path: string, mode?: number): OpenFile;
-  /** Makes a directory whose parent exists. EEXIST when there is anything of the name. */
+  /** Creates a directory, but not its parents. EEXIST if the path exists. */
   createDirectory(path: string, mode?: number): void;
-  /** What the path is, symbolic links not followed; undefined when there is nothing. */
+  /** Like lstat. Returns undefined if the path does not exist. */
   status(path: string): FileStatus | undefined;
-  /** Names of all there is in a directory, sorted. */
+  /** The sorted names of a directory's entries. */
   list(directory: string): readonly string[];
-  /** Puts `from` into the place of `to`, replacing it; durable after `syncDirectory` only. */
+  /** Renames `from`, replacing `to`. Durable only after `syncDirectory`. */
   rename(from: string, to: string): void;
-  /** Gives the file `from` the second name `to`; EEXIST when there is anything of the name. */
+  /** Creates a hard link. EEXIST if `to` exists. */
   link(from: string, to: string): void;
   /** Removes a file; durable after `syncDirectory` only. */
   remove(path: string): void;
-  /** Removes a directory that is empty (ENOTEMPTY else); durable after `syncDirectory` only. */
+  /** Removes an empty directory, or throws ENOTEMPTY. Durable only after `syncDirectory`. */
   removeDirectory(path: string): void;
-  /** What was created, renamed or removed in the directory is durable when this returns. */
+  /** Makes creations, renames and removals in the directory durable. */
   syncDirectory(directory: string): void;
   space(path: string): FileSystemSpace;
 }
 
-/** How Node calls an error that it has no name for; in a message twice. */
+/** Node's text for an errno that it has no name for. A message contains it twice. */
 const unnamed = /^(?:Unknown system error -(\d+)(?:: )?)+/;
 
 /**
- * The code of an operating system's error (`ENOSPC`), undefined for anything else. Node has no name
- * for some of those that disks report (`EDQUOT`, `ESTALE`) and gives their number in words.
+ * Returns a system error's code, such as `ENOSPC`, or undefined for other errors. Also resolves
+ * codes that Node reports only by number, such as `EDQUOT` and `ESTALE`.
  */
 export const systemErrorCode = (error: unknown): string | undefined => {
   if (!(error instanceof Error && 'code' in error && typeof error.code === 'string')) {
@@ -112,17 +110,17 @@ export const systemErrorCode = (error: unknown): string | undefined => {
   return named?.[0] ?? error.code;
 };
 
-/** Whether an error means that the disk, or the user's share of it, has no space. */
+/** Whether an error means a full disk or an exceeded quota. */
 export const isDiskFull = (error: unknown): boolean =>
   ['ENOSPC', 'EDQUOT'].includes(systemErrorCode(error) ?? '');
 
-/** What an error says, with its name where Node had none for it. */
+/** The error's message, with an unnamed errno replaced by its name. */
 export const systemErrorText = (error: Error): string => {
   const code = systemErrorCode(error);
   return code === undefined ? error.message : error.message.replace(unnamed, code);
 };
 
-// Windows has neither; there the flags count for nothing and directories cannot be synced.
+// Windows supports neither flag and cannot sync directories.
 const noFollow = constants.O_NOFOLLOW ?? 0;
 const directoryOnly = constants.O_DIRECTORY ?? 0;
 const directoriesCanSync = process.platform !== 'win32';
@@ -142,7 +140,7 @@ const writeAll = (descriptor: number, parts: readonly Uint8Array[], position: nu
   while (rest.length > 0) {
     let written = writevSync(descriptor, rest, at);
     at += written;
-    // A short write is rare: a signal, or the end of the space on the disk.
+    // A signal or a full disk can cause a short write.
     while (written > 0) {
       const first = rest[0];
       if (first === undefined) break;
@@ -190,7 +188,7 @@ const openFileOf = (descriptor: number): OpenFile => ({
   close: () => closeSync(descriptor),
 });
 
-/** The files and directories of this machine. */
+/** The real file system. */
 export const systemFiles: FileSystem = {
   open: (path, access) => {
     const flags = access === 'read' ? constants.O_RDONLY : constants.O_RDWR;
@@ -238,7 +236,7 @@ export interface AppendFile {
 
 const mode = 0o600;
 
-/** Opens (or makes, mode 0600) a file for appending; a symbolic link is refused (ELOOP). */
+/** Opens a file for appending, creating it with mode 0600. ELOOP for a symbolic link. */
 export const openAppend = (path: string): AppendFile => {
   const flags =
     constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | (constants.O_NOFOLLOW ?? 0);

@@ -25,9 +25,8 @@ export const collectYoung = (): void => collector()({ type: 'minor' });
 const startedMs = 4000;
 
 /**
- * Lets the heap grow to four times what is alive, which is the most that V8 chooses by itself.
- * Buffers count as growth: a small heap through which megabytes pass was collected whole four
- * times a second, 10 ms each.
+ * Lets the heap grow to four times its live size, V8's own maximum. Buffers count as growth, so a
+ * small heap under heavy I/O otherwise had four 10 ms full collections per second.
  */
 export const collectLessOften = (): void => {
   setTimeout(() => setFlagsFromString('--heap-growing-percent=300'), startedMs).unref();

@@ -58,7 +58,7 @@ export class DroppedFiles {
     if (this.#files.length > droppedMax) this.#files.shift()?.close();
   }
 
-  /** One step; whether there is more to do. */
+  /** Frees one slice. Returns whether more remains. */
   step(): boolean {
     const [file] = this.#files;
     // Do not truncate a file that still has a hard link.
@@ -67,7 +67,7 @@ export class DroppedFiles {
     return !this.isEmpty;
   }
 
-  /** All that is left goes at once. */
+  /** Frees all remaining files immediately. */
   close(): void {
     for (const file of this.#files.splice(0)) file.close();
   }

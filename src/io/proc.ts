@@ -5,13 +5,13 @@ import { writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { type FileSystem, systemFiles } from './file-system.ts';
 
-/** /proc/PID/status is the longest that anybody here reads, with 1,500 or so. */
+/** The largest file read is /proc/PID/status, at about 1,500 bytes. */
 const procBytesMax = 8192;
 
-/** Ticks a second of the kernel's accounting, the same on every architecture that we run on. */
+/** USER_HZ, which is the same on all supported architectures. */
 const ticksPerSecond = 100;
 
-/** Content of a file of /proc; empty where there is none. */
+/** Reads a /proc file. Returns an empty string if it is missing. */
 export const procText = (path: string, files: FileSystem): string => {
   try {
     const file = files.open(path, 'read');
@@ -27,39 +27,36 @@ export const procText = (path: string, files: FileSystem): string => {
 };
 
 /**
- * Fields of /proc/PID/stat from the third on: the second is the name of the program, which may hold
- * anything. None when there is no such process, or the system does not tell.
+ * The fields of /proc/PID/stat after the program name, which may contain any character. Empty if
+ * unavailable.
  */
 export const statFieldsOf = (pid: number, files: FileSystem): readonly string[] => {
   const stat = procText(`/proc/${pid}/stat`, files);
   return stat === '' ? [] : stat.slice(stat.lastIndexOf(')') + 2).split(' ');
 };
 
-/**
- * Processor time that a process has used, all of its threads together, in steps of 10 ms; undefined
- * when it is gone or the system does not tell.
- */
+/** CPU time of all threads of a process, with 10 ms resolution. Undefined if unavailable. */
 export const processorMsOf = (pid: number, files: FileSystem): number | undefined => {
   const [user, system] = statFieldsOf(pid, files).slice(11, 13).map(Number);
   if (user === undefined || system === undefined) return undefined;
   return ((user + system) * 1000) / ticksPerSecond;
 };
 
-/** Resident memory of a process that is not backed by files; 0 where the system does not tell. */
+/** Anonymous resident memory of a process, or 0 if unavailable. */
 export const residentBytesOf = (pid: number, files: FileSystem): number => {
   const status = procText(`/proc/${pid}/status`, files);
   const kib = /^RssAnon:\s*(\d+)/m.exec(status) ?? /^VmRSS:\s*(\d+)/m.exec(status);
   return 1024 * Number(kib?.[1] ?? 0);
 };
 
-/** A ninth of an ordinary share. */
+/** Gives about a ninth of the normal CPU share. */
 const niceness = 10;
 
 const attempt = (work: () => void): void => {
   try {
     work();
   } catch {
-    // Another system, a thread that has ended, or a priority that is lower already.
+    // The platform is unsupported, the thread has exited, or the priority is already lower.
   }
 };
 

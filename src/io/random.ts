@@ -10,7 +10,7 @@ export interface Random {
   below(limit: number): number;
 }
 
-/** The operating system's generator: not predictable, good for keys. */
+/** A cryptographically secure generator. */
 export const cryptoRandom: Random = {
   bytes: (length) => new Uint8Array(randomBytes(length)),
   below: (limit) => randomInt(limit),

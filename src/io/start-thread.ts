@@ -10,7 +10,7 @@ export const startThread = (
   program: URL,
   options: Pick<WorkerOptions, 'name' | 'workerData' | 'transferList'>,
 ): Worker => {
-  // A bundle brings its compiled code along.
+  // A bundle has its own code cache.
   if (program.pathname.endsWith('.js')) return new Worker(program, { ...options, env: {} });
   const cache = JSON.stringify(codeCacheEnvironment.NODE_COMPILE_CACHE);
   const text = `const { enableCompileCache, flushCompileCache } = require('node:module');

@@ -1,11 +1,11 @@
 // Injectable timers, pause-tolerant timeouts and batched deadlines.
 import { Slab } from '#slab.ts';
 
-/** Steps that run later, never before the current one is over. */
+/** Schedules callbacks. They never run synchronously. */
 export interface Timers {
-  /** Runs `step` once after the delay; the function that comes back cancels it. */
+  /** Runs `step` after the delay. Returns a function that cancels it. */
   after(delayMs: number, step: () => void): () => void;
-  /** Runs `step` when everything that has arrived by then is handled. */
+  /** Runs `step` after pending events have been handled. */
   whenIdle(step: () => void): void;
 }
 
@@ -38,10 +38,10 @@ export const awakeTimeout = (ms: number, over: () => void): (() => void) => {
   return () => clearInterval(timer);
 };
 
-/** How exact a deadline is. */
+/** The resolution of deadlines. */
 const turnMs = 10;
 
-/** A deadline that can be called off. */
+/** A cancellable deadline. */
 export interface Deadline {
   cancel(): void;
 }
@@ -57,7 +57,7 @@ export class Deadlines {
   readonly #slots = new Slab<Slot>();
   #timer: NodeJS.Timeout | undefined;
 
-  /** `now`: a monotonic clock, milliseconds. */
+  /** @param now a monotonic clock in milliseconds */
   constructor(now: () => number) {
     this.#now = now;
   }
@@ -77,7 +77,7 @@ export class Deadlines {
     };
   }
 
-  /** Forgets all deadlines. */
+  /** Cancels all deadlines. */
   close(): void {
     this.#slots.forEach((_slot, place) => {
       this.#slots.take(place);

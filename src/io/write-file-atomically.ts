@@ -5,11 +5,11 @@ import { CodedError } from '#errors.ts';
 import { type FileSystem, privateFileMode, systemErrorCode } from './file-system.ts';
 import type { Random } from './random.ts';
 
-/** How a file is written. */
+/** A file to write. */
 export interface AtomicWrite {
   readonly path: string;
   readonly content: Uint8Array;
-  /** Permission bits, 0600 when left out; the umask does not count. */
+  /** Permission bits, 0600 by default. The umask is ignored. */
   readonly mode?: number;
 }
 
@@ -21,10 +21,7 @@ export interface AtomicWriteEffects {
 
 const nameBytes = 8;
 
-/**
- * Replaces the file at `path`, or makes it. Errors are the operating system's; nothing is left
- * over.
- */
+/** Creates or replaces a file. On a system error, removes the temporary file and rethrows. */
 export const writeFileAtomically = (write: AtomicWrite, effects: AtomicWriteEffects): void => {
   const temporary = writeTemporary(write, effects);
   try {
@@ -37,8 +34,9 @@ export const writeFileAtomically = (write: AtomicWrite, effects: AtomicWriteEffe
 };
 
 /**
- * Makes a file that must not exist. CodedError `already_exists` when there is anything of the name;
- * nothing is changed then. Else the operating system's errors.
+ * Creates a file without overwriting anything.
+ *
+ * @throws a system error, or CodedError `already_exists` if the path exists
  */
 export const writeNewFile = (write: AtomicWrite, effects: AtomicWriteEffects): void => {
   const { files } = effects;
@@ -58,7 +56,7 @@ export const writeNewFile = (write: AtomicWrite, effects: AtomicWriteEffects): v
   files.syncDirectory(dirname(write.path));
 };
 
-/** The content in a durable file of its own beside `path`; gives the file's name. */
+/** Writes and syncs a temporary file next to `path`. Returns its path. */
 const writeTemporary = (
   { path, content, mode = privateFileMode }: AtomicWrite,
   { files, random }: AtomicWriteEffects,

@@ -2,7 +2,7 @@
 // documents.
 import { dump, load, YAMLException } from 'js-yaml';
 
-/** Nothing but spaces, line ends and comments. */
+/** Matches a document with only whitespace and comments. */
 const emptyText = /^\uFEFF?(?:[ \t\r\n]|#[^\r\n]*(?:[\r\n]|$))*$/;
 
 /** Returns null for an empty document. @throws Error with the reason and the line */
@@ -17,5 +17,5 @@ export const parseYaml = (text: string): unknown => {
   }
 };
 
-/** A value as a text that {@link parseYaml} reads. */
+/** Serializes a value for {@link parseYaml}. */
 export const yamlFrom = (value: unknown): string => dump(value);

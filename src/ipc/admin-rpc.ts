@@ -33,7 +33,7 @@ export interface AdminMember {
   readonly peerAddress: string;
   /** https://host:port */
   readonly apiUrl: string;
-  /** How far its log is behind what is committed; only the leader knows. */
+  /** Committed entries missing from its log. Reported only by the leader. */
   readonly entriesBehind?: number;
   /** Time since the last contact. Absent if the member is up or was never seen. */
   readonly silentMs?: number;
@@ -62,7 +62,7 @@ export interface AdminGrant {
   readonly readReplica: boolean;
 }
 
-/** What a token carries besides its seed. */
+/** The fields of a join token other than its seed. */
 export interface AdminGranted {
   /** By this node's clock. */
   readonly expiresMs: number;
@@ -76,9 +76,9 @@ export interface SignRequest {
   /** PKCS#10 in PEM, not yet validated. */
   readonly peerRequest: string;
   readonly httpsRequest: string;
-  /** The key that the joining node proved; the peer request must be for it. */
+  /** The key that the joining node proved it holds. The peer request must use it. */
   readonly keyPin: string;
-  /** host:port at which the node has reached the applicant. */
+  /** The host:port at which the joining node was reached. */
   readonly peerAddress: string;
   /** https://host:port; an unverified claim. */
   readonly apiUrl: string;
@@ -124,7 +124,7 @@ export const adminSignFor: Method<{ readonly names: readonly string[] }, AdminRe
 
 /** Additions to and removals from the deny list. */
 export interface AdminDeny {
-  /** A certificate with the pin of its key, when the certificate itself is at hand. */
+  /** An entry includes the key pin if the certificate was available. */
   readonly deny: readonly Pick<DeniedRecord, 'name' | 'serial' | 'issuer' | 'keyPin'>[];
   readonly lift: readonly Pick<DeniedRecord, 'name' | 'serial' | 'issuer'>[];
   readonly reason: string;
@@ -137,7 +137,7 @@ export const adminDeny: Method<AdminDeny, AdminReply<readonly DeniedRecord[]>> =
   reply: reply(),
 };
 
-/** A joining node whose certificate was made without this node: the operator vouches for it. */
+/** A joining node whose certificate the operator issued offline. */
 export interface AdminOfflineJoin {
   readonly name: string;
   readonly storeId: string;
@@ -148,7 +148,7 @@ export interface AdminOfflineJoin {
   readonly readReplica: boolean;
 }
 
-/** What the joining node gets besides its certificates. */
+/** The cluster state that a joining node needs. */
 export interface AdminOfflineJoined {
   readonly authFile: string;
   /** Encoded cluster record, base64. */

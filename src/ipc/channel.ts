@@ -26,12 +26,12 @@ export interface ChannelEvent<Value> {
   readonly value: ChannelCodec<Value>;
 }
 
-/** How a call ended: a response, or the other side is gone (it may have done the work). */
+/** A reply, or `gone` if the channel closed. In that case the call may still have run. */
 export type CallResult<Reply> =
   | { readonly kind: 'reply'; readonly reply: Reply }
   | { readonly kind: 'gone' };
 
-/** Bytes as they are, copied, because a frame's payload lives only as long as its handler runs. */
+/** Raw bytes. Decoding copies them, so they can outlive the handler. */
 export const bytesCodec: ChannelCodec<Uint8Array> = {
   encode: (value) => value,
   decode: (bytes) => Buffer.from(bytes),
@@ -91,12 +91,11 @@ export class Channel {
     });
   }
 
-  /** Whether the other side reads slower than we write. */
+  /** Whether the channel is under backpressure. */
   get blocked(): boolean {
     return this.#link.blocked;
   }
 
-  /** Whether the other side is gone. */
   get closed(): boolean {
     return this.#link.closed;
   }
@@ -106,12 +105,12 @@ export class Channel {
     return this.#link.pendingBytes > 0;
   }
 
-  /** Calls that have not been answered yet. */
+  /** The number of calls awaiting a reply. */
   get callsInFlight(): number {
     return this.#pending.size;
   }
 
-  /** Answers a method; `reply` is called once, now or later. */
+  /** Registers a method handler, which must call `reply` exactly once. */
   serve<Request, Reply>(
     method: Method<Request, Reply>,
     handler: (request: Request, reply: (value: Reply) => void) => void,
@@ -151,7 +150,7 @@ export class Channel {
     this.#link.send(method.kind, number, method.request.encode(request));
   }
 
-  /** {@link call} as a promise, for start and stop; rejects when the other side is gone. */
+  /** {@link call} as a promise. Rejects if the channel closes. */
   async request<Request, Reply>(method: Method<Request, Reply>, request: Request): Promise<Reply> {
     const result = await new Promise<CallResult<Reply>>((resolve) => {
       this.call(method, request, resolve);
@@ -176,12 +175,12 @@ export class Channel {
     return this.#link.flush();
   }
 
-  /** Calls `done` once the pipe has taken what {@link flush} said is left. */
+  /** Calls `done` once the data left over by {@link flush} has been written. */
   whenTaken(done: () => void): void {
     this.#link.whenTaken(done);
   }
 
-  /** Ends the IPC channel at once. */
+  /** Closes the channel immediately. */
   close(): void {
     this.#link.close();
   }

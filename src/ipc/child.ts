@@ -18,7 +18,7 @@ export const runtimeOptions = [
   '--disable-sigusr1',
 ] as const;
 
-/** How a child is started. */
+/** Options for {@link spawnChild}. */
 export interface ChildOptions {
   /** The file with the child's main program. */
   readonly file: string;
@@ -26,11 +26,11 @@ export interface ChildOptions {
   readonly execArguments: readonly string[];
   /** Shown in process listings; never a secret. */
   readonly title: string;
-  /** A listening handle will be sent to it, so it gets a channel for that. */
+  /** Opens a Node IPC channel, for passing a listening socket to the child. */
   readonly takesHandle: boolean;
   /** Limits of the shell that starts it, such as `ulimit -c 0`; empty for none. */
   readonly shellLimits: string;
-  /** It stays in the process group of this child of a node, and is killed when that ends. */
+  /** Keeps the child in its parent's process group, so that it is killed with the parent. */
   readonly inGroup?: boolean;
   readonly environment?: Readonly<Record<string, string>>;
 }
@@ -40,7 +40,7 @@ export interface Child {
   readonly pid: number;
   readonly stream: ByteStream;
   readonly process: ChildProcess;
-  /** Resolves once, with how it ended. */
+  /** Resolves with the exit status. */
   readonly ended: Promise<{ readonly code: number | null; readonly signal: string | null }>;
   /** SIGKILL. */
   kill(): void;
@@ -102,7 +102,7 @@ export const spawnChild = (options: ChildOptions): Child => {
   };
 };
 
-/** In a child, once: the pipe to the node, which closes for certain when a fault ends the child. */
+/** Opens the pipe to the parent. Call once, in the child. The pipe closes if the child crashes. */
 export const pipeToParent = (): ByteStream => {
   process.on('uncaughtException', (error) => {
     process.stderr.write(`${inspect(error)}\n`);
@@ -111,7 +111,7 @@ export const pipeToParent = (): ByteStream => {
   return new Socket({ fd: pipeDescriptor, readable: true, writable: true });
 };
 
-/** In a child: the listening handle that the node sends as its first message. */
+/** Receives the listening socket that the parent sends as its first message. */
 export const handleFromParent = (): Promise<Server> =>
   new Promise((resolve) => {
     process.once('message', (_name: unknown, handle: Server) => resolve(handle));

@@ -1,9 +1,7 @@
-// A link between two processes of one node, or two nodes: frames over a byte stream, many messages
-// per write. Everything sent in one turn of the event loop leaves as one buffer in one write.
+// Frames over a byte stream. All frames sent in one event loop turn share one write.
 //
-// Frame: [length u32 LE, of what follows][kind u8][request u32 LE][payload]. `kind` names the
-// message in the IPC channel's method table; `request` ties a reply to its call, 0 where none is
-// due.
+// Frame: [length of the rest u32 LE][kind u8][request u32 LE][payload]. `kind` identifies the
+// method or event. `request` matches a reply to its call, and is 0 for an event.
 import { InvariantError } from '#invariant.ts';
 
 /** A received message. `payload` is a slice of the received chunk; copy it to retain it. */
@@ -13,13 +11,13 @@ export interface Frame {
   readonly payload: Buffer;
 }
 
-/** What a link reads from and writes to: a socket, or a child's pipe. */
+/** A socket or a child's pipe. */
 export interface ByteStream {
-  /** Bytes that were written and have not left this process. */
+  /** Bytes still buffered in this process. */
   readonly writableLength: number;
   /** True if the stream closed, possibly before listeners were attached. */
   readonly destroyed?: boolean;
-  /** `taken` is called when the bytes have left this process, after this returns. */
+  /** Calls `taken` asynchronously once the kernel has accepted the bytes. */
   write(bytes: Buffer, taken?: () => void): boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
   on(event: 'close', listener: () => void): unknown;
@@ -36,10 +34,10 @@ export interface LinkOptions {
    * process waits only microseconds. Useful when each batch is expensive for the receiver.
    */
   readonly gathers?: boolean;
-  /** For a socket that any program may open: a frame whose handler throws closes the link. */
+  /** Close the link if a handler throws. For sockets that other programs can open. */
   readonly closesOnError?: boolean;
   readonly onFrame: (frame: Frame) => void;
-  /** All frames of one chunk were handed over: the place to answer in batches. */
+  /** Called after all frames of a chunk were dispatched, so that replies can be batched. */
   readonly onBatchEnd?: () => void;
   /** Called once; `reason` is undefined for an orderly end. */
   readonly onClose: (reason: Error | undefined) => void;
@@ -49,10 +47,10 @@ const lengthBytes = 4;
 /** Space for one outgoing frame header. */
 const headerBytes = 9;
 const initialBytes = 64 * 1024;
-/** A buffer that grew beyond this is given back after it was written. */
+/** A buffer that grew beyond this size is released after the write. */
 const keptBytesMax = 1024 * 1024;
 
-/** A link that gathers does so up to a hundred small commands, and for so many turns. */
+/** Limits of `gathers`: about 100 small commands, and a number of turns. */
 const gatheredBytesMax = 12 * 1024;
 const gatheredTurnsMax = 32;
 /** A request is read in one turn and may be passed on at the end of the next. */
@@ -64,15 +62,15 @@ export class Link {
   readonly #options: LinkOptions;
   #out = Buffer.allocUnsafeSlow(initialBytes);
   #outLength = 0;
-  /** Set while something waits for the end of a turn. */
+  /** Set while a flush is scheduled. */
   #due: NodeJS.Immediate | undefined;
   #closed = false;
-  /** A frame that has not arrived whole, at its full length, and how much of it is there. */
+  /** A full-size buffer for a partially received frame, and the bytes received so far. */
   #part: Buffer | undefined;
   #partBytes = 0;
-  /** Bytes handed to the stream that it has not taken yet make this true. */
+  /** True while the stream signals backpressure. */
   #blocked = false;
-  /** Writes that the stream has not taken whole. */
+  /** The number of incomplete writes. */
   #untaken = 0;
   #onTaken: (() => void) | undefined;
 
@@ -100,12 +98,11 @@ export class Link {
     return this.#blocked;
   }
 
-  /** Whether the link is over. */
   get closed(): boolean {
     return this.#closed;
   }
 
-  /** Bytes written in this turn that have not been handed to the stream yet. */
+  /** Bytes queued for the next flush. */
   get pendingBytes(): number {
     return this.#outLength;
   }
@@ -134,8 +131,8 @@ export class Link {
     clearImmediate(this.#due);
     this.#due = undefined;
     if (this.#closed || this.#outLength === 0) return this.#stream.writableLength === 0;
-    // The stream keeps what it is given until the kernel took it, so it gets a copy of the right
-    // size: a fresh buffer of full size for every turn would keep the garbage collector busy.
+    // The stream retains the buffer until it is written, so pass an exact-size copy. Allocating a
+    // full-size buffer every turn would add GC pressure.
     let bytes: Buffer;
     if (this.#out.length > keptBytesMax) {
       bytes = this.#out.subarray(0, this.#outLength);
@@ -150,12 +147,12 @@ export class Link {
     return this.#stream.writableLength === 0;
   }
 
-  /** Calls `done` once the stream has taken what {@link flush} said is left. */
+  /** Calls `done` once the data left over by {@link flush} has been written. */
   whenTaken(done: () => void): void {
     this.#onTaken = done;
   }
 
-  /** Ends the link at once; what was not flushed is lost. */
+  /** Closes the link immediately, discarding unflushed frames. */
   close(): void {
     this.#stream.destroy();
     this.#end(undefined);
@@ -205,7 +202,7 @@ export class Link {
       if (this.#partBytes < before.length) return;
       this.#part = undefined;
       bytes = chunk.subarray(taken);
-      // Only the length was missing: now it is known how much more there is.
+      // The length prefix is now complete, so the frame size is known.
       if (before.length === lengthBytes) bytes = Buffer.concat([before, bytes]);
       else consumed = this.#consume(before);
       if (this.#closed) return;
@@ -216,11 +213,11 @@ export class Link {
     if (consumed + more > 0) this.#options.onBatchEnd?.();
   }
 
-  /** The start of a frame whose length, if it is there, was found to be within bounds. */
+  /** Buffers a partial frame. Its length, if present, has been validated. */
   #keep(start: Buffer): void {
     const hasLength = start.length >= lengthBytes;
     const length = hasLength ? lengthBytes + start.readUInt32LE(0) : lengthBytes;
-    // Each chunk is copied to its place as it comes: a large frame costs no single turn much.
+    // Copy chunks as they arrive, to spread the cost of a large frame over several turns.
     this.#part = Buffer.allocUnsafe(length);
     this.#partBytes = start.copy(this.#part);
   }

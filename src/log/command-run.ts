@@ -4,7 +4,7 @@
 import { type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
 
-/** Commands that follow each other without a gap, in one term. */
+/** Consecutive commands of one term. */
 export interface CommandRun {
   readonly kind: 'commands';
   readonly from: LogIndex;
@@ -12,10 +12,10 @@ export interface CommandRun {
   readonly count: number;
 }
 
-/** What the log itself reads of a batch. */
+/** A decoded record or a run of commands. */
 export type ReadRecord = LogRecord | CommandRun;
 
-/** The bytes before an entry's fields, and before each of them (src/protocol/log.proto). */
+/** Field tags from src/protocol/log.proto. */
 const [recordTag, entryTag, indexTag, termTag, kindTag, dataTag] = [
   0x0a, 0x0a, 0x08, 0x10, 0x18, 0x22,
 ];
@@ -32,13 +32,13 @@ class RunReader {
     this.#bytes = bytes;
   }
 
-  /** Where the record at `start` ends. */
+  /** Returns the end offset of the record at `start`. */
   record(start: number): number {
     this.#at = start;
     return this.#end(recordTag);
   }
 
-  /** The same, when it is a command: `index` and `term` are its own then. */
+  /** Like `record`, but matches only a command, and sets `index` and `term`. */
   command(start: number): number {
     const end = this.record(start);
     if (end < 0 || this.#end(entryTag) !== end) return -1;
@@ -48,7 +48,7 @@ class RunReader {
     return this.#end(dataTag) === end ? end : -1;
   }
 
-  /** Where a field ends that has a length; `#at` is behind the length then. */
+  /** Returns the end offset of a length-delimited field, leaving `#at` at its content. */
   #end(tag: number): number {
     const length = this.#field(tag);
     const end = this.#at + length;
@@ -73,7 +73,7 @@ class RunReader {
   }
 }
 
-/** The records of a batch, in order. CodedError `bad_request` as `decodeBatch`. */
+/** Returns a batch's records in order. Throws like `decodeBatch`. */
 export const readBatch = (bytes: Uint8Array): readonly ReadRecord[] => {
   const reader = new RunReader(bytes);
   const records: ReadRecord[] = [];

@@ -11,16 +11,17 @@ import type { Segment } from './segment-list.ts';
 import { forgetNewest } from './segment-marker.ts';
 
 /**
- * Makes a damaged log readable; gives the damage, or undefined when there was none and nothing was
- * changed. Call it before the log is opened. Interrupted, it leaves the log damaged, as it was
- * until the last step. Errors are the operating system's, or `data_directory_foreign`.
+ * Repairs a log that is not open. If interrupted, the log is still detected as damaged.
+ *
+ * @returns the damage, or undefined if the log is intact and was not changed
+ * @throws a system error, or CodedError `data_directory_foreign`
  */
 export const dropDamagedTail = (files: FileSystem, directory: string): CodedError | undefined => {
   if (files.status(directory) === undefined) return undefined;
   const readable = readablePartOf(files, directory);
   if (readable === undefined) return undefined;
-  // Zeros first: whole frames behind the damage would otherwise count again once the next frame
-  // happens to end where one of them begins.
+  // Zero the tail first. Otherwise intact frames after the damage would reappear if a new frame
+  // happened to end where one of them starts.
   const { lastSegment } = readable;
   if (lastSegment !== undefined) zeroFrom(files, directory, lastSegment, readable.end);
   const last = lastSegment?.number ?? 0;

@@ -1,40 +1,38 @@
-// The durable log: entries and hard state in one stream of segments, one fdatasync a batch, in a
-// thread of its own. This file is the interface; the main thread never touches the files.
+// The interface of the durable log. A dedicated thread writes entries and hard state to segment
+// files, with one fdatasync per batch. The main thread never accesses the files.
 import type { Entry, HardState, LogIndex, Term } from '#raft/types.ts';
 
-/** What a log held when it was opened. */
+/** The state of a log when it was opened. */
 export interface RecoveredLog {
   readonly hardState: HardState;
   readonly compactedIndex: LogIndex;
   readonly compactedTerm: Term;
-  /** Every term with the first index of it, ascending. */
+  /** The first index of each term, ascending. */
   readonly terms: readonly { readonly from: LogIndex; readonly term: Term }[];
   readonly lastIndex: LogIndex;
-  /** The newest entries that fit `recentBytesMax`, without a gap to `lastIndex`. */
+  /** Consecutive entries ending at `lastIndex`, up to `recentBytesMax`. */
   readonly recentEntries: readonly Entry[];
   /** Every configuration entry in the log, in order. */
   readonly configurationEntries: readonly Entry[];
 }
 
-/** What one append makes durable, in this order. */
+/** The changes of one append, applied in this order. */
 export interface LogAppend {
-  /** A snapshot was adopted: the log becomes empty behind this entry. */
+  /** An adopted snapshot. The log is emptied and continues after this entry. */
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
-  /** This entry and all behind it go; above the commit index. Nothing to do when there is none. */
+  /** Removes any entries from this index on. Must be above the commit index. */
   readonly truncateFrom: LogIndex | undefined;
   readonly entries: readonly Entry[];
   readonly hardState: HardState | undefined;
 }
 
-/** How a log is opened. */
+/** Options for opening a log. */
 export interface DurableLogOptions {
-  /** Made (0700) when it does not exist; its parent does. */
+  /** Created with mode 0700 if missing. Its parent must exist. */
   readonly directory: string;
-  /**
-   * Size of a segment's file, some MiB; one that holds a larger batch is as large as it must be.
-   */
+  /** Size of a segment file. An oversized batch gets a larger segment. */
   readonly segmentBytes: number;
-  /** How many bytes `RecoveredLog.recentEntries` may have: data, and 32 for each entry. */
+  /** Size limit of `RecoveredLog.recentEntries`, counting 32 bytes of overhead per entry. */
   readonly recentBytesMax: number;
 }
 
@@ -44,9 +42,9 @@ export type OnDurable = (sequence: number, syncMicroseconds: number) => void;
 /** Callbacks to the log's owner. */
 export interface DurableLogEvents {
   readonly onDurable: OnDurable;
-  /** A sync of a batch of appends took so long; once for each sync. */
+  /** Called with the duration of each sync. */
   readonly onSynced?: (syncMicroseconds: number) => void;
-  /** Once, with CodedError `storage_failed` or a fault of the program. The process must end. */
+  /** Called once, with `storage_failed` or an internal error. The process must exit. */
   readonly onFailed: (error: Error) => void;
   /**
    * While `full`, pending appends are retried every second and the owner should refuse new work.
@@ -61,24 +59,24 @@ export interface DurableLogEvents {
 export interface DurableLog {
   readonly recovered: RecoveredLog;
   /**
-   * Hands an append over. It is durable as a whole or not at all. While the disk works on one
-   * batch, later appends are joined to the next. `sequence` comes back through `onDurable`. An
-   * append that does not follow what the log holds breaks an invariant.
+   * Queues an atomic append, and passes `sequence` to `onDurable` when it is synced. Appends queued
+   * during a sync share the next batch. An append that is inconsistent with the log breaks an
+   * invariant.
    */
   append(sequence: number, append: LogAppend): void;
   /**
-   * Entries from `from` on, durable or handed over before: at least one, and as long as they are
-   * within `bytesMax`. It may be fewer than there are: ask again behind the last. Empty when `from`
-   * is not in the log. Rejects with CodedError `log_damaged` when a record rotted on disk.
+   * Reads durable or queued entries starting at `from`: at least one, then up to `bytesMax`. It may
+   * return fewer than are available, and returns none if `from` is outside the log. Rejects with
+   * CodedError `log_damaged` if a record is corrupt.
    */
   read(from: LogIndex, bytesMax: number): Promise<readonly Entry[]>;
   /**
-   * Forgets entries up to and including `index`, whole segments only: some of them may stay, none
-   * behind it goes. The caller knows them to be applied and durable elsewhere.
+   * Removes segments that contain no entries after `index`. The caller must ensure that the entries
+   * are applied and durable in the database.
    */
   compact(index: LogIndex): void;
   /** While held, appends wait in memory. This leaves the remaining disk space to the database. */
   hold(held: boolean): void;
-  /** Waits for what was handed over, then closes; on a full disk it does not wait. */
+  /** Closes the log after queued appends are written. Does not wait if the disk is full. */
   close(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-// The digest by which two logs tell whether they hold the same entry.
+// A digest for comparing log entries between nodes.
 import { createHash } from 'node:crypto';
 import type { Entry, EntryKind } from '#raft/types.ts';
 

@@ -2,20 +2,20 @@
 // See docs/internals/formats/raft-log.md.
 import { crc32 } from 'node:zlib';
 
-/** Bytes in front of the payload. */
+/** Bytes before the payload. */
 export const frameHeaderBytes = 20;
-/** Frames begin at multiples of this, so that a search for one need not look at every byte. */
+/** Frames are aligned so that a scan need not try every offset. */
 export const frameAlignmentBytes = 8;
 
-/** What a frame's header says, its own checksum being right. */
+/** A frame header whose checksum has been verified. */
 export interface FrameHeader {
   readonly payloadBytes: number;
   readonly payloadCrc: number;
-  /** Frames are numbered without a gap for the whole life of the log. */
+  /** Frames are numbered consecutively across all segments. */
   readonly frame: number;
 }
 
-/** What a frame of this payload occupies in the file. */
+/** The size of a frame on disk, including header and padding. */
 export const frameBytesOf = (payloadBytes: number): number =>
   Math.ceil((frameHeaderBytes + payloadBytes) / frameAlignmentBytes) * frameAlignmentBytes;
 
@@ -33,14 +33,14 @@ export const encodeFrameHeader = (frame: number, payload: Uint8Array, crcSeed: n
   return bytes;
 };
 
-/** The byte of a header that is zero in all: numbers end at 2^53. */
+/** Offset of a header byte that is always zero, because frame numbers are below 2^53. */
 export const frameNumberTopByte = 15;
 
-/** The number that a header at `at` would have; there must be as many bytes. */
+/** Reads the frame number of a possible header at `at`. The caller checks the bounds. */
 export const frameNumberAt = (bytes: Buffer, at: number): number =>
   bytes.readUInt32LE(at + 12) * 2 ** 32 + bytes.readUInt32LE(at + 8);
 
-/** The header at `at`, or undefined when there is none of this segment. */
+/** Returns the header at `at`, or undefined if it is not valid for this segment. */
 export const frameHeaderAt = (
   bytes: Buffer,
   at: number,
@@ -48,13 +48,13 @@ export const frameHeaderAt = (
 ): FrameHeader | undefined => {
   if (bytes.length - at < frameHeaderBytes) return undefined;
   const frame = frameNumberAt(bytes, at);
-  // Zeros are what is there most often; no frame has the number 0.
+  // Fast path for zero-filled space: frame numbers start at 1.
   if (frame === 0 || !Number.isSafeInteger(frame)) return undefined;
   if (crc32(bytes.subarray(at, at + 16), crcSeed) !== bytes.readUInt32LE(at + 16)) return undefined;
   return { payloadBytes: bytes.readUInt32LE(at), payloadCrc: bytes.readUInt32LE(at + 4), frame };
 };
 
-/** Whether the payload is the one that the header was made for. */
+/** Verifies the payload against its header. */
 export const payloadMatches = (
   header: FrameHeader,
   payload: Uint8Array,

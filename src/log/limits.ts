@@ -1,35 +1,31 @@
-// The log's own bounds, each with its unit in the name and its reason beside it.
+// Fixed limits of the log.
 import type { Entry } from '#raft/types.ts';
 
 const kib = 1024;
 const mib = 1024 * kib;
 
-/** Appends are joined to one batch up to here: more would make the first of them wait too long. */
+/** Larger batches would delay their first append too long. */
 export const batchBytesMax = 4 * mib;
 
-/**
- * The log remembers one position per this many bytes of a segment: 16 thousand for a GiB of log.
- */
+/** Spacing of the position index: about 16,000 points per GiB of log. */
 export const positionSpacingBytes = 64 * kib;
 
-/** What an entry counts for besides its data, so that empty ones count for something too. */
+/** Added to each entry's size, so that byte limits also bound empty entries. */
 export const entryOverheadBytes = 32;
 
-/** What is read of a segment at once, when its frames are not larger. */
+/** Size of one read from a segment, unless a frame is larger. */
 export const windowBytes = 1 * mib;
 
 /** Zeros are written in slices of this size, so that an append waits for one slice at most. */
 export const zeroSliceBytes = 1 * mib;
 
-/**
- * Segments kept for reuse: one for the next turn, one more when a compaction frees several at once.
- */
+/** Segments kept for reuse: one for the next rotation, plus one if compaction frees several. */
 export const sparesMax = 2;
 
-/** The spare segment is prepared when the active one is filled to this share. */
+/** A spare is prepared once this fraction of the active segment is used. */
 export const spareWantedAtShare = 0.5;
 
-/** How long the log waits on a full disk before it tries the same batch again, milliseconds. */
+/** Delay before retrying a batch on a full disk. */
 export const fullDiskRetryMs = 1000;
 
 /** The size of entries for byte limits, including a fixed overhead for each. */

@@ -21,19 +21,19 @@ interface ReadRequest {
   readonly reject: (error: Error) => void;
 }
 
-/** The way to the thread. */
+/** The connection to the log thread. */
 export interface LogPort {
   post(message: ToLogThread, transfer: readonly ArrayBuffer[]): void;
-  /** Ends the thread if it has not ended; resolves when it has. */
+  /** Terminates the thread and resolves when it has exited. */
   end(): Promise<unknown>;
 }
 
-/** The main side; `receive` and `fail` are called with what comes from the thread. */
+/** The owner forwards the thread's messages to `receive` and its errors to `fail`. */
 export class LogClient implements DurableLog {
   readonly recovered: RecoveredLog;
   readonly #port: LogPort;
   readonly #events: DurableLogEvents;
-  /** What the log holds once everything that was handed over is durable. */
+  /** The state of the log including all queued appends. */
   readonly #state: LogState;
   readonly #writer = new WireWriter();
   /**
@@ -140,7 +140,7 @@ export class LogClient implements DurableLog {
     }
   }
 
-  /** The thread cannot go on, or is gone. */
+  /** Handles a failure or exit of the thread. */
   fail(error: Error): void {
     if (this.#failure !== undefined || this.#ended) return;
     this.#failure = error;
@@ -150,7 +150,7 @@ export class LogClient implements DurableLog {
     this.#events.onFailed(error);
   }
 
-  /** Gives the thread what waits, as one batch, when it is idle. */
+  /** Sends queued appends as one batch if the thread is idle. */
   #submit(): void {
     if (this.#held || this.#sent.length > 0 || this.#waiting.length === 0) return;
     this.#sent = this.#nextBatch();
@@ -188,7 +188,7 @@ export class LogClient implements DurableLog {
     this.#closeWhenWritten();
   }
 
-  /** A full disk would make a close wait forever; what was not written was not reported either. */
+  /** Does not wait on a full disk. That is safe, because unwritten appends are unacknowledged. */
   #closeWhenWritten(): void {
     if (this.#closing === undefined) return;
     const written = this.#sent.length === 0 && this.#waiting.length === 0;
@@ -225,7 +225,7 @@ export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] =
   const records: LogRecord[] = [];
   const { snapshot, truncateFrom, entries, hardState } = append;
   if (snapshot !== undefined) records.push({ kind: 'snapshot', ...snapshot });
-  // The core may remove entries that it had not handed over yet: nothing to do for the log.
+  // The core may truncate entries that it never submitted. That needs no record.
   if (truncateFrom !== undefined && truncateFrom <= state.terms.lastIndex) {
     const previousTerm = state.terms.termOf(indexAfter(truncateFrom, -1));
     invariant(previousTerm !== undefined, 'the truncation index is within the log');
@@ -238,10 +238,10 @@ export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] =
   return records;
 };
 
-/** Either the entries, or what the pending appends leave of the log below them. */
+/** The result of a lookup in the pending appends. */
 export type PendingEntries =
   | { readonly kind: 'entries'; readonly entries: readonly Entry[] }
-  /** The entry is on disk, if anywhere; of what is there only entries below `below` count. */
+  /** Read from disk, where only entries before `below` are still valid. */
   | { readonly kind: 'on-disk'; readonly below: number };
 
 /** Looks for `from` in appends that are not durable, the oldest first. */
@@ -260,7 +260,7 @@ export const pendingEntries = (
     }
     if (append.truncateFrom !== undefined) below = Math.min(below, append.truncateFrom);
     if (append.snapshot !== undefined) {
-      // Behind the snapshot there is what was found above; before it nothing.
+      // A snapshot invalidates all entries on disk.
       below = Math.min(below, 0);
     }
     if (first !== undefined) below = Math.min(below, first);

@@ -15,13 +15,13 @@ import {
   term,
 } from '#raft/types.ts';
 
-/** One step of the log's history; a batch is several of them, durable together or not at all. */
+/** One change to the log. The records of a batch are written atomically. */
 export type LogRecord =
   | { readonly kind: 'entry'; readonly entry: Entry }
   | { readonly kind: 'hard-state'; readonly hardState: HardState }
-  /** Entries from `from` on are gone; `previousTerm` is the term of the entry before. */
+  /** Removes entries from `from` on. `previousTerm` is the term of the entry before. */
   | { readonly kind: 'truncate'; readonly from: LogIndex; readonly previousTerm: Term }
-  /** The log is empty behind this entry. */
+  /** Empties the log, which continues after this entry. */
   | { readonly kind: 'snapshot'; readonly index: LogIndex; readonly term: Term };
 
 const batchField = { record: 1 } as const;
@@ -33,7 +33,7 @@ const snapshotField = { index: 1, term: 2 } as const;
 
 const entryKinds: readonly EntryKind[] = ['command', 'configuration', 'barrier'];
 
-/** A batch as bytes. */
+/** Serializes a batch. */
 export const encodeBatch = (records: Iterable<LogRecord>, writer = new WireWriter()): Buffer => {
   for (const record of records) {
     const start = writer.begin(batchField.record);
@@ -76,7 +76,7 @@ const recordFieldOf = {
   snapshot: recordField.snapshot,
 } as const;
 
-/** The fields of a hard state, without a frame around them. */
+/** Writes the fields of a hard state, without a tag or length. */
 export const writeHardState = (writer: WireWriter, hardState: HardState): void => {
   number(writer, hardStateField.term, hardState.term);
   if (hardState.votedFor !== undefined) {
@@ -90,9 +90,10 @@ const number = (writer: WireWriter, field: number, value: number): void => {
 };
 
 /**
- * The records of a batch; entries' `data` are views into `bytes`. CodedError `bad_request` for
- * bytes that {@link encodeBatch} did not make, also for a record of a kind that this version does
- * not know: skipping one would change what the log says.
+ * Decodes a batch. Each entry's `data` is a view into `bytes`.
+ *
+ * @throws CodedError `bad_request` for malformed input or an unknown record kind, which cannot
+ *   safely be skipped
  */
 export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
   const records: LogRecord[] = [];
@@ -112,7 +113,7 @@ export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
   return records;
 };
 
-/** What the reader has entered; it is read to its end. */
+/** Decodes the nested message that the reader has entered. */
 const recordFrom = (tag: number, reader: WireReader): LogRecord => {
   switch (tag) {
     case bytesTag(recordField.entry):
@@ -159,7 +160,7 @@ const entryFrom = (reader: WireReader): Entry => {
   return { index: logIndex(index), term: term(entryTerm), kind, data };
 };
 
-/** The hard state whose fields `bytes` holds. CodedError `bad_request` for broken bytes. */
+/** Decodes a hard state. Throws CodedError `bad_request` for malformed input. */
 export const hardStateFrom = (bytes: Uint8Array): HardState => hardStateIn(new WireReader(bytes));
 
 const hardStateIn = (reader: WireReader): HardState => {

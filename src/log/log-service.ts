@@ -14,20 +14,20 @@ import {
   transferable,
 } from './thread-message.ts';
 
-/** What the service needs from outside. */
+/** Injected dependencies. */
 export interface LogServiceEffects extends SegmentedLogEffects {
   readonly timers: Timers;
 }
 
-/** Sends to the log's main side; the buffers are transferred. */
+/** Posts a message to the main thread, transferring the buffers. */
 export type SendFromLog = (message: FromLogThread, transfer: readonly ArrayBuffer[]) => void;
 
-/** Serves one log for its whole life. After `failed` or `closed` was sent it does nothing more. */
+/** Serves one log. Ignores messages after it has sent `failed` or `closed`. */
 export class LogService {
   readonly #timers: Timers;
   readonly #send: SendFromLog;
   #log: SegmentedLog | undefined;
-  /** Set while a batch waits for space on the disk; the main side sends no other until then. */
+  /** Set while a batch waits for disk space. The main thread sends no other batch meanwhile. */
   #cancelRetry: (() => void) | undefined;
   #preparing = false;
 
@@ -98,7 +98,7 @@ export class LogService {
     }
   }
 
-  /** One slice at a time, messages that came meanwhile first. */
+  /** Does background work in slices, giving priority to incoming messages. */
   #prepareWhenIdle(log: SegmentedLog): void {
     if (this.#preparing) return;
     this.#preparing = true;
@@ -106,7 +106,7 @@ export class LogService {
       this.#catchFailure(() => {
         this.#preparing = false;
         if (this.#log === undefined) return;
-        // A batch that waits for space needs it more than a spare does.
+        // Do not allocate a spare while a batch is waiting for space.
         const hasMore = log.reclaimSpace() || (this.#cancelRetry === undefined && log.prepare());
         if (hasMore) this.#prepareWhenIdle(log);
       }),

@@ -13,14 +13,14 @@ import type { ReadRecord } from './command-run.ts';
 import type { RecoveredLog } from './durable-log.ts';
 import { TermRanges } from './term-ranges.ts';
 
-/** Where a log begins. */
+/** The state before a log's first record. */
 export interface LogBeginning {
   readonly hardState: HardState;
   readonly index: LogIndex;
   readonly term: Term;
 }
 
-/** A log that nothing was ever written to. */
+/** The initial state of a new log. */
 export const emptyBeginning: LogBeginning = {
   hardState: { term: termZero, votedFor: undefined, commitIndex: indexZero },
   index: indexZero,
@@ -37,7 +37,7 @@ export class LogState {
     this.terms.reset(beginning.index, beginning.term);
   }
 
-  /** The state that a recovered log has. */
+  /** Creates the state of a recovered log. */
   static of(recovered: RecoveredLog): LogState {
     const { hardState, compactedIndex, compactedTerm, terms, lastIndex } = recovered;
     const state = new LogState({ hardState, index: compactedIndex, term: compactedTerm });
@@ -110,9 +110,8 @@ export class LogState {
       this.terms.truncate(from);
       return undefined;
     }
-    // The segments with the entries before were compacted away, and the one that is read first
-    // began with entries that were truncated later: the log begins lower than its first segment
-    // says.
+    // The truncation reaches into segments that have since been compacted, so the log starts
+    // earlier than the first remaining segment's header says.
     this.terms.reset(indexAfter(from, -1), previousTerm);
     return undefined;
   }

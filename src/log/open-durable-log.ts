@@ -1,4 +1,4 @@
-// Opens a log in its thread and joins the two sides.
+// Starts the log thread and connects a LogClient to it.
 import { CodedError } from '#errors.ts';
 import { startThread } from '#io/start-thread.ts';
 import type { DurableLog, DurableLogEvents, DurableLogOptions } from './durable-log.ts';
@@ -6,9 +6,10 @@ import { LogClient } from './log-client.ts';
 import { errorFrom, type FromLogThread } from './thread-message.ts';
 
 /**
- * Opens or creates the log of a directory, in a dedicated thread.
- * CodedError `log_damaged`, `data_directory_foreign`, `file_permissions`, `disk_full` or
- * `storage_failed`.
+ * Opens or creates a log in a dedicated thread.
+ *
+ * @throws CodedError `log_damaged`, `data_directory_foreign`, `file_permissions`, `disk_full` or
+ *   `storage_failed`
  */
 export const openDurableLog = (
   options: DurableLogOptions,

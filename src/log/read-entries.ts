@@ -1,5 +1,5 @@
-// Reads entries back from the segments: for followers that are far behind, and for what is kept in
-// memory after a start. Frames are checked again, so bit rot is found here and never handed on.
+// Reads entries from segments, for lagging followers and to fill the cache at startup. Checksums
+// are verified on every read, so corrupt data is never returned.
 
 import { join } from 'node:path';
 import type { FileSystem } from '#io/file-system.ts';
@@ -11,10 +11,7 @@ import { SegmentReader, segmentNameOf, withOpenFile } from './segment-file.ts';
 import { segmentHeaderBytes } from './segment-header.ts';
 import type { LogPosition, PositionIndex, Segment, SegmentList } from './segment-list.ts';
 
-/**
- * How far `newest` goes back at once: what is read then is no more than one window, because the
- * places that are remembered are not exactly so far apart.
- */
+/** Step size of `newest`. The margin allows for uneven index spacing within one read window. */
 const stepBytes = windowBytes - 2 * positionSpacingBytes;
 
 /** Entries that were read so far. */
@@ -27,7 +24,7 @@ interface Wanted {
   full: boolean;
 }
 
-/** Reads entries of one log; it sees what the log's state says at each call. */
+/** Reads entries according to the log's current state. */
 export class EntryReader {
   readonly #files: FileSystem;
   readonly #directory: string;
@@ -71,13 +68,13 @@ export class EntryReader {
     throw damaged(this.#directory, `entry ${wanted.next} can no longer be read`);
   }
 
-  /** The newest entries that fit `bytesMax`, without a gap to the last. */
+  /** Returns consecutive entries from the end of the log, up to `bytesMax`. */
   newest(bytesMax: number): Entry[] {
     const { compactedIndex, lastIndex } = this.#state.terms;
     let entries: Entry[] = [];
     let bytes = 0;
     let end = lastIndex;
-    // Backwards, a window at a time: entries are views into it and keep all of it in memory.
+    // Read backwards one window at a time, because each entry retains its whole window.
     while (end > compactedIndex && bytes < bytesMax) {
       const start =
         this.#positions.indexBefore(indexAfter(end), stepBytes) ?? indexAfter(compactedIndex);
@@ -92,7 +89,7 @@ export class EntryReader {
     return entries.slice(first);
   }
 
-  /** Reads on until enough is there or the segment ends; gives the number of the next frame. */
+  /** Reads until the request is satisfied or the segment ends. Returns the next frame number. */
   #readSegment(segment: Segment, start: LogPosition, wanted: Wanted): number {
     const path = join(this.#directory, segmentNameOf(segment.number));
     return withOpenFile(this.#files, path, (file) => {
@@ -111,7 +108,7 @@ export class EntryReader {
     });
   }
 
-  /** Takes the entry if it is the next one; index and term name it (truncated ones had another). */
+  /** Collects the entry if it is next. Truncated entries are recognized by their term. */
   #offer(entry: Entry, wanted: Wanted): void {
     if (isDone(wanted) || entry.index !== wanted.next) return;
     if (entry.term !== this.#state.terms.termOf(entry.index)) return;

@@ -21,21 +21,21 @@ import { type SegmentHeader, segmentHeaderBytes, segmentHeaderFrom } from './seg
 import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
 import { markedNumber } from './segment-marker.ts';
 
-/** What the segments of a directory hold. */
+/** The result of recovery. */
 export interface RecoveredSegments {
   readonly segments: SegmentList;
   readonly state: LogState;
   readonly positions: PositionIndex;
   /** Every configuration entry in the log, in order. */
   readonly configurationEntries: readonly Entry[];
-  /** The number of the next frame, and where in the last segment it goes. */
+  /** The number of the next frame, and its offset in the last segment. */
   readonly nextFrame: number;
   readonly end: number;
   /** Where the last whole frame begins; undefined when the last segment has none. */
   readonly lastFrame: number | undefined;
 }
 
-/** The refusal to start from a log that lost something it had acknowledged. */
+/** Builds the error for a log that has lost acknowledged data. */
 export const damaged = (where: string, why: string): CodedError =>
   new CodedError('log_damaged', `The Raft log is damaged at ${where}: ${why}.`, {
     hint:
@@ -47,9 +47,10 @@ export const damaged = (where: string, why: string): CodedError =>
   });
 
 /**
- * Reads all segments; undefined when there is none. CodedError `log_damaged` when something is
- * missing or broken that was acknowledged once, `data_directory_foreign` for another format
- * version.
+ * Reads all segments. Returns undefined if there are none.
+ *
+ * @throws CodedError `log_damaged` if acknowledged data is missing or corrupt, or
+ *   `data_directory_foreign` for another format version
  */
 export const recoverSegments = (
   files: FileSystem,
@@ -60,16 +61,16 @@ export const recoverSegments = (
   return recovery.result();
 };
 
-/** How far a damaged log can be read. */
+/** The readable prefix of a damaged log. */
 export interface ReadablePart {
-  /** The last segment with a first page that can be read; undefined when not even the first has. */
+  /** The last segment with a valid header. Undefined if the first header is damaged. */
   readonly lastSegment: Segment | undefined;
-  /** Where in it what can be read ends. */
+  /** The offset in that segment at which the valid data ends. */
   readonly end: number;
   readonly damage: CodedError;
 }
 
-/** What can be read of a damaged log; undefined when it is not damaged. Other errors are thrown. */
+/** Returns the readable prefix, or undefined if the log is intact. Other errors are thrown. */
 export const readablePartOf = (files: FileSystem, directory: string): ReadablePart | undefined => {
   const { recovery, damage } = readAll(files, directory);
   if (damage === undefined) return undefined;
@@ -109,9 +110,9 @@ export const segmentNumbersIn = (files: FileSystem, directory: string): number[]
 class Recovery {
   readonly #files: FileSystem;
   readonly #directory: string;
-  /** Segments whose first page could be read. */
+  /** Segments with a valid header. */
   readonly segments = new SegmentList();
-  /** Behind the last frame that could be read. */
+  /** The offset after the last valid frame. */
   end = 0;
   readonly #positions = new PositionIndex();
   #state: LogState | undefined;
@@ -226,9 +227,7 @@ class Recovery {
   }
 }
 
-/**
- * A frame's records; its checksum is right, so bytes that do not parse are a fault or a newer kind.
- */
+/** Decodes a frame. Its checksum is valid, so a parse error means a bug or a newer format. */
 export const recordsOf = (frame: Frame, where: string): readonly LogRecord[] =>
   readFrame(frame, where, decodeBatch);
 

@@ -22,11 +22,11 @@ const digits = 20;
 export const segmentNameOf = (number: number): string =>
   `${String(number).padStart(digits, '0')}${suffix}`;
 
-/** The name of a file that waits to become a segment; what it holds counts for nothing. */
+/** The name of a spare segment file. Its content is ignored. */
 export const spareNameOf = (number: number): string =>
   `${String(number).padStart(digits, '0')}${spareSuffix}`;
 
-/** What a file in the log's directory is by its name; undefined for names that are not ours. */
+/** Parses a file name in the log directory. Returns undefined for unrelated files. */
 export const segmentFileFrom = (
   name: string,
 ): { readonly kind: 'segment' | 'spare'; readonly number: number } | undefined => {
@@ -52,7 +52,7 @@ const zeros = Buffer.alloc(zerosBytes);
 const areZeros = (bytes: Buffer, at: number): boolean =>
   at + zerosBytes <= bytes.length && zeros.equals(bytes.subarray(at, at + zerosBytes));
 
-/** The last bytes, one at least, that all numbers of this range have in a header. */
+/** The high bytes (at least one) shared by all frame numbers in this range. */
 const sharedTopBytes = (first: number, last: number): Buffer => {
   const [low, high] = [Buffer.alloc(8), Buffer.alloc(8)];
   low.writeBigUInt64LE(BigInt(first));
@@ -60,7 +60,7 @@ const sharedTopBytes = (first: number, last: number): Buffer => {
   return low.subarray(1 + low.findLastIndex((byte, at) => byte !== high[at]));
 };
 
-/** Reads one segment; a window of the file is in memory, whole frames at least. */
+/** Reads a segment through a window that holds at least one complete frame. */
 export class SegmentReader {
   readonly #file: OpenFile;
   readonly #fileBytes: number;
@@ -70,8 +70,8 @@ export class SegmentReader {
   readonly #scratch: Buffer;
 
   /**
-   * @param scratch where windows that fit are read to: what a frame shows is then gone with the
-   *   next frame, and nothing is allocated for a whole log; by default each has its own bytes
+   * @param scratch an optional buffer to reuse for each window. It avoids allocations, but a
+   *   payload is then valid only until the next frame is read.
    */
   constructor(
     file: OpenFile,
@@ -84,7 +84,7 @@ export class SegmentReader {
     this.#crcSeed = crcSeedOf(header.salt);
   }
 
-  /** The frame at `position`, when it is whole and has this number. */
+  /** Returns the frame at `position` if it is intact and has this number. */
   frameAt(position: number, frame: number): Frame | undefined {
     const header = this.#headerAt(position);
     if (header === undefined || header.frame !== frame) return undefined;
@@ -96,8 +96,8 @@ export class SegmentReader {
   }
 
   /**
-   * Looks behind `position` for the header of a frame numbered `frame` or later: proof that the one
-   * at `position` was durable once, because a frame is written only when the one before it is.
+   * Searches after `position` for a header numbered `frame` or higher. Finding one proves that the
+   * frame at `position` was durable, because each frame is synced before the next is written.
    */
   findLaterFrame(position: number, frame: number): number | undefined {
     const numberMax = frame + (this.#fileBytes - position) / frameHeaderBytes;
@@ -115,7 +115,7 @@ export class SegmentReader {
           continue;
         }
         if (bytes[offset + frameNumberTopByte] !== 0) {
-          // On to the place before the next one that can have these bytes.
+          // Skip to just before the next offset that has these bytes.
           const found = bytes.indexOf(top, offset + topAt + 1);
           const next = found < 0 ? last + 1 : Math.min(found - topAt, last + 1);
           offset = (Math.ceil(next / frameAlignmentBytes) - 1) * frameAlignmentBytes;
@@ -152,7 +152,7 @@ export class SegmentReader {
   }
 }
 
-/** The first page of a file, as it is. */
+/** Reads a file's first page without validating it. */
 export const firstPageOf = (file: OpenFile): Buffer => {
   const page = Buffer.alloc(segmentHeaderBytes);
   return page.subarray(0, file.read(page, 0));

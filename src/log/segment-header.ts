@@ -1,5 +1,5 @@
-// The first page of a segment: which file it is, which version wrote it, and what the log held when
-// the segment began. It has a page of its own, so that no later write touches its sectors.
+// The segment header: file identity, format version and the log state at the start of the segment.
+// It fills a page, so that later writes never touch its sectors.
 
 import { crc32 } from 'node:zlib';
 import { CodedError } from '#errors.ts';
@@ -8,7 +8,7 @@ import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import { type HardState, type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
 import { hardStateFrom, writeHardState } from './log-record.ts';
 
-/** Bytes of the first page; frames begin behind it. */
+/** Size of the header page. Frames follow it. */
 export const segmentHeaderBytes = 4096;
 /** Length of the salt, bytes. */
 export const saltBytes = 16;
@@ -28,7 +28,7 @@ const field = {
   bytes: 7,
 } as const;
 
-/** What the first page says. */
+/** The decoded header. */
 export interface SegmentHeader {
   /** The number in the file's name, from 1. */
   readonly number: number;
@@ -43,7 +43,7 @@ export interface SegmentHeader {
   readonly bytes: number;
 }
 
-/** The whole first page. */
+/** Encodes the header page. */
 export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
   const writer = new WireWriter();
   writer.varintField(field.number, header.number);
@@ -70,8 +70,9 @@ export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
 };
 
 /**
- * Reads a first page; undefined when it is damaged. CodedError `data_directory_foreign` when
- * another version of the format wrote it.
+ * Decodes a header page. Returns undefined if it is damaged.
+ *
+ * @throws CodedError `data_directory_foreign` for another format version
  */
 export const segmentHeaderFrom = (page: Buffer, path: string): SegmentHeader | undefined => {
   if (page.length < segmentHeaderBytes || !page.subarray(0, 8).equals(magic)) return undefined;

@@ -17,7 +17,7 @@ interface Listed {
   endIndex: LogIndex;
 }
 
-/** All segments, oldest first; the last one is written to. */
+/** All segments, oldest first. The last one is active. */
 export class SegmentList {
   readonly #listed: Listed[] = [];
 
@@ -30,12 +30,12 @@ export class SegmentList {
     return this.#listed.map(({ segment }) => segment).filter((segment) => segment.number >= number);
   }
 
-  /** A new last segment, while the log ends with `lastIndex`. */
+  /** Adds a new active segment to a log that ends at `lastIndex`. */
   add(segment: Segment, lastIndex: LogIndex): void {
     this.#listed.push({ segment, endIndex: lastIndex });
   }
 
-  /** A batch went into the last segment; the log ends with `lastIndex` now. */
+  /** Records a batch written to the active segment. `lastIndex` is the new end of the log. */
   apply(records: readonly ReadRecord[], lastIndex: LogIndex): void {
     for (const record of records) {
       if (record.kind === 'truncate') this.#lower(indexAfter(record.from, -1));
@@ -45,17 +45,13 @@ export class SegmentList {
     if (last !== undefined) last.endIndex = lastIndex;
   }
 
-  /**
-   * The oldest segment with the last entry in it, when it is not the one that is written to and all
-   * of the log's entries in it are at most `index`.
-   */
+  /** Returns the oldest segment and its last index, if it is inactive and ends by `index`. */
   oldestWithin(index: LogIndex): { segment: Segment; endIndex: LogIndex } | undefined {
     const oldest = this.#listed[0];
     if (oldest === undefined || this.#listed.length === 1) return undefined;
     return oldest.endIndex <= index ? oldest : undefined;
   }
 
-  /** The oldest segment is gone. */
   removeOldest(): void {
     this.#listed.shift();
   }
@@ -84,7 +80,7 @@ interface Point extends LogPosition {
 export class PositionIndex {
   #points: Point[] = [];
 
-  /** Takes notice of a batch whose frame is at `at`. */
+  /** Indexes the batch whose frame is at `at`. */
   apply(records: readonly ReadRecord[], at: LogPosition): void {
     for (const record of records) {
       if (record.kind === 'entry') this.#note(record.entry.index, at);
@@ -94,14 +90,14 @@ export class PositionIndex {
     }
   }
 
-  /** Where to start for `index`; undefined: at the beginning of the first segment. */
+  /** Where to start reading for `index`. Undefined means the start of the first segment. */
   find(index: LogIndex): LogPosition | undefined {
     return this.#points.findLast((point) => point.index <= index);
   }
 
   /**
-   * Where to start to read backwards from `index`: the first index of the last point that is so
-   * many bytes before the last one, or in an earlier segment; undefined: at the beginning.
+   * For reading backwards: the index of the nearest point that is `bytes` before `index` or in an
+   * earlier segment. Undefined means the start of the log.
    */
   indexBefore(index: LogIndex, bytes: number): LogIndex | undefined {
     const last = this.#points.findLast((point) => point.index < index);
@@ -111,7 +107,7 @@ export class PositionIndex {
     return this.#points.findLast((point) => point.index < index && isFarther(point))?.index;
   }
 
-  /** Segments up to and including this number are gone. */
+  /** Drops the points of all segments up to and including this number. */
   removeSegments(through: number): void {
     this.#points = this.#points.filter((point) => point.segment > through);
   }

@@ -9,7 +9,7 @@ const markName = /^\d{20}\.newest$/;
 const marksIn = (files: FileSystem, directory: string): readonly string[] =>
   files.list(directory).filter((name) => markName.test(name));
 
-/** The log has had a segment of this number; 0: nothing is known. It may have had later ones. */
+/** A lower bound on the newest segment's number, or 0 if there is no marker. */
 export const markedNumber = (files: FileSystem, directory: string): number =>
   Number.parseInt(marksIn(files, directory).at(-1) ?? '0', 10);
 
@@ -28,7 +28,7 @@ export const markNewest = (files: FileSystem, directory: string, number: number)
   files.syncDirectory(directory);
 };
 
-/** For a repair that gives segments up. */
+/** Removes the marker, for a repair that discards segments. */
 export const forgetNewest = (files: FileSystem, directory: string): void => {
   for (const name of marksIn(files, directory)) files.remove(join(directory, name));
   files.syncDirectory(directory);

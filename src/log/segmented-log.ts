@@ -24,19 +24,19 @@ import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
 import { markNewest } from './segment-marker.ts';
 import { SpareSegments } from './spare-segments.ts';
 
-/** What the log needs from outside. */
+/** Injected dependencies. */
 export interface SegmentedLogEffects {
   readonly files: FileSystem;
   readonly random: Random;
   readonly clock: Clock;
 }
 
-/** The segment that is written to. */
+/** The segment being written. */
 interface Active {
   readonly segment: Segment;
   readonly crcSeed: number;
   readonly file: OpenFile;
-  /** Where the next frame goes. */
+  /** Offset of the next frame. */
   position: number;
 }
 
@@ -50,15 +50,17 @@ export class SegmentedLog {
   readonly #positions: PositionIndex;
   readonly #reader: EntryReader;
   readonly #spares: SpareSegments;
-  /** Segments that were compacted and whose space is not given back yet. */
+  /** Compacted segments whose space has not been reclaimed yet. */
   readonly #compacted = new DroppedFiles();
   #active: Active;
   #nextFrame: number;
   #failed = false;
 
   /**
-   * Opens the log of a directory, or makes one. CodedError `log_damaged`, `data_directory_foreign`,
-   * `file_permissions`, `disk_full`; else the operating system's errors.
+   * Opens or creates a log.
+   *
+   * @throws a system error, or CodedError `log_damaged`, `data_directory_foreign`,
+   *   `file_permissions` or `disk_full`
    */
   constructor(options: DurableLogOptions, effects: SegmentedLogEffects) {
     this.#options = options;
@@ -73,7 +75,7 @@ export class SegmentedLog {
     this.#positions = found?.positions ?? new PositionIndex();
     this.#nextFrame = found?.nextFrame ?? 1;
     this.#spares = new SpareSegments(files, directory, segmentBytes);
-    // Names that an earlier run gave may not be durable yet.
+    // Directory entries from the previous run may not be durable yet.
     files.syncDirectory(directory);
     this.#active = found === undefined ? this.#begin(0) : this.#resume(found);
     this.#reader = new EntryReader(files, directory, this.#segments, this.#positions, this.#state);
@@ -90,9 +92,11 @@ export class SegmentedLog {
   }
 
   /**
-   * Makes a batch (see `encodeBatch`) durable; gives the microseconds that the fdatasync took.
-   * CodedError `disk_full`: nothing has changed, the same batch may be tried again. Any other
-   * error: the log has failed and the process must end.
+   * Writes and syncs an encoded batch.
+   *
+   * @returns the duration of the fdatasync in microseconds
+   * @throws CodedError `disk_full` if nothing changed and the batch may be retried. Any other error
+   *   is fatal.
    */
   append(payload: Uint8Array): number {
     invariant(!this.#failed, 'nothing is written to a log that has failed');
@@ -105,14 +109,14 @@ export class SegmentedLog {
   }
 
   /**
-   * Entries from `from` on: at least one, and as long as they are within `bytesMax`. Empty when
-   * `from` is outside the log. CodedError `log_damaged` when they can no longer be read.
+   * Reads at least one entry starting at `from`, then up to `bytesMax`. Returns none if `from` is
+   * outside the log. Throws CodedError `log_damaged` if they are corrupt.
    */
   read(from: LogIndex, bytesMax: number): Entry[] {
     return this.#reader.read(from, this.#state.terms.lastIndex, bytesMax);
   }
 
-  /** Forgets the oldest segments, as far as they hold nothing behind `index`. */
+  /** Removes the oldest segments that contain no entries after `index`. */
   compact(index: LogIndex): void {
     invariant(!this.#failed, 'nothing is compacted from a log that has failed');
     try {
@@ -124,8 +128,8 @@ export class SegmentedLog {
   }
 
   /**
-   * Prepares a chunk of the next segment when it is time; true when there is more to do. For idle
-   * moments: without it the append that needs the segment makes it.
+   * Preallocates part of the next segment if it is due, and returns whether work remains. Call it
+   * when idle, so that an append does not have to do this work.
    */
   prepare(): boolean {
     const { position, segment } = this.#active;
@@ -133,14 +137,14 @@ export class SegmentedLog {
     try {
       return this.#spares.prepareSlice();
     } catch (error) {
-      // An append will need the space, and will say so.
+      // Leave the space to appends, which report a full disk themselves.
       this.#spares.abandon();
       if (!isDiskFull(error)) throw error;
       return false;
     }
   }
 
-  /** Gives back a little of the space of compacted segments; true when there is more. */
+  /** Frees part of the compacted segments' space. Returns whether more remains. */
   reclaimSpace(): boolean {
     return !this.#failed && this.#compacted.step();
   }
@@ -159,8 +163,7 @@ export class SegmentedLog {
     if (this.#active.position + bytes > this.#active.segment.bytes) this.#rotate(bytes);
     const active = this.#active;
     const header = encodeFrameHeader(this.#nextFrame, payload, active.crcSeed);
-    // After a full disk a part of the frame may be there. It is no whole frame, so a recovery drops
-    // it, and the next attempt writes over it.
+    // A full disk may leave a partial frame. Recovery drops it, and a retry overwrites it.
     refuseWhenFull(() => active.file.write([header, payload], active.position));
     const { clock } = this.#effects;
     const start = clock.monotonicMs();
@@ -186,9 +189,7 @@ export class SegmentedLog {
     previous.file.close();
   }
 
-  /**
-   * A new segment with space for the frame. It has its name only when its first page is durable.
-   */
+  /** Starts a segment large enough for the frame. It is renamed only after its header is synced. */
   #begin(frameBytes: number): Active {
     const { files, random } = this.#effects;
     const { directory, segmentBytes } = this.#options;
@@ -227,7 +228,7 @@ export class SegmentedLog {
     return { segment, crcSeed: crcSeedOf(salt), file, position: segmentHeaderBytes };
   }
 
-  /** Goes on in the last segment. */
+  /** Reopens the last segment for appending. */
   #resume(found: RecoveredSegments): Active {
     const segment = this.#segments.last;
     invariant(segment !== undefined, 'a recovered log has a segment');
@@ -256,11 +257,11 @@ export class SegmentedLog {
       const path = join(directory, segmentNameOf(oldest.segment.number));
       if (oldest.segment.bytes === segmentBytes && this.#spares.wanted) this.#spares.reuse(path);
       else {
-        // An append would wait for all of them: 0.4 ms a MB.
+        // Freeing the space at once would delay appends by 0.4 ms per MB.
         this.#compacted.add(files.open(path, 'write'));
         files.remove(path);
       }
-      // One by one: after a crash no segment may be missing between two that are there.
+      // Sync each removal, so that a crash cannot leave a gap between segments.
       files.syncDirectory(directory);
       this.#segments.removeOldest();
       this.#positions.removeSegments(oldest.segment.number);
@@ -282,10 +283,7 @@ const ensureDirectory = (files: FileSystem, directory: string): void => {
   requirePrivate(directory, status);
 };
 
-/**
- * Runs a step; an error that means "no space" becomes CodedError `disk_full`, after `undo` has
- * removed what the step left behind.
- */
+/** Runs `step`. If the disk is full, calls `undo` and throws CodedError `disk_full`. */
 export const refuseWhenFull = <T>(step: () => T, undo: () => void = () => undefined): T => {
   try {
     return step();

@@ -12,7 +12,7 @@ interface Filling {
   filledBytes: number;
 }
 
-/** The spares of one log. What they hold counts for nothing; only their size does. */
+/** The spare files of one log. Only their size matters, not their content. */
 export class SpareSegments {
   readonly #files: FileSystem;
   readonly #directory: string;
@@ -20,7 +20,7 @@ export class SpareSegments {
   readonly #ready: string[] = [];
   #filling: Filling | undefined;
 
-  /** Keeps the spares that an earlier run left whole and removes the others. */
+  /** Keeps complete spares from the previous run and removes partial ones. */
   constructor(files: FileSystem, directory: string, segmentBytes: number) {
     this.#files = files;
     this.#directory = directory;
@@ -46,7 +46,7 @@ export class SpareSegments {
     return this.#fill(this.#filling);
   }
 
-  /** Gives up a half-made spare: there is no space for it. */
+  /** Removes a partial spare when the disk is full. */
   abandon(): void {
     const filling = this.#filling;
     if (filling === undefined) return;
@@ -66,26 +66,26 @@ export class SpareSegments {
     return path;
   }
 
-  /** The file became a segment. */
+  /** Stops tracking a file that became a segment. */
   forget(path: string): void {
     const at = this.#ready.indexOf(path);
     if (at >= 0) this.#ready.splice(at, 1);
   }
 
-  /** The file could not become a segment. */
+  /** Removes a file that could not become a segment. */
   discard(path: string): void {
     this.forget(path);
     this.#files.remove(path);
   }
 
-  /** Makes a spare of a segment of the usual size; the caller syncs the directory. */
+  /** Turns a standard-size segment into a spare. The caller syncs the directory. */
   reuse(path: string): void {
     const spare = this.#freePath();
     this.#files.rename(path, spare);
     this.#ready.push(spare);
   }
 
-  /** Closes a half-made spare; the next run removes it. */
+  /** Closes a partial spare. The next run removes it. */
   close(): void {
     this.#filling?.file.close();
     this.#filling = undefined;
@@ -125,7 +125,7 @@ export class SpareSegments {
     filling.filledBytes += sliceBytes;
   }
 
-  /** A name that no spare has; there are at most a few. */
+  /** Returns an unused spare path. */
   #freePath(): string {
     const used = [...this.#ready, this.#filling?.path];
     for (let slot = 1; ; slot++) {

@@ -1,13 +1,13 @@
 // The term of every log entry, stored as the first index of each term.
 import { indexAfter, indexZero, type LogIndex, type Term, termZero } from '#raft/types.ts';
 
-/** A term and the first index of it. */
+/** A term and its first index. */
 export interface TermRange {
   readonly from: LogIndex;
   readonly term: Term;
 }
 
-/** The terms of a log that begins behind a compacted entry. */
+/** The terms of the entries after the compacted index. */
 export class TermRanges {
   #compactedIndex = indexZero;
   #compactedTerm = termZero;
@@ -42,20 +42,20 @@ export class TermRanges {
     return this.#ranges.findLast((range) => range.from <= index)?.term;
   }
 
-  /** More entries of one term. */
+  /** Appends `count` entries of one term. */
   append(term: Term, count = 1): void {
     const from = indexAfter(this.#lastIndex);
     if (this.#ranges.at(-1)?.term !== term) this.#ranges.push({ from, term });
     this.#lastIndex = indexAfter(this.#lastIndex, count);
   }
 
-  /** Entries from `from` on are gone; `from` is in the log. */
+  /** Removes the entries starting at `from`, which must be in the log. */
   truncate(from: LogIndex): void {
     while ((this.#ranges.at(-1)?.from ?? indexZero) >= from) this.#ranges.pop();
     this.#lastIndex = indexAfter(from, -1);
   }
 
-  /** Entries up to and including `index` are gone; `index` is in the log. */
+  /** Removes the entries through `index`, which must be in the log. */
   compact(index: LogIndex): void {
     const term = this.termOf(index) ?? termZero;
     const first = indexAfter(index);
@@ -66,7 +66,7 @@ export class TermRanges {
     this.#compactedTerm = term;
   }
 
-  /** The log is empty behind this entry. */
+  /** Empties the log, which continues after this entry. */
   reset(index: LogIndex, term: Term): void {
     this.#ranges = [];
     this.#compactedIndex = index;

@@ -4,7 +4,7 @@ import { systemErrorText } from '#io/file-system.ts';
 import type { LogIndex } from '#raft/types.ts';
 import type { RecoveredLog } from './durable-log.ts';
 
-/** To the thread; answered in this order, one `durable` a batch. */
+/** Messages to the thread. Responses come in order, with one `durable` per batch. */
 export type ToLogThread =
   | { readonly kind: 'batch'; readonly payload: Uint8Array }
   | {
@@ -16,14 +16,14 @@ export type ToLogThread =
   | { readonly kind: 'compact'; readonly index: LogIndex }
   | { readonly kind: 'close' };
 
-/** An error on its way between threads, which keeps neither class nor cause. */
+/** An error as plain data, for posting between threads. */
 export interface SerializedError {
   readonly code: ErrorCode;
   readonly message: string;
   readonly hint: string | undefined;
 }
 
-/** From the thread. Entries travel as a batch of records, see `encodeBatch`. */
+/** Messages from the thread. Entries are encoded with `encodeBatch`. */
 export type FromLogThread =
   | {
       readonly kind: 'opened';
@@ -39,7 +39,7 @@ export type FromLogThread =
   | { readonly kind: 'failed'; readonly error: SerializedError }
   | { readonly kind: 'closed' };
 
-/** Bytes that may be transferred: in a buffer of their own, not in a chunk of a shared pool. */
+/** Returns the bytes in an unshared buffer, which is safe to transfer. */
 export const transferable = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => {
   const { buffer } = bytes;
   return buffer instanceof ArrayBuffer && buffer.byteLength === bytes.length
@@ -60,6 +60,6 @@ export const serializeError = (error: unknown): SerializedError => {
   };
 };
 
-/** The error at the other side. */
+/** Reverses `serializeError`. */
 export const errorFrom = ({ code, message, hint }: SerializedError): CodedError =>
   new CodedError(code, message, hint === undefined ? {} : { hint });

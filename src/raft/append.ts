@@ -6,7 +6,7 @@ import { reconcileProgress } from './progress.ts';
 import type { Leading, RaftState } from './raft-state.ts';
 import { type Entry, type EntryKind, indexAfter } from './types.ts';
 
-/** Appends one entry in the leader's term; it travels and is written with the next Ready. */
+/** Appends an entry in the current term. The next Ready persists and replicates it. */
 export const appendOwn = (
   state: RaftState,
   role: Leading,
@@ -35,8 +35,8 @@ export const adoptConfigurations = (state: RaftState, entries: readonly Entry[])
 };
 
 /**
- * Sends the log to every member of a configuration that is, or may still be, in effect. Nodes that
- * leave with an uncommitted configuration are sent that too, so they learn that they left.
+ * Tracks the members of every configuration that may still be in effect. Nodes removed by an
+ * uncommitted configuration are included, so that they learn of their removal.
  */
 export const followMembers = (state: RaftState, role: Leading): void => {
   const members = new Set(
@@ -44,14 +44,14 @@ export const followMembers = (state: RaftState, role: Leading): void => {
   );
   members.delete(state.self);
   invariant(state.role === role, 'only the current leader has followers');
-  // A joining node had no chance to be heard yet, and that must not cost the leader its quorum.
+  // A joining node has had no time to respond yet, which must not fail CheckQuorum.
   const isJoiningNode = state.log.lastIndex >= role.barrierIndex;
   const next = indexAfter(state.log.lastIndex);
   reconcileProgress(role.progress, [...members].sort(), next, isJoiningNode);
   const { latest } = state.history;
   const { transfer } = role;
-  // Changes are refused while it is in progress, and to leave a joint configuration keeps its
-  // voters.
+  // Membership changes are refused during a transfer, and leaving a joint configuration keeps the
+  // incoming voters.
   invariant(
     transfer === undefined || isVoter(latest.membership, transfer.to),
     'the transfer target is a voter',

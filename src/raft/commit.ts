@@ -1,5 +1,5 @@
-// When entries are committed (dissertation 3.5, 3.6.2), and what follows for the configuration:
-// a joint one is left (4.3), a leader that is a voter no more steps down (4.2.2).
+// Advances the commit index (dissertation 3.5, 3.6.2). A commit may end a joint configuration (4.3)
+// or make a removed leader step down (4.2.2).
 import { invariant } from '#invariant.ts';
 import { appendOwn } from './append.ts';
 import { isJoint, isVoter, leaveJoint } from './configuration.ts';
@@ -11,7 +11,7 @@ import { becomeFollower } from './role.ts';
 import { handOver } from './transfer.ts';
 import { indexAfter, type LogIndex, laterOf, logIndex } from './types.ts';
 
-/** Entries up to `index` are committed. */
+/** Marks entries up to `index` as committed. */
 export const advanceCommit = (state: RaftState, index: LogIndex): void => {
   invariant(index >= state.commitIndex, 'the commit index never decreases');
   invariant(index <= state.log.lastIndex, 'the log holds what is committed');
@@ -58,7 +58,7 @@ const afterCommit = (state: RaftState, role: Leading): void => {
   if (!isVoter(membership, state.self)) stepDownRemoved(state, role);
 };
 
-/** The joint configuration is committed: the incoming half takes over (4.3). */
+/** Leaves a committed joint configuration (4.3). */
 const leaveAutomatically = (state: RaftState, role: Leading): void => {
   const left = leaveJoint(membershipOf(state));
   invariant(left.kind === 'changed', 'a joint configuration can be left');

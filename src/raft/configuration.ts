@@ -33,11 +33,11 @@ export const isJoint = (membership: Membership): boolean => membership.votersOut
 export const isVoter = (membership: Membership, node: NodeId): boolean =>
   membership.voters.includes(node) || membership.votersOutgoing.includes(node);
 
-/** Everyone who receives the log, sorted. */
+/** All voters and learners, sorted. */
 export const membersOf = (membership: Membership): readonly NodeId[] =>
   sorted(new Set([...membership.voters, ...membership.votersOutgoing, ...membership.learners]));
 
-/** What is wrong with a membership that came from outside, or undefined. */
+/** Returns why an untrusted membership is invalid, or undefined. */
 export const membershipProblem = (membership: Membership): string | undefined => {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = membership;
   for (const list of [voters, votersOutgoing, learners, learnersNext]) {
@@ -54,7 +54,7 @@ export const membershipProblem = (membership: Membership): string | undefined =>
   return undefined;
 };
 
-/** By code unit, as `sort` does by itself: every node sorts alike whatever its locale. */
+/** Sorts by code unit, so that the order does not depend on the locale. */
 const sorted = (nodes: Iterable<NodeId>): readonly NodeId[] => [...nodes].sort();
 
 interface Draft {
@@ -83,7 +83,7 @@ const membershipOf = (draft: Draft, autoLeave: boolean): Membership => {
   return membership;
 };
 
-/** One step, on the incoming half; the outgoing half stays as it is until it is left. */
+/** Applies one change to the incoming half. The outgoing half is never modified. */
 const applyStep = (draft: Draft, change: MembershipChange): void => {
   const { node } = change;
   switch (change.kind) {
@@ -117,8 +117,8 @@ const votersChanged = (before: readonly NodeId[], after: ReadonlySet<NodeId>): n
   [...after].filter((node) => !before.includes(node)).length;
 
 /**
- * Changes at most one voter, in one step (4.1): any majority before and any majority after share a
- * node. Learners may change at will.
+ * Changes at most one voter, so that the old and new majorities overlap (4.1). Any number of
+ * learners may change.
  */
 export const changeSimply = (
   membership: Membership,
@@ -146,7 +146,7 @@ export const enterJoint = (
   return { kind: 'changed', membership: membershipOf(draft, autoLeave) };
 };
 
-/** Leaves the joint configuration (4.3): the incoming half alone counts from here on. */
+/** Leaves the joint configuration, keeping only the incoming voters (4.3). */
 export const leaveJoint = (membership: Membership): Changed => {
   if (!isJoint(membership)) return refused('not-joint');
   const draft = draftOf(membership);

@@ -57,7 +57,7 @@ const describeBody = (message: Message): string => {
 export const describeMessage = (message: Message): string =>
   `${message.from}->${message.to} ${message.kind} term=${message.term} ${describeBody(message)}`.trimEnd();
 
-/** `name state match=M next=N`, with what holds the follower up. */
+/** `name state match=M next=N`, followed by flow control details. */
 const describeProgress = (name: string, progress: Progress): string => {
   const parts = [`${name} ${progress.state} match=${progress.match} next=${progress.next}`];
   if (progress.probeSent) parts.push('waits');
@@ -67,7 +67,7 @@ const describeProgress = (name: string, progress: Progress): string => {
   return parts.join(' ');
 };
 
-/** One line about a node; of a leader, with its followers. */
+/** A one-line summary of a node. A leader's includes its followers. */
 export const describeState = (state: RaftState): string => {
   const { role } = state;
   const followers =
@@ -85,9 +85,7 @@ export const describeState = (state: RaftState): string => {
 const describeHardState = ({ term, votedFor, commitIndex }: HardState): string =>
   `term=${term} voted=${votedFor ?? '-'} commit=${commitIndex}`;
 
-/**
- * A Ready line by line, in the order in which the driver carries it out; empty parts are left out.
- */
+/** One line per non-empty part of a Ready, in processing order. */
 export const describeReady = (ready: Ready): readonly string[] => {
   const { role, term, leader } = ready.softState;
   const { snapshot, truncateFrom, hardState } = ready;

@@ -18,15 +18,15 @@ import { tickTransfer } from './transfer.ts';
 import { term as termOf } from './types.ts';
 
 /**
- * Whether this node may campaign: it is a voter of the configuration in effect, or of one that may
- * be again. A voter that its latest, uncommitted configuration removes must campaign as long as
- * others may need its log to commit that (4.2.2, figure 4.6).
+ * Whether this node is a voter in a configuration that may still be in effect. A voter whose
+ * removal is uncommitted must still campaign, because its log may be needed to commit the removal
+ * (4.2.2, figure 4.6).
  */
 export const mayCampaign = (state: RaftState): boolean =>
   state.term < messageNumberMax &&
   state.history.since(state.commitIndex).some(({ membership }) => isVoter(membership, state.self));
 
-/** Asks the voters whether they would vote for this node (9.6). Does nothing where it may not. */
+/** Starts a PreVote (9.6), if this node may campaign. */
 export const campaign = (state: RaftState): void => {
   if (state.role.kind === 'leader' || !mayCampaign(state)) return;
   becomePreCandidate(state);
@@ -34,7 +34,7 @@ export const campaign = (state: RaftState): void => {
   tally(state);
 };
 
-/** Campaigns in a new term (3.4). `transfer`: the leader itself asked for it (3.10). */
+/** Campaigns in a new term (3.4). `transfer` is set if the leader requested it (3.10). */
 export const startElection = (state: RaftState, transfer: boolean): void => {
   invariant(mayCampaign(state), 'only a voter campaigns');
   becomeCandidate(state);
@@ -61,7 +61,7 @@ const requestVotes = (
   }
 };
 
-/** Counts the votes that count: those of the voters of the configuration in effect (4.1). */
+/** Counts the votes of the current configuration's voters (4.1). */
 export const tally = (state: RaftState): void => {
   const { role } = state;
   invariant(
@@ -85,16 +85,16 @@ const win = (state: RaftState, role: Campaigning): void => {
     startElection(state, false);
     return;
   }
-  // Until the node's own vote is on disk this node could forget it and vote again (3.8).
+  // Until its own vote is durable, this node could crash and vote again (3.8).
   if (state.persistence.durable.term !== state.term) return;
   const leadership = becomeLeader(state);
   followMembers(state, leadership);
-  // Without an entry of the node's own term nothing could be committed or read (3.6.2, 6.4).
+  // Commits and reads require an entry of the current term (3.6.2, 6.4).
   const barrier = appendOwn(state, leadership, 'barrier', new Uint8Array(0));
   invariant(barrier.index === leadership.barrierIndex, 'a leadership begins with its barrier');
 };
 
-/** The node's own vote is on disk and counts from now on (3.8). */
+/** Counts the node's own vote once it is durable (3.8). */
 export const countOwnVote = (state: RaftState): void => {
   const { durable } = state.persistence;
   if (state.role.kind !== 'candidate' || durable.term !== state.term) return;
@@ -109,7 +109,7 @@ export const tickElection = (state: RaftState): void => {
   if (state.electionElapsedTicks >= state.electionTimeoutTicks) campaign(state);
 };
 
-/** One tick of a leader. */
+/** Advances a leader's timers. */
 export const tickLeader = (state: RaftState, role: Leading): void => {
   state.electionElapsedTicks += 1;
   role.heartbeatElapsedTicks += 1;

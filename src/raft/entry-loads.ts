@@ -6,18 +6,17 @@ import { entryBytes, type LogView } from './log-view.ts';
 import type { LoadRequest } from './ready.ts';
 import type { Entry, LogIndex } from './types.ts';
 
-/** Loads of one leadership; a new leader starts with none. */
+/** A leader's loaded entries and outstanding requests. */
 export interface EntryLoads {
   /** Runs of entries, newest last, at most `loadedRunsMax`. */
   readonly runs: (readonly Entry[])[];
-  /** Where loads that were asked for begin, and whether the driver was told. */
+  /** Requests by first index, and whether each has been passed to the driver. */
   readonly wanted: Map<LogIndex, 'new' | 'asked'>;
 }
 
-/** No loads. */
 export const createEntryLoads = (): EntryLoads => ({ runs: [], wanted: new Map() });
 
-/** Entries from `from` out of what was loaded, or undefined and a request for them. */
+/** Returns cached entries starting at `from`. On a miss, requests them and returns undefined. */
 export const loadedFrom = (
   loads: EntryLoads,
   from: LogIndex,
@@ -67,7 +66,7 @@ export const takeLoadRequests = (loads: EntryLoads, bytesMax: number): LoadReque
   return requests;
 };
 
-/** Whether the driver has requests to be told. */
+/** Whether any request has not yet been passed to the driver. */
 export const hasLoadRequests = (loads: EntryLoads): boolean =>
   [...loads.wanted.values()].includes('new');
 

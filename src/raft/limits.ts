@@ -1,25 +1,24 @@
 // Fixed limits of the Raft core.
 
-/** What an entry costs besides its data, in every count of bytes: index, term, kind, object. */
+/** Added to each entry's data size to account for its index, term, kind and object. */
 export const entryOverheadBytes = 64;
 
 /**
- * Messages with a greater term or index are dropped as malformed: an arithmetic that leaves the
- * safe integers would stop the node. At a thousand elections a second 2^52 is reached in 140,000
- * years.
+ * Largest term or index in a message. It keeps arithmetic within the safe integers. At 1,000
+ * elections per second, reaching it takes 140,000 years.
  */
 export const messageNumberMax = 2 ** 52;
 
-/** Read-index rounds in progress at once: enough that the next need not wait for the wire. */
+/** Concurrent read-index rounds. Several, so that a new one need not wait for a round trip. */
 export const readRoundsInFlightMax = 8;
 
-/** Reads that wait for a round to start or to end; a driver has far fewer requests open. */
+/** Pending reads. Far above the number of requests that a driver admits. */
 export const readsWaitingMax = 100_000;
 
 /** Runs of entries loaded from disk for slow followers, each about `appendBytesMax`. */
 export const loadedRunsMax = 4;
 
-/** Alarms kept for one Ready; more of the same add nothing an operator could use. */
+/** Alarms per Ready. Further ones are dropped. */
 export const alarmsMax = 16;
 
 /**

@@ -1,23 +1,23 @@
-// What the core sees of the log: a window of recent entries in memory, and the term of every entry
-// that the log holds. The log itself is on disk and belongs to the driver; older entries are asked
-// for with Ready.loads. This file knows nothing of what is durable (persistence.ts does).
+// The core's view of the log: a window of recent entries, and the term of every entry. The driver
+// owns the log on disk and supplies older entries through Ready.loads. Durability is tracked in
+// persistence.ts.
 import { invariant } from '#invariant.ts';
 import { cachedEntriesMax, entryOverheadBytes } from './limits.ts';
 import { createTermRanges, type TermRange } from './term-ranges.ts';
 import { type Entry, earlierOf, indexAfter, type LogIndex, type Term } from './types.ts';
 
-/** What a log view starts with. */
+/** The initial state of a log view. */
 export interface LogViewStart {
   readonly compactedIndex: LogIndex;
   readonly compactedTerm: Term;
   readonly terms: readonly TermRange[];
   readonly lastIndex: LogIndex;
   readonly recentEntries: readonly Entry[];
-  /** Most bytes kept in memory once the entries are committed and handed to the driver. */
+  /** Cache limit for entries that are committed and submitted for writing. */
   readonly cachedBytesMax: number;
 }
 
-/** The view; `compactedIndex` is the entry before the first one that the log still holds. */
+/** The log contains the entries after `compactedIndex`, through `lastIndex`. */
 export interface LogView {
   readonly compactedIndex: LogIndex;
   readonly lastIndex: LogIndex;
@@ -25,27 +25,27 @@ export interface LogView {
   /** The term of an entry from `compactedIndex` to `lastIndex`; undefined outside. */
   termAt(index: LogIndex): Term | undefined;
   matches(index: LogIndex, term: Term): boolean;
-  /** The last index up to `through` whose term is `term` or earlier; undefined: before the log. */
+  /** The last index up to `through` whose term is at most `term`, or undefined if there is none. */
   lastAtMost(through: LogIndex, term: Term): LogIndex | undefined;
   /** Appends entries that follow `lastIndex`. */
   append(entries: readonly Entry[]): void;
   truncateFrom(index: LogIndex): void;
-  /** The log starts again, empty, behind an adopted snapshot. */
+  /** Empties the log, which continues after the snapshot's last entry. */
   resetToSnapshot(index: LogIndex, term: Term): void;
   compactThrough(index: LogIndex): void;
-  /** Drops the oldest entries from memory, none behind `through`, until the bounds are kept. */
+  /** Evicts the oldest entries, up to `through`, until the cache is within its limits. */
   evict(through: LogIndex): void;
   /** At least one entry from `from`, in memory, up to `through` and about `bytesMax`. */
   slice(from: LogIndex, through: LogIndex, bytesMax: number): readonly Entry[] | undefined;
 }
 
-/** What an entry counts in every bound of bytes. */
+/** The size of an entry for byte limits. */
 export const entryBytes = (entry: Entry): number => entry.data.length + entryOverheadBytes;
 
-/** Below this many evicted slots the array is not moved: moving costs more than it frees. */
+/** With fewer evicted slots than this, compacting the array is not worth the cost. */
 const emptySlotsMax = 1024;
 
-/** The entries in memory: a queue whose last is the log's last. */
+/** A queue of the newest log entries. */
 const createWindow = () => {
   // Evicted slots are emptied at once, so their data can be collected, and removed in bulk.
   let slots: (Entry | undefined)[] = [];
@@ -88,7 +88,7 @@ const createWindow = () => {
   };
 };
 
-/** A view of a log as it was found on disk. */
+/** Creates a view of a recovered log. */
 export const createLogView = (start: LogViewStart): LogView => {
   const terms = createTermRanges(start.terms);
   const window = createWindow();

@@ -3,40 +3,40 @@ import { invariant } from '#invariant.ts';
 import type { LogIndex, NodeId } from './types.ts';
 
 /**
- * A configuration of the cluster. `voters` is the incoming majority; `votersOutgoing` is not empty
- * only while a joint configuration is in effect. Learners receive the log and count for nothing;
- * `learnersNext` are voters of the outgoing half that become learners when it is left.
- * All lists are sorted, without duplicates.
+ * A cluster configuration. `votersOutgoing` is non-empty only in a joint configuration, where
+ * `voters` is the incoming half. Learners receive the log but do not vote. `learnersNext` are
+ * outgoing voters that become learners when the joint configuration ends. All lists are sorted and
+ * have no duplicates.
  */
 export interface Membership {
   readonly voters: readonly NodeId[];
   readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
   readonly learnersNext: readonly NodeId[];
-  /** Leave the joint configuration as soon as it is committed, without being asked. */
+  /** Leave the joint configuration automatically once it is committed. */
   readonly autoLeave: boolean;
 }
 
-/** One step of a change of configuration. */
+/** A change to one member. */
 export interface MembershipChange {
   readonly kind: 'add-voter' | 'add-learner' | 'remove' | 'update';
   readonly node: NodeId;
 }
 
-/** What a configuration entry holds: the whole membership that is in effect from it on. */
+/** The content of a configuration entry: the complete new membership. */
 export interface ConfigurationEntry {
   readonly membership: Membership;
-  /** Members' details for the state machine; the core passes it on unread. */
+  /** Member details for the state machine, opaque to the core. */
   readonly context: Uint8Array;
 }
 
-/** The bytes of configuration entries; `decode` throws for bytes that `encode` did not make. */
+/** Serializes configuration entries. `decode` throws on malformed input. */
 export interface ConfigurationCodec {
   encode(entry: ConfigurationEntry): Uint8Array;
   decode(bytes: Uint8Array): ConfigurationEntry;
 }
 
-/** A membership and the index of the entry that brought it. */
+/** A membership and the index of its entry. */
 export interface Configuration {
   readonly index: LogIndex;
   readonly membership: Membership;
@@ -49,17 +49,17 @@ export interface Configuration {
  * apply instead would need an extra rule against elections under an outdated configuration.
  */
 export interface MembershipHistory {
-  /** The one in effect. */
+  /** The configuration in effect. */
   readonly latest: Configuration;
-  /** The one in effect at `index`, which is not before the applied index. */
+  /** The configuration in effect at `index`, which must be at least the applied index. */
   at(index: LogIndex): Configuration;
-  /** Those from the one at `index` to the latest, oldest first. */
+  /** The configurations from `index` on, oldest first. */
   since(index: LogIndex): readonly Configuration[];
   append(configuration: Configuration): void;
   truncateFrom(index: LogIndex): void;
-  /** Configurations that were replaced by the time of `index` are not needed any more. */
+  /** Drops configurations that were superseded at or before `index`. */
   forgetBefore(index: LogIndex): void;
-  /** A snapshot brought its own; nothing before it is known. */
+  /** Replaces the history with a snapshot's configuration. */
   restart(configuration: Configuration): void;
 }
 

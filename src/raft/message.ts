@@ -8,7 +8,7 @@ import type { Entry, LogIndex, NodeId, Term } from './types.ts';
 interface Envelope {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** The sender's term; of a pre-vote request the term it would campaign in. */
+  /** The sender's term. In a PreVote request, the term it would campaign in. */
   readonly term: Term;
 }
 
@@ -22,10 +22,10 @@ export interface Append extends Envelope {
 }
 
 /**
- * Accepted: the log matches the leader's through `matchIndex`, durably. Rejected: the log does not
- * hold the entry at `rejectedIndex` that the leader named; `hintIndex` and `hintTerm` say where the
- * logs may meet (conflict back-off by term). A hint behind `lastIndex` has a meaning of its own:
- * the sender lost entries that it had acknowledged (see handlers/heartbeat.ts).
+ * If accepted, the log durably matches the leader's through `matchIndex`. If rejected, it has no
+ * matching entry at `rejectedIndex`, and `hintIndex` and `hintTerm` give the last entry that may
+ * match. A hint beyond `lastIndex` signals that the sender lost acknowledged entries (see
+ * handlers/heartbeat.ts).
  */
 export type AppendReply = Envelope & { readonly kind: 'append-reply' } & (
     | { readonly accepted: true; readonly matchIndex: LogIndex }
@@ -42,7 +42,7 @@ export type AppendReply = Envelope & { readonly kind: 'append-reply' } & (
 export interface VoteRequest extends Envelope {
   readonly kind: 'vote-request';
   readonly preVote: boolean;
-  /** The leader itself asked for this election: the check for a live leader does not apply. */
+  /** The leader requested this election, so voters skip the check for a live leader. */
   readonly transfer: boolean;
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
@@ -72,8 +72,8 @@ export interface HeartbeatReply extends Envelope {
 }
 
 /**
- * InstallSnapshot (dissertation 5): the receiver's log begins after `index`. The snapshot itself
- * goes another way; the receiver's driver delivers this message once the snapshot is on its disk.
+ * InstallSnapshot (dissertation 5) for a snapshot that ends at `index`. The file is transferred
+ * separately, and the receiver's driver delivers this message once it is on disk.
  */
 export interface Snapshot extends Envelope {
   readonly kind: 'snapshot';
@@ -174,7 +174,7 @@ const appendProblem = (message: Append, codec: ConfigurationCodec): string | und
   return term > message.term ? 'an entry has a later term than its sender' : undefined;
 };
 
-/** A configuration that this node could not read would stop it later, when it is in the log. */
+/** An invalid configuration must be rejected now. Once in the log, it would crash the node. */
 const configurationProblem = (entry: Entry, codec: ConfigurationCodec): string | undefined => {
   try {
     return membershipProblem(codec.decode(entry.data).membership);

@@ -6,7 +6,7 @@ import type { Message } from './message.ts';
 import type { Alarm, ReadState, SnapshotRequest } from './ready.ts';
 import type { LogIndex } from './types.ts';
 
-/** The parts of a Ready that are collected as they arise. */
+/** The parts of a Ready that accumulate during a turn. */
 export interface Outbox {
   messagesNow: Message[];
   messagesAfterSync: Message[];
@@ -25,9 +25,9 @@ export const createOutbox = (): Outbox => ({
 });
 
 /**
- * Whether a message may leave before what it depends on is on disk (dissertation 3.8, 10.2.1).
+ * Whether a message may be sent before the next sync (dissertation 3.8, 10.2.1).
  *
- * @param termIsDurable the sender's present term is on disk
+ * @param termIsDurable whether the sender's current term is on disk
  */
 const mayLeaveNow = (message: Message, termIsDurable: boolean): boolean => {
   switch (message.kind) {
@@ -37,10 +37,10 @@ const mayLeaveNow = (message: Message, termIsDurable: boolean): boolean => {
     case 'snapshot':
     case 'timeout-now':
       return true;
-    // Acknowledges entries, or tells where the log ends.
+    // Acknowledges entries or reports the end of the log.
     case 'append-reply':
       return false;
-    // A real request says "I voted for myself"; a pre-vote request says nothing binding (9.6).
+    // A vote request implies a vote for the sender. A PreVote request is not binding (9.6).
     case 'vote-request':
       return message.preVote;
     case 'vote-reply':
@@ -52,20 +52,20 @@ const mayLeaveNow = (message: Message, termIsDurable: boolean): boolean => {
   }
 };
 
-/** Puts a message where it belongs. */
+/** Queues a message for sending before or after the sync. */
 export const enqueue = (outbox: Outbox, message: Message, termIsDurable: boolean): void => {
   if (mayLeaveNow(message, termIsDurable)) outbox.messagesNow.push(message);
   else outbox.messagesAfterSync.push(message);
 };
 
-/** Keeps an alarm for the next Ready, unless there are many already. */
+/** Queues an alarm, up to `alarmsMax`. */
 export const raise = (outbox: Outbox, alarm: Alarm): void => {
   if (outbox.alarms.length < alarmsMax) outbox.alarms.push(alarm);
 };
 
 /**
- * Takes back acknowledgements of entries from `index` on that have not left yet: the entries are
- * being removed, and may never have reached the disk. A lost acknowledgement does no harm.
+ * Drops unsent acknowledgements of entries from `index` on, which are being truncated and may never
+ * reach the disk. Losing an acknowledgement is safe.
  */
 export const retractAcknowledgements = (outbox: Outbox, index: LogIndex): void => {
   outbox.messagesAfterSync = outbox.messagesAfterSync.filter(

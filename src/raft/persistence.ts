@@ -12,7 +12,7 @@ import {
   type Term,
 } from './types.ts';
 
-/** What the driver is to write, in this order, with one sync. */
+/** State for the driver to write, in this order, with one sync. */
 export interface Batch {
   readonly sequence: number;
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
@@ -23,15 +23,15 @@ export interface Batch {
 
 interface PendingBatch {
   readonly sequence: number;
-  /** The last entry whose durability the batch brings; lowered by truncations. */
+  /** The last entry that this batch makes durable. Truncation lowers it. */
   through: LogIndex;
   readonly hardState: HardState;
 }
 
-/** The bookkeeping; `sequence` is the number of the last batch that was handed out. */
+/** Durability state. `sequence` is the number of the last submitted batch. */
 export interface Persistence {
   readonly sequence: number;
-  /** Entries up to here are on disk and are the log's present ones. */
+  /** The current log is durable through this index. */
   readonly durableIndex: LogIndex;
   /** The hard state that is on disk. */
   readonly durable: HardState;
@@ -43,14 +43,14 @@ export interface Persistence {
   isOwed(log: LogView, hardState: HardState): boolean;
   /** Returns all unwritten state as the next batch. */
   take(log: LogView, hardState: HardState): Batch;
-  /** The batches up to `sequence` are on disk. */
+  /** Marks the batches up to `sequence` as durable. */
   settle(sequence: number): void;
 }
 
 const sameVote = (a: HardState, b: HardState): boolean =>
   a.term === b.term && a.votedFor === b.votedFor;
 
-/** The bookkeeping of a log that is on disk up to `lastIndex`, with this hard state. */
+/** Starts with the hard state and all entries up to `lastIndex` durable. */
 export const createPersistence = (lastIndex: LogIndex, start: HardState): Persistence => {
   let sequence = 0;
   let durableIndex = lastIndex;
@@ -96,8 +96,7 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
       snapshot = { index, term };
       truncateFrom = undefined;
       submittedIndex = index;
-      // The old log stays on disk until the batch with the snapshot is written: nothing of it
-      // counts.
+      // The old log stays on disk until this batch is written, but no longer counts as durable.
       lower(indexZero);
     },
 
@@ -105,7 +104,7 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
       snapshot !== undefined ||
       truncateFrom !== undefined ||
       submittedIndex < log.lastIndex ||
-      // The commit index alone is a hint (3.8): it travels with the next batch and costs no sync.
+      // The commit index is only a hint (3.8), so it waits for the next batch.
       !sameVote(hardState, handed),
 
     take(log, hardState) {

@@ -1,64 +1,59 @@
-// A leader's view of one follower: what it has, what is sent next, what is on its way. Three
-// states:
-//
-//  probe      the point where the logs meet is not known: one message, then wait for its response
-//  replicate  it is known: entries are sent ahead of the responses, within the in-flight window
-//  snapshot   the next entry is no longer in the log: nothing is sent until the snapshot is over
+// A leader's replication state for one follower:
+// - probe: the match point is unknown, so one message is sent at a time.
+// - replicate: entries are pipelined, up to the in-flight limits.
+// - snapshot: the next entry is compacted, so no entries are sent until the snapshot is done.
 import { invariant } from '#invariant.ts';
 import { earlierOf, indexAfter, indexZero, type LogIndex, laterOf, type NodeId } from './types.ts';
 
-/** What the in-flight window may hold. */
+/** Limits of the in-flight window. */
 export interface WindowBounds {
   readonly inFlightMessagesMax: number;
   readonly inFlightBytesMax: number;
 }
 
-/** Appends with entries that are not answered yet, oldest first. */
+/** An unacknowledged append. */
 interface InFlight {
   readonly lastIndex: LogIndex;
   readonly bytes: number;
 }
 
-/** One follower's progress; changed by the functions below and by nobody else. */
+/** One follower's progress. */
 export interface Progress {
   state: 'probe' | 'replicate' | 'snapshot';
   /** The follower's log is known to match, durably, up to here (dissertation 3.5). */
   match: LogIndex;
-  /** The next entry to send; always behind `match`. */
+  /** The next entry to send. Always greater than `match`. */
   next: LogIndex;
-  /** A probe is on its way: wait for its response or for the next heartbeat exchange. */
+  /** A probe is in flight. Sending resumes after its response or a heartbeat response. */
   probeSent: boolean;
-  /**
-   * The last entry that the probe on its way carries, or the one before `next` if it carries none.
-   */
+  /** The last entry of the probe in flight, or `next - 1` if the probe is empty. */
   probeEnd: LogIndex;
-  /** State `snapshot`: the snapshot that was asked for reaches to here. */
+  /** In state `snapshot`, the index of the requested snapshot. */
   pendingSnapshot: LogIndex;
   inFlight: InFlight[];
   /**
-   * Messages that may be in flight now, if fewer than the bound: one after a rejection, one more
-   * with each acknowledgement. On a network that reorders, a full window sent after each rejection
-   * would bring as many rejections again, without end.
+   * Congestion window, in messages: 1 after a rejection, plus 1 per acknowledgement. On a network
+   * that reorders, resending a full window after each rejection would cause endless rejections.
    */
   window: number;
   inFlightBytes: number;
-  /** Heard since the last check of the quorum (6.2). */
+  /** Has responded since the last CheckQuorum (6.2). */
   recentlyActive: boolean;
-  /** The commit index that the follower was told last. */
+  /** The last commit index sent to the follower. */
   commitSent: LogIndex;
-  /** Ask with an empty append whether what is in flight arrived, even if the window is full. */
+  /** Send an empty append to detect lost messages, even if the window is full. */
   emptyAppendDue: boolean;
   /** `match` at the last heartbeat exchange: no advance since then means that appends were lost. */
   matchAtHeartbeat: LogIndex;
-  /** The latest read-index round that the follower answered (6.4). */
+  /** The latest read-index round that the follower confirmed (6.4). */
   readRound: number;
   /** The follower lost entries that it had acknowledged; the alarm was raised. */
   hasLostLog: boolean;
-  /** The driver says that its database does not keep up with its log: it is to lead nobody. */
+  /** The follower has stopped applying its log, so leadership must not be transferred to it. */
   isStalled: boolean;
 }
 
-/** The progress of a follower of which nothing is known yet. */
+/** Creates a follower's initial progress. */
 const createProgress = (next: LogIndex, recentlyActive: boolean): Progress => ({
   state: 'probe',
   match: indexZero,
@@ -79,9 +74,9 @@ const createProgress = (next: LogIndex, recentlyActive: boolean): Progress => ({
 });
 
 /**
- * Adds progress for new members and drops that of nodes which are members no more.
+ * Adds progress for new members and removes it for former ones.
  *
- * @param isActive whether the new ones count as heard of until the next check of the quorum
+ * @param isActive whether new members count as active until the next CheckQuorum
  */
 export const reconcileProgress = (
   progress: Map<NodeId, Progress>,
@@ -100,7 +95,7 @@ const forgetInFlight = (progress: Progress): void => {
   progress.emptyAppendDue = false;
 };
 
-/** Where the logs meet is open (again): one message at a time, from behind what is known. */
+/** Enters the probe state, starting after the last entry known to match. */
 export const becomeProbe = (progress: Progress): void => {
   const afterSnapshot = progress.state === 'snapshot' ? progress.pendingSnapshot : indexZero;
   progress.next = indexAfter(laterOf(progress.match, afterSnapshot));
@@ -111,7 +106,7 @@ export const becomeProbe = (progress: Progress): void => {
   forgetInFlight(progress);
 };
 
-/** The logs are known to meet at `match`. */
+/** Enters the replicate state, starting after `match`. */
 export const becomeReplicate = (progress: Progress): void => {
   progress.state = 'replicate';
   progress.next = indexAfter(progress.match);
@@ -120,7 +115,7 @@ export const becomeReplicate = (progress: Progress): void => {
   forgetInFlight(progress);
 };
 
-/** The follower waits for a snapshot that reaches to `index`. */
+/** Enters the snapshot state, for a snapshot that ends at `index`. */
 export const becomeSnapshot = (progress: Progress, index: LogIndex): void => {
   invariant(index >= progress.match, 'the snapshot index is at least the match index');
   progress.state = 'snapshot';
@@ -129,7 +124,7 @@ export const becomeSnapshot = (progress: Progress, index: LogIndex): void => {
   forgetInFlight(progress);
 };
 
-/** Whether nothing may be sent to the follower now. */
+/** Whether flow control prevents sending to the follower. */
 export const isPaused = (progress: Progress, bounds: WindowBounds): boolean => {
   if (progress.state === 'snapshot') return true;
   if (progress.state === 'probe') return progress.probeSent;
@@ -139,7 +134,7 @@ export const isPaused = (progress: Progress, bounds: WindowBounds): boolean => {
   );
 };
 
-/** An append with entries up to `lastIndex` leaves for the follower. */
+/** Records that entries up to `lastIndex` were sent. */
 export const entriesSent = (progress: Progress, lastIndex: LogIndex, bytes: number): void => {
   invariant(
     progress.state !== 'snapshot',
@@ -152,16 +147,14 @@ export const entriesSent = (progress: Progress, lastIndex: LogIndex, bytes: numb
   progress.inFlightBytes += bytes;
 };
 
-/** A probe leaves, with entries up to `end`: nothing more is sent until it is answered. */
+/** Records a probe with entries up to `end`, and pauses until its response. */
 export const probeSent = (progress: Progress, end: LogIndex): void => {
   invariant(progress.state === 'probe', 'a probe is sent in state probe');
   progress.probeSent = true;
   progress.probeEnd = end;
 };
 
-/**
- * The follower has the leader's log up to `index`. Returns whether that was news.
- */
+/** Records an acknowledgement of entries up to `index`. Returns whether `match` advanced. */
 export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
   const news = index > progress.match;
   if (news) {
@@ -181,8 +174,8 @@ export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
 };
 
 /**
- * The follower does not have the entry at `rejected`; `meetAt` is where the logs may
- * meet. Returns whether the response was news: a response to an older message tells nothing (3.5).
+ * Backs off after the follower rejected the entry at `rejected`. `meetAt` is the last index that
+ * may match. Returns false for a stale rejection (3.5).
  */
 export const retreat = (progress: Progress, rejected: LogIndex, meetAt: LogIndex): boolean => {
   if (progress.state === 'snapshot') return false;
@@ -193,7 +186,7 @@ export const retreat = (progress: Progress, rejected: LogIndex, meetAt: LogIndex
     return true;
   }
   if (progress.next !== rejected + 1) return false;
-  // Behind the entry to try next, at least one back from the last, never at what is acknowledged.
+  // Retry after the hint. Go back at least one entry, but stay above `match`.
   progress.next = laterOf(earlierOf(indexAfter(meetAt), rejected), indexAfter(progress.match));
   progress.probeSent = false;
   progress.probeEnd = indexAfter(progress.next, -1);

@@ -10,7 +10,7 @@ import type { EntryKind } from './types.ts';
 
 const refuse = (refusal: Refusal): Proposed => ({ kind: 'refused', refusal });
 
-/** The leadership, if it takes entries now (3.10: not while it is handed over). */
+/** Returns the leader state, or a refusal if not leader or during a transfer (3.10). */
 const leadershipThatAppends = (state: RaftState): Leading | Refusal => {
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
@@ -51,9 +51,8 @@ export const proposeAll = (state: RaftState, commands: readonly Uint8Array[]): P
 };
 
 /**
- * Appends a configuration. One change at a time (4.1), and none before an entry of the node's own
- * term is committed: without it two leaders' changes could be in effect with majorities that do not
- * meet.
+ * Appends a configuration. Only one change may be pending (4.1), and an entry of the current term
+ * must be committed first. Otherwise changes by two leaders could produce disjoint majorities.
  */
 export const proposeConfiguration = (
   state: RaftState,
@@ -76,7 +75,7 @@ export const proposeConfiguration = (
   return append(state, role, 'configuration', data);
 };
 
-/** In one step where majorities stay connected, else through a joint configuration (4.3). */
+/** Uses a single step if the majorities overlap, and a joint configuration otherwise (4.3). */
 const change = (membership: Membership, changes: readonly MembershipChange[]): Changed => {
   if (isJoint(membership)) return leaveJoint(membership);
   const simple = changeSimply(membership, changes);

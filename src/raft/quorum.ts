@@ -2,15 +2,15 @@
 import type { Membership } from './membership.ts';
 import type { NodeId } from './types.ts';
 
-/** How a vote stands. */
+/** The state of an election. */
 export type VoteResult = 'won' | 'lost' | 'pending';
 
 /** How many of `size` are a majority. */
 const majorityOf = (size: number): number => Math.floor(size / 2) + 1;
 
 /**
- * The greatest number that a majority of `voters` has reached. Without voters everything is reached
- * (Infinity), so that an absent half of a joint configuration does not hold up the other.
+ * The highest value that a majority of `voters` has reached. Infinity if there are none, so that an
+ * empty outgoing half has no effect.
  */
 export const majorityReached = (
   voters: readonly NodeId[],
@@ -21,9 +21,7 @@ export const majorityReached = (
   return reached[majorityOf(voters.length) - 1] ?? 0;
 };
 
-/**
- * The greatest number that a quorum has reached: in a joint configuration both majorities (4.3).
- */
+/** The highest value that a quorum has reached. A joint quorum needs both majorities (4.3). */
 export const quorumReached = (
   membership: Pick<Membership, 'voters' | 'votersOutgoing'>,
   reachedBy: (node: NodeId) => number,
@@ -33,7 +31,7 @@ export const quorumReached = (
     majorityReached(membership.votersOutgoing, reachedBy),
   );
 
-/** Whether a majority of `voters` said yes; `undefined` is "not heard yet". */
+/** Tallies the votes of `voters`. An undefined vote is pending. */
 export const majorityVote = (
   voters: readonly NodeId[],
   voteOf: (node: NodeId) => boolean | undefined,
@@ -51,7 +49,7 @@ export const majorityVote = (
   return voters.length - no < needed ? 'lost' : 'pending';
 };
 
-/** Whether a quorum said yes: in a joint configuration both majorities, separately (4.3). */
+/** Tallies an election. A joint configuration needs both majorities (4.3). */
 export const quorumVote = (
   membership: Pick<Membership, 'voters' | 'votersOutgoing'>,
   voteOf: (node: NodeId) => boolean | undefined,

@@ -20,13 +20,13 @@ export interface Following {
   readonly leader: NodeId | undefined;
 }
 
-/** Asks for votes, or (pre-candidate, 9.6) whether it would get them. */
+/** Candidate or pre-candidate (9.6) state. */
 export interface Campaigning {
   readonly kind: 'pre-candidate' | 'candidate';
   readonly votes: Map<NodeId, boolean>;
 }
 
-/** Hands its leadership to `to` (3.10). */
+/** A leadership transfer in progress (3.10). */
 export interface Transfer {
   readonly to: NodeId;
   elapsedTicks: number;
@@ -44,13 +44,13 @@ export interface Leading {
   membersDue: boolean;
   readonly reads: Reads;
   readonly loads: EntryLoads;
-  /** Bytes of own entries that are not committed yet. */
+  /** Total size of this term's uncommitted entries. */
   uncommittedBytes: number;
   transfer: Transfer | undefined;
   heartbeatElapsedTicks: number;
 }
 
-/** The whole state. */
+/** The complete state of one node. */
 export interface RaftState {
   readonly options: RaftOptions;
   readonly self: NodeId;
@@ -65,9 +65,9 @@ export interface RaftState {
   commitIndex: LogIndex;
   appliedIndex: LogIndex;
   role: Following | Campaigning | Leading;
-  /** Ticks since the leader was heard, the campaign began, or (leading) the quorum was checked. */
+  /** Ticks since the last leader contact, the start of the campaign or the last CheckQuorum. */
   electionElapsedTicks: number;
-  /** This round's timeout, drawn again each time (3.4). */
+  /** The current randomized election timeout (3.4). */
   electionTimeoutTicks: number;
   /** The term in which the loss of acknowledged entries was last reported. */
   lostLogTerm: Term | undefined;
@@ -116,7 +116,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     invariant(membershipProblem(membership) === undefined, 'the log holds valid configurations');
     history.append({ index: entry.index, membership });
   }
-  // What is applied is committed, even if the hint on disk lags behind (3.8).
+  // Applied entries are committed, even if the stored commit index lags (3.8).
   const commitIndex = laterOf(hardState.commitIndex, start.appliedIndex);
   return {
     options,
@@ -140,7 +140,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
   };
 };
 
-/** What holds between any two inputs, whatever they were; checked with every Ready. */
+/** Checks the state's invariants. Called for every Ready. */
 export const checkState = (state: RaftState): void => {
   const { log, persistence, role } = state;
   invariant(state.appliedIndex <= state.commitIndex, 'only committed entries are applied');
@@ -187,7 +187,7 @@ export const drawElectionTimeout = (options: RaftOptions): number => {
   return options.electionTicks + drawn;
 };
 
-/** The leader that this node knows in its term: itself while it leads. */
+/** The leader of the current term, if known. It may be this node. */
 export const leaderOf = (state: RaftState): NodeId | undefined => {
   switch (state.role.kind) {
     case 'follower':
@@ -205,21 +205,21 @@ export const leaderOf = (state: RaftState): NodeId | undefined => {
 /** The configuration in effect: the latest in the log (4.1). */
 export const membershipOf = (state: RaftState): Membership => state.history.latest.membership;
 
-/** What must be on disk before others hear of it. */
+/** The state that must be durable before dependent messages are sent. */
 export const hardStateOf = (state: RaftState): HardState => ({
   term: state.term,
   votedFor: state.votedFor,
   commitIndex: state.commitIndex,
 });
 
-/** Sends a message at the next Ready, before or after the sync as its kind demands. */
+/** Queues a message for the next Ready. */
 export const send = (state: RaftState, message: Message): void => {
   invariant(message.from === state.self, 'the sender is this node');
   invariant(message.to !== state.self, 'the recipient is another node');
   enqueue(state.outbox, message, state.persistence.durable.term === state.term);
 };
 
-/** The soft state, the same object until something in it changes. */
+/** Returns the soft state. The object is reused until a field changes. */
 export const currentSoftState = (state: RaftState): SoftState => {
   const { softState } = state;
   const leader = leaderOf(state);

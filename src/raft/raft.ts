@@ -1,5 +1,5 @@
-// The consensus core: a synchronous state machine without clock, disk, network or randomness of its
-// own. Same inputs, same outputs, byte for byte. This file only dispatches.
+// The consensus core: a synchronous, deterministic state machine with no clock, disk, network or
+// randomness of its own. This file defines its interface and dispatches calls.
 import { describeState } from './describe.ts';
 import { campaign, tickElection, tickLeader } from './election.ts';
 import type { ConfigurationCodec, Membership, MembershipChange } from './membership.ts';
@@ -22,21 +22,21 @@ import { hasReady, takeReady } from './take-ready.ts';
 import { transferLeadership } from './transfer.ts';
 import type { Entry, HardState, LogIndex, NodeId, Term } from './types.ts';
 
-/** Settings and effects that are handed in. */
+/** Settings and injected dependencies. */
 export interface RaftOptions {
   readonly self: NodeId;
   /** An election starts after `electionTicks` to `2 * electionTicks - 1` ticks without a leader. */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
-  /** Most bytes of entries in one append. */
+  /** Maximum size of the entries in one append. */
   readonly appendBytesMax: number;
-  /** Most appends and bytes in flight to one follower. */
+  /** Maximum appends and bytes in flight to one follower. */
   readonly inFlightMessagesMax: number;
   readonly inFlightBytesMax: number;
   readonly uncommittedBytesMax: number;
-  /** Most bytes of recent entries kept in memory for followers and for apply. */
+  /** Maximum size of the cache of recent entries. */
   readonly cachedBytesMax: number;
-  /** How a configuration entry's `data` is written; the bytes are defined outside the core. */
+  /** Serializes the `data` of configuration entries. */
   readonly configurationCodec: ConfigurationCodec;
   /** A non-negative integer from 0 to `below - 1`, from a generator that the caller seeds. */
   readonly random: (below: number) => number;
@@ -47,74 +47,70 @@ export interface RaftOptions {
   readonly termFloor?: Term;
 }
 
-/** The state a node starts from: what its log and its database hold. */
+/** The initial state, recovered from the log and the database. */
 export interface RaftStart {
   readonly hardState: HardState;
-  /** The log begins behind this entry (both 0: at the first). */
+  /** The log starts after this entry. Index and term are 0 if nothing is compacted. */
   readonly compactedIndex: LogIndex;
   readonly compactedTerm: Term;
-  /** Every term in the log with the first index of it, ascending. */
+  /** The first index of each term in the log, ascending. */
   readonly terms: readonly { readonly from: LogIndex; readonly term: Term }[];
   readonly lastIndex: LogIndex;
-  /** The newest entries, as many as fit `cachedBytesMax`, without a gap to `lastIndex`. */
+  /** Consecutive entries ending at `lastIndex`, up to `cachedBytesMax`. */
   readonly recentEntries: readonly Entry[];
   readonly appliedIndex: LogIndex;
-  /** The membership at `appliedIndex`, and every configuration entry behind it, in order. */
+  /** The membership at `appliedIndex`, and all later configuration entries in order. */
   readonly membership: Membership;
   readonly configurationEntries: readonly Entry[];
 }
 
-/** What a leader knows of one follower. */
+/** A leader's view of one follower. */
 export interface Follower {
   readonly node: NodeId;
-  /** Its log is known to match, durably, up to here; 0 while nothing is known. */
+  /** Its log durably matches through this index; 0 if unknown. */
   readonly match: LogIndex;
-  /** It waits for a snapshot. */
   readonly needsSnapshot: boolean;
-  /** It was heard since the last check of the quorum, which comes once an election timeout. */
+  /** It has responded since the last CheckQuorum, which runs once per election timeout. */
   readonly isActive: boolean;
-  /** Its database stalls behind its log, as was reported last. */
+  /** It was last reported to have stopped applying its log. */
   readonly isStalled: boolean;
 }
 
-/** The core's surface; see ready.ts for the driver's duties. */
+/** The core's interface. See ready.ts for the driver's obligations. */
 export interface Raft {
-  /** The same object until something in it changes. */
+  /** The object is reused until a field changes. */
   readonly softState: SoftState;
   /** The configuration in effect: the latest in the log, committed or not (4.1). */
   readonly membership: Membership;
   readonly lastIndex: LogIndex;
   /** The term of the last entry; 0 for an empty log. */
   readonly lastTerm: Term;
-  /** Known to be committed; what may be applied is Ready.commitIndex. */
+  /** The highest index known to be committed. Apply only up to Ready.commitIndex. */
   readonly commitIndex: LogIndex;
   /** Empty unless this node leads. */
   readonly followers: readonly Follower[];
   /** One tick of the driver's clock. */
   tick(): void;
-  /** A message from the network. What no correct node sends is dropped, with an alarm. */
+  /** Handles a message from a peer. An invalid one is dropped and raises an alarm. */
   step(message: Message): void;
-  /** `data` belongs to the core from here on. */
+  /** Appends a command. Takes ownership of `data`. */
   propose(data: Uint8Array): Proposed;
   /** Appends all commands as consecutive entries, or none. The result names the first entry. */
   proposeAll(commands: readonly Uint8Array[]): Proposed;
-  /** `data` is for drivers, empty unless given: an entry that changes nothing may carry a mark. */
+  /** Appends a no-op entry. The optional `data` is opaque to the core. */
   proposeBarrier(data?: Uint8Array): Proposed;
   /**
-   * `context` travels in the entry unread by the core (members' details). More than one voter
-   * changes through a joint configuration that is left by itself, with an entry of empty context.
-   * No changes: leaves a joint configuration that is not left by itself.
+   * Proposes a membership change. `context` is stored in the entry and is opaque to the core.
+   * Changing several voters enters a joint configuration, which is left automatically by an entry
+   * with an empty context. Empty `changes` leave a joint configuration that has no `autoLeave`.
    */
   proposeConfiguration(changes: readonly MembershipChange[], context: Uint8Array): Proposed;
-  /** Starts (or joins) a read-index round; its end arrives as a ReadState with this context. */
+  /** Starts or joins a read-index round. The result is a ReadState with this context. */
   readIndex(context: number): Refusal | undefined;
   transferLeadership(to: NodeId): Refusal | undefined;
-  /**
-   * How far the log of another node is known to match, durably; undefined where this node does not
-   * lead or does not send it the log.
-   */
+  /** A follower's match index. Undefined unless this node is replicating to it. */
   matchOf(node: NodeId): LogIndex | undefined;
-  /** Campaigns (with a PreVote) without waiting for the timeout, where this node may at all. */
+  /** Starts a PreVote immediately, if this node may campaign. */
   campaign(): void;
   /** A message to the node could not be delivered. */
   reportUnreachable(node: NodeId): void;
@@ -122,18 +118,18 @@ export interface Raft {
    * Reports whether a follower has stopped applying its log. Leadership is not transferred to it.
    */
   reportStalled(node: NodeId, isStalled: boolean): void;
-  /** The snapshot that was asked for is delivered, or cannot be. */
+  /** Reports whether a requested snapshot was delivered. */
   reportSnapshot(node: NodeId, sent: boolean): void;
-  /** Whether ready() has work. This ends the turn: what was proposed so far is sent together. */
+  /** Whether ready() has work. Ends the turn, so the proposals so far are sent together. */
   hasReady(): boolean;
   ready(): Ready;
   /** The batches up to this sequence are on disk. */
   durable(sequence: number): void;
   /** Entries up to `index` are applied; called in order, lower indexes are ignored. */
   applied(index: LogIndex): void;
-  /** The response to one LoadRequest: at least one entry, without a gap. */
+  /** Completes a LoadRequest with one or more consecutive entries. */
   loaded(entries: readonly Entry[]): void;
-  /** Entries from `from`, in memory; undefined when the first of them is not (ask the log). */
+  /** Returns cached entries starting at `from`, or undefined if they must be read from disk. */
   cachedEntries(from: LogIndex, through: LogIndex, bytesMax: number): readonly Entry[] | undefined;
   /** The log on disk no longer holds entries up to `index`, which are applied. */
   compacted(index: LogIndex): void;
@@ -152,9 +148,7 @@ const followersOf = ({ role }: RaftState): readonly Follower[] =>
       }))
     : [];
 
-/**
- * A core that continues from what is on disk. Throws InvariantError when that contradicts itself.
- */
+/** Creates a core from recovered state. Throws InvariantError if that state is inconsistent. */
 export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
   const state = createRaftState(options, start);
   return {

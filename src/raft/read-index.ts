@@ -1,7 +1,6 @@
-// Linearizable reads without a log entry (dissertation 6.4). The leader notes its commit index,
-// then hears from a quorum in its own term: until then no later leader can have committed more.
-// Reads that arrive in one turn share a round; a round's number travels in heartbeats, and an
-// answer to a later round confirms the earlier ones too.
+// Linearizable reads without a log entry (dissertation 6.4). The leader records its commit index,
+// then confirms with a quorum that it is still the leader. Reads that arrive in one turn share a
+// round. Heartbeats carry the round number, and confirming a round also confirms earlier ones.
 import { invariant } from '#invariant.ts';
 import { readRoundsInFlightMax, readsWaitingMax } from './limits.ts';
 import { quorumReached } from './quorum.ts';
@@ -23,26 +22,22 @@ export interface Reads {
   rounds: ReadRound[];
   lastRound: number;
   /** Reads in all rounds in progress. */
-  pendingBatches: number;
+  inFlight: number;
 }
 
-/** No reads. */
 export const createReads = (): Reads => ({
   waiting: [],
   rounds: [],
   lastRound: 0,
-  pendingBatches: 0,
+  inFlight: 0,
 });
 
-/**
- * Takes a read into the next round (6.4, step 1: only with an entry of the node's own term
- * committed).
- */
+/** Queues a read for the next round. Requires a committed entry of the current term (6.4). */
 export const readIndex = (state: RaftState, context: number): Refusal | undefined => {
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
   if (state.commitIndex < role.barrierIndex) return { kind: 'no-entry-of-own-term-committed' };
-  if (role.reads.waiting.length + role.reads.pendingBatches >= readsWaitingMax) {
+  if (role.reads.waiting.length + role.reads.inFlight >= readsWaitingMax) {
     return { kind: 'invalid', reason: 'too many reads wait for a quorum' };
   }
   role.reads.waiting.push(context);
@@ -50,8 +45,8 @@ export const readIndex = (state: RaftState, context: number): Refusal | undefine
 };
 
 /**
- * Begins a round for the reads that wait. The caller then sends heartbeats with its number, so
- * every response is to something sent after the reads arrived. Returns whether a round began.
+ * Starts a round for the queued reads, and returns whether it did. The caller then sends
+ * heartbeats, so that only messages sent after the reads arrived can confirm them.
  */
 export const startReadRound = (state: RaftState, role: Leading): boolean => {
   const { reads } = role;
@@ -62,7 +57,7 @@ export const startReadRound = (state: RaftState, role: Leading): boolean => {
     index: state.commitIndex,
     contexts: reads.waiting,
   });
-  reads.pendingBatches += reads.waiting.length;
+  reads.inFlight += reads.waiting.length;
   reads.waiting = [];
   return true;
 };
@@ -71,7 +66,7 @@ export const startReadRound = (state: RaftState, role: Leading): boolean => {
 export const readContextNow = (role: Leading): number =>
   role.reads.rounds.length === 0 ? 0 : role.reads.lastRound;
 
-/** Ends the rounds that a quorum of the configuration in effect has answered. */
+/** Completes the rounds that a quorum has confirmed. */
 export const finishReadRounds = (state: RaftState, role: Leading): void => {
   const { reads } = role;
   if (reads.rounds.length === 0) return;
@@ -83,7 +78,7 @@ export const finishReadRounds = (state: RaftState, role: Leading): void => {
   invariant(confirmed <= reads.lastRound, 'only a round that was begun is confirmed');
   reads.rounds = reads.rounds.filter((round) => round.number > confirmed);
   for (const { contexts, index } of done) {
-    reads.pendingBatches -= contexts.length;
+    reads.inFlight -= contexts.length;
     invariant(index <= state.commitIndex, 'a read waits for a committed entry');
     for (const context of contexts) {
       state.outbox.readStates.push({ context, index, refused: false });
@@ -91,17 +86,17 @@ export const finishReadRounds = (state: RaftState, role: Leading): void => {
   }
 };
 
-/** The leadership is over: nothing that waits can be confirmed any more. */
+/** Fails all pending reads when leadership ends. */
 export const refuseReads = (state: RaftState, role: Leading): void => {
   const contexts = [...role.reads.rounds.flatMap((round) => round.contexts), ...role.reads.waiting];
   for (const context of contexts) {
     state.outbox.readStates.push({ context, index: indexZero, refused: true });
   }
   invariant(
-    contexts.length === role.reads.pendingBatches + role.reads.waiting.length,
+    contexts.length === role.reads.inFlight + role.reads.waiting.length,
     'every read is counted',
   );
   role.reads.rounds = [];
   role.reads.waiting = [];
-  role.reads.pendingBatches = 0;
+  role.reads.inFlight = 0;
 };

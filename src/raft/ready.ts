@@ -4,41 +4,38 @@ import type { Entry, HardState, LogIndex, NodeId, Term } from './types.ts';
 
 /** A protocol violation by `node`. The core has rejected it; the driver logs and counts it. */
 export type Alarm =
-  /** The node acknowledged entries up to `acknowledged` and has them no more (disk replaced?). */
+  /** The node lost entries it had acknowledged, for example because its disk was replaced. */
   | {
       readonly kind: 'acknowledged-entries-lost';
       readonly node: NodeId;
       readonly acknowledged: LogIndex;
       readonly lastIndex: LogIndex;
     }
-  /** The node sent entries that contradict what is committed here. */
+  /** The node sent entries that conflict with committed ones. */
   | {
       readonly kind: 'committed-entry-contradicted';
       readonly node: NodeId;
       readonly index: LogIndex;
     }
-  /** The node acts as leader in a term whose leader is another. */
+  /** The node claims leadership of a term that has another leader. */
   | { readonly kind: 'second-leader'; readonly node: NodeId; readonly term: Term }
-  /** The node sent what no node may send; it was dropped. */
+  /** The node sent a malformed message. */
   | { readonly kind: 'malformed-message'; readonly node: NodeId; readonly reason: string };
 
-// What the core hands to its driver, and what the driver owes for it. The contract:
+// The driver must process each Ready as follows:
 //
-//  1. Persist `truncateFrom`, `entries` and `hardState` in one append, in this order, with one
-//     sync.
-//  2. `messagesNow` may leave at once (a leader's appends travel while its own disk works,
-//     dissertation 10.2.1). `messagesAfterSync` leave only when step 1 is durable; with nothing to
-//     persist they may leave at once (the core holds them back while an earlier batch is under
-//     way).
-//  3. When step 1 is durable call `durable(sequence)`; several Readys may be in progress, in order.
-//  4. `commitIndex` says what may be applied: committed, and durable here. The driver applies in
-//     order, at its own pace, and reports with `applied(index)`.
-//  5. `loads` asks for entries that are on disk but not in memory; answer with `loaded(...)`.
+// - Persist `truncateFrom`, `entries` and `hardState`, in this order, in one append with one sync.
+// - Send `messagesNow` immediately, in parallel with the write (dissertation 10.2.1).
+// - Send `messagesAfterSync` once the write is durable, or immediately if there is nothing to
+//   persist. The core withholds them while an earlier batch is pending.
+// - Call `durable(sequence)` after the sync. Several Readys may be pending; report them in order.
+// - Apply entries up to `commitIndex` in order, at any pace, and call `applied(index)`.
+// - Read the entries requested in `loads` and pass them to `loaded`.
 
-/** What a node is at the moment. */
+/** A node's current role. */
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
-/** What others may want to know at every turn; a new object only when something changed. */
+/** Volatile state for observers. The object is reused until a field changes. */
 export interface SoftState {
   readonly role: Role;
   readonly term: Term;
@@ -56,17 +53,16 @@ export interface ReadState {
   readonly refused: boolean;
 }
 
-/** Entries on disk, wanted in memory. */
+/** A request to read entries from disk. */
 export interface LoadRequest {
   readonly from: LogIndex;
   readonly bytesMax: number;
 }
 
 /**
- * A follower that needs a snapshot: its next entry is no longer in the log. The snapshot that is
- * sent may hold more than `message` says; the message that travels with it then names what it
- * holds. How it ended is reported with `reportSnapshot` in any case: until then the follower is
- * sent nothing.
+ * A request to send a snapshot to a follower whose next entry is compacted. The driver may send a
+ * newer snapshot if it updates `message` to match. It must always call `reportSnapshot`, because
+ * replication to the follower is paused until then.
  */
 export interface SnapshotRequest {
   readonly to: NodeId;
@@ -75,29 +71,29 @@ export interface SnapshotRequest {
 
 /** One turn's work for the driver. Absent parts are empty or undefined. */
 export interface Ready {
-  /** Grows by one with each Ready that has something to persist; returned with `durable`. */
+  /** Incremented for each Ready with state to persist. Pass it to `durable`. */
   readonly sequence: number;
-  /** Remove this entry and all behind it before `entries` are appended. */
+  /** Remove this entry and all later ones before appending `entries`. */
   readonly truncateFrom: LogIndex | undefined;
   readonly entries: readonly Entry[];
   readonly hardState: HardState | undefined;
-  /** A snapshot was adopted: the log starts again behind it, before anything else is persisted. */
+  /** An adopted snapshot. Reset the log to it before persisting anything else. */
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
-  /** Whether anything above needs the disk (then `durable(sequence)` is owed). */
+  /** Whether there is state to persist, which requires a call to `durable`. */
   readonly mustSync: boolean;
   readonly messagesNow: readonly Message[];
   readonly messagesAfterSync: readonly Message[];
-  /** Committed and on this disk: may be applied. Never decreases. */
+  /** Entries up to here are committed, locally durable and may be applied. Never decreases. */
   readonly commitIndex: LogIndex;
   readonly softState: SoftState;
   readonly readStates: readonly ReadState[];
   readonly loads: readonly LoadRequest[];
   readonly snapshotRequests: readonly SnapshotRequest[];
-  /** What no correct cluster does; the core has refused it already. For log, metrics, operator. */
+  /** Protocol violations that the core rejected, for logs and metrics. */
   readonly alarms: readonly Alarm[];
 }
 
-/** Why the core takes no proposal, configuration, read or transfer now. */
+/** Why a proposal, membership change, read or transfer was refused. */
 export type Refusal =
   | { readonly kind: 'not-leader'; readonly leader: NodeId | undefined }
   | { readonly kind: 'too-much-uncommitted' }
@@ -107,7 +103,7 @@ export type Refusal =
   | { readonly kind: 'no-entry-of-own-term-committed' }
   | { readonly kind: 'invalid'; readonly reason: string };
 
-/** What a proposal became. */
+/** The result of a proposal. */
 export type Proposed =
   | { readonly kind: 'accepted'; readonly index: LogIndex; readonly term: Term }
   | { readonly kind: 'refused'; readonly refusal: Refusal };

@@ -16,17 +16,17 @@ import { type Leading, membershipOf, type RaftState, send } from './raft-state.t
 import { readContextNow } from './read-index.ts';
 import { type Entry, earlierOf, indexAfter, type LogIndex, type NodeId } from './types.ts';
 
-/** Sends every follower what it may be sent now. Does nothing when all are up to date. */
+/** Sends pending entries to each follower, subject to flow control. */
 export const replicate = (state: RaftState, role: Leading): void => {
   for (const [node, progress] of role.progress) sendWhatIsDue(state, role, node, progress);
   if (!role.membersDue) return;
-  // Former members were just told of the commit that removed them, if anything could be sent.
+  // Removed members have now been sent the commit of their removal, if flow control allowed.
   role.membersDue = false;
   followMembers(state, role);
 };
 
 const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
-  // What is in flight may be lost, and what is behind it compacted: begin again at what is known.
+  // In-flight entries may be lost and later ones are compacted, so restart from `match`.
   if (progress.emptyAppendDue && isCompacted(state, progress)) becomeProbe(progress);
   while (!isPaused(progress, state.options)) {
     if (isCompacted(state, progress)) {
@@ -48,11 +48,11 @@ const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: 
     sendAppend(state, node, progress, []);
 };
 
-/** Whether the entry before the follower's next is not known any more. */
+/** Whether the term of the entry before `next` was lost to compaction. */
 const isCompacted = (state: RaftState, progress: Progress): boolean =>
   indexAfter(progress.next, -1) < state.log.compactedIndex;
 
-/** Entries from `next`, as many as one append holds; none when there are none or none in memory. */
+/** The entries for the follower's next append. Empty if none are in memory. */
 const entriesFor = (state: RaftState, role: Leading, next: LogIndex): readonly Entry[] => {
   const { lastIndex } = state.log;
   if (next > lastIndex) return [];

@@ -10,8 +10,7 @@ import { maybeSendTimeoutNow } from './transfer.ts';
 import { type Entry, indexAfter, type LogIndex, type NodeId } from './types.ts';
 
 /**
- * The batches up to `sequence` are on disk: the node's own vote and the node's own entries count
- * (3.8, 10.2.1).
+ * Marks batches as durable, so this node's vote and entries count toward a quorum (3.8, 10.2.1).
  */
 export const reportDurable = (state: RaftState, sequence: number): void => {
   state.persistence.settle(sequence);
@@ -19,7 +18,7 @@ export const reportDurable = (state: RaftState, sequence: number): void => {
   if (state.role.kind === 'leader') maybeCommit(state, state.role);
 };
 
-/** Entries up to `index` are applied; the configurations before are needed no longer. */
+/** Advances the applied index and drops superseded configurations. */
 export const reportApplied = (state: RaftState, index: LogIndex): void => {
   // A database that is being replaced by a snapshot may still report what it applied before.
   if (index <= state.appliedIndex) return;
@@ -28,21 +27,21 @@ export const reportApplied = (state: RaftState, index: LogIndex): void => {
   state.history.forgetBefore(index);
 };
 
-/** The response to a request for entries. */
+/** Completes a LoadRequest. */
 export const reportLoaded = (state: RaftState, entries: readonly Entry[]): void => {
   if (state.role.kind === 'leader') takeLoaded(state.role.loads, state.log, entries);
 };
 
-/** The log on disk begins behind `index`. */
+/** Records that the log on disk now starts after `index`. */
 export const reportCompacted = (state: RaftState, index: LogIndex): void => {
-  // A snapshot that was just adopted starts the log behind it, whatever the old one still holds.
+  // A newly adopted snapshot may already have moved the start of the log further.
   if (index <= state.log.compactedIndex) return;
   invariant(index <= state.appliedIndex, 'only applied entries are compacted');
   invariant(index <= state.persistence.durableIndex, 'only durable entries are compacted');
   state.log.compactThrough(index);
 };
 
-/** Messages to the node are being lost: nothing is sent ahead until it answers again. */
+/** Stops pipelining to an unreachable node until it responds. */
 export const reportUnreachable = (state: RaftState, node: NodeId): void => {
   if (state.role.kind !== 'leader') return;
   const progress = state.role.progress.get(node);
@@ -59,8 +58,7 @@ export const reportStalled = (state: RaftState, node: NodeId, isStalled: boolean
 };
 
 /**
- * The snapshot for the node is delivered (then its response tells what it adopted) or cannot be
- * (then it is asked for again at the next heartbeat exchange).
+ * Ends a snapshot transfer. After a failure, the next heartbeat response triggers a new request.
  */
 export const reportSnapshot = (state: RaftState, node: NodeId, sent: boolean): void => {
   if (state.role.kind !== 'leader') return;
@@ -68,7 +66,6 @@ export const reportSnapshot = (state: RaftState, node: NodeId, sent: boolean): v
   if (progress?.state !== 'snapshot') return;
   if (!sent) progress.pendingSnapshot = progress.match;
   becomeProbe(progress);
-  // The next message waits for the node's response to the snapshot, or for its response to a
-  // heartbeat.
+  // Pause until the node responds to the snapshot or to a heartbeat.
   probeSent(progress, indexAfter(progress.next, -1));
 };

@@ -12,7 +12,7 @@ const leaveRole = (state: RaftState): void => {
   state.electionTimeoutTicks = drawElectionTimeout(state.options);
 };
 
-/** Enters `term`, in which no vote was given yet (3.4). */
+/** Enters a later term and clears the vote (3.4). */
 const enterTerm = (state: RaftState, term: Term): void => {
   invariant(term > state.term, 'the term increases');
   state.term = term;
@@ -28,7 +28,7 @@ export const becomeFollower = (state: RaftState, term: Term, leader: NodeId | un
   state.role = { kind: 'follower', leader };
 };
 
-/** Asks whether an election could be won; term and vote stay as they are (9.6). */
+/** Starts a PreVote without changing the term or the vote (9.6). */
 export const becomePreCandidate = (state: RaftState): void => {
   invariant(state.role.kind !== 'leader', 'a leader does not campaign');
   leaveRole(state);
@@ -45,9 +45,9 @@ export const becomeCandidate = (state: RaftState): void => {
 };
 
 /**
- * Leads in the term of the election that was won; the caller appends the barrier entry.
+ * Becomes leader of the current term. The caller must append the barrier entry.
  *
- * @returns the leadership, with `barrierIndex` the next entry
+ * @returns the leader state, whose `barrierIndex` is the next log index
  */
 export const becomeLeader = (state: RaftState): Leading => {
   invariant(state.role.kind === 'candidate', 'only a candidate becomes leader');

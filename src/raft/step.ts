@@ -13,7 +13,7 @@ import { raise } from './outbox.ts';
 import { leaderOf, type RaftState, send } from './raft-state.ts';
 import { becomeFollower } from './role.ts';
 
-/** Takes one message from the network, whoever sent it. */
+/** Handles one message. The sender need not be a member. */
 export const step = (state: RaftState, message: Message): void => {
   const problem = messageProblem(message, state.self, state.options.configurationCodec);
   if (problem !== undefined) {
@@ -42,7 +42,7 @@ const bringsTerm = (message: Message): boolean => {
   return true;
 };
 
-/** What still counts when its term is over: a snapshot holds committed entries only. */
+/** A snapshot contains only committed entries, so it is valid even from a stale term. */
 const outlivesTerm = (message: Message): boolean => message.kind === 'snapshot';
 
 /**

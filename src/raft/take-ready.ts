@@ -9,7 +9,7 @@ import type { Ready } from './ready.ts';
 import { replicate, sendReadHeartbeats } from './replication.ts';
 import { earlierOf, type LogIndex, laterOf } from './types.ts';
 
-/** Ends the turn of a leader: its reads begin a round, its followers are sent what is due. */
+/** On a leader, starts a round for queued reads and sends pending appends. */
 const endTurn = (state: RaftState): void => {
   const { role } = state;
   if (role.kind !== 'leader') return;
@@ -19,16 +19,16 @@ const endTurn = (state: RaftState): void => {
   replicate(state, role);
 };
 
-/** What may be applied: committed, and on this very disk. Never decreases. */
+/** The highest index that is committed and locally durable. Never decreases. */
 const applicableIndex = (state: RaftState): LogIndex => {
   const { durableIndex } = state.persistence;
   return laterOf(state.commitIndexReported, earlierOf(durableIndex, state.commitIndex));
 };
 
-/** Whether messages that depend on the disk may be handed out although nothing new is written. */
+/** Whether messages that wait for a sync can be released without another write. */
 const restsOnNothing = (state: RaftState): boolean => state.persistence.isIdle;
 
-/** Whether `takeReady` would have something to tell. */
+/** Whether `takeReady` would return any work. */
 export const hasReady = (state: RaftState): boolean => {
   endTurn(state);
   const { outbox } = state;
@@ -45,7 +45,7 @@ export const hasReady = (state: RaftState): boolean => {
   );
 };
 
-/** Everything that the driver owes for the turn. */
+/** Collects the driver's work for this turn. */
 export const takeReady = (state: RaftState): Ready => {
   endTurn(state);
   checkState(state);
@@ -85,8 +85,8 @@ export const takeReady = (state: RaftState): Ready => {
 };
 
 /**
- * Messages that depend on the disk leave with a batch, whose sync they then wait for, or when
- * nothing is in progress. In between they stay here: an earlier batch may hold what they depend on.
+ * Releases these messages with a new batch, or when no batch is pending. Otherwise they are held,
+ * because they may depend on a pending batch.
  */
 const takeMessagesAfterSync = (state: RaftState, withBatch: boolean): readonly Message[] => {
   if (!withBatch && !restsOnNothing(state)) return [];
@@ -95,7 +95,7 @@ const takeMessagesAfterSync = (state: RaftState, withBatch: boolean): readonly M
   return messages;
 };
 
-/** Uncommitted entries and entries not yet handed to the disk stay in memory. */
+/** Entries stay in memory until they are committed and submitted for writing. */
 const evict = (state: RaftState): void => {
   const { submittedIndex } = state.persistence;
   state.log.evict(earlierOf(submittedIndex, state.commitIndex));

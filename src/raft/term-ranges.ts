@@ -1,5 +1,4 @@
-// The terms of the whole log, held as ranges: a handful of numbers, whatever the log's length. The
-// table knows nothing of entries; log-view.ts keeps it in step with them.
+// The terms of all log entries, stored as one range per term. Maintained by log-view.ts.
 import { invariant } from '#invariant.ts';
 import { indexAfter, type LogIndex, type Term } from './types.ts';
 
@@ -13,18 +12,18 @@ export interface TermRange {
 export interface TermRanges {
   /** The term of an entry that the table covers; undefined before the first range. */
   at(index: LogIndex): Term | undefined;
-  /** The entry at `index` was appended. */
+  /** Records an appended entry. */
   add(index: LogIndex, term: Term): void;
-  /** The entry at `index` and all behind it are gone. */
+  /** Removes the entries from `index` on. */
   truncateFrom(index: LogIndex): void;
-  /** The entries up to and including `index` are gone; the log ends at `lastIndex`. */
+  /** Removes the entries through `index` from a log that ends at `lastIndex`. */
   dropThrough(index: LogIndex, lastIndex: LogIndex): void;
   clear(): void;
   /** The last index up to `through` whose term is `term` or earlier, if the table covers one. */
   lastAtMost(through: LogIndex, term: Term): LogIndex | undefined;
 }
 
-/** A table that starts with what a log was found to hold. */
+/** Creates a table from the ranges of a recovered log. */
 export const createTermRanges = (initial: readonly TermRange[]): TermRanges => {
   const ranges: TermRange[] = [...initial];
   for (const [position, range] of ranges.entries()) {

@@ -6,9 +6,7 @@ import { type Leading, leaderOf, membershipOf, type RaftState, send } from './ra
 import type { Refusal } from './ready.ts';
 import type { NodeId } from './types.ts';
 
-/**
- * Begins a transfer to a voter; its end shows in the soft state, or not at all after a timeout.
- */
+/** Starts a transfer to a voter. Success shows in the soft state; a timeout is not reported. */
 export const transferLeadership = (state: RaftState, to: NodeId): Refusal | undefined => {
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
@@ -27,13 +25,13 @@ const sendTimeoutNow = (state: RaftState, to: NodeId): void => {
   send(state, { kind: 'timeout-now', from: state.self, to, term: state.term });
 };
 
-/** Whether a follower could serve at once: its log is the leader's, its database not far behind. */
+/** Whether a follower has the complete log and is not stalled. */
 const isFit = (state: RaftState, role: Leading, node: NodeId): boolean => {
   const progress = role.progress.get(node);
   return progress?.match === state.log.lastIndex && !progress.isStalled;
 };
 
-/** Asks the target as soon as it is fit, once. */
+/** Sends TimeoutNow once, as soon as the target is eligible. */
 export const maybeSendTimeoutNow = (state: RaftState, role: Leading): void => {
   const { transfer } = role;
   if (transfer === undefined || transfer.timeoutNowSent) return;
@@ -43,7 +41,7 @@ export const maybeSendTimeoutNow = (state: RaftState, role: Leading): void => {
   sendTimeoutNow(state, transfer.to);
 };
 
-/** A transfer that did not end in an election timeout is given up (3.10). */
+/** Aborts a transfer after an election timeout (3.10). */
 export const tickTransfer = (state: RaftState, role: Leading): void => {
   if (role.transfer === undefined) return;
   role.transfer.elapsedTicks += 1;

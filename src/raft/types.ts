@@ -36,7 +36,7 @@ export const logIndex = (value: number): LogIndex => {
 /** The index before the first entry. */
 export const indexZero = logIndex(0);
 
-/** The index that is `by` further on (or back, when `by` is negative). */
+/** Adds `by`, which may be negative, to an index. */
 export const indexAfter = (index: LogIndex, by = 1): LogIndex => logIndex(index + by);
 
 /** The smaller of two indexes. */

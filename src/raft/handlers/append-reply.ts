@@ -34,8 +34,8 @@ const accepted = (
     return;
   }
   const hasChanged = acknowledge(progress, matchIndex);
-  // Only the response to the probe itself: a late response to something older would set off a burst
-  // of appends each time, and their responses further bursts.
+  // Only the response to the probe ends probing. If stale responses did, each would trigger a burst
+  // of appends, whose responses would trigger more.
   const meets = progress.state === 'probe' && matchIndex >= progress.probeEnd;
   const hasSnapshot = progress.state === 'snapshot' && progress.match >= state.log.compactedIndex;
   if (meets || (hasChanged && hasSnapshot)) becomeReplicate(progress);
@@ -55,7 +55,7 @@ const rejected = (
     return;
   }
   const { log } = state;
-  // The follower's hint, moved back to where this log could hold the same entry (3.5).
+  // Move the follower's hint back to the last entry of this log that could match (3.5).
   const meetAt = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
   retreat(progress, message.rejectedIndex, meetAt);
 };

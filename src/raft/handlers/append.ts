@@ -43,9 +43,7 @@ const receiveBelowCommit = (state: RaftState, message: Append): void => {
   acceptUpTo(state, message, behind.at(-1)?.index ?? state.commitIndex);
 };
 
-/**
- * Removes what conflicts and appends what is missing; entries already here are left alone (3.5).
- */
+/** Truncates conflicting entries and appends missing ones. Matching entries are kept (3.5). */
 const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => {
   const position = entries.findIndex((entry) => !state.log.matches(entry.index, entry.term));
   if (position < 0) return;
@@ -57,7 +55,7 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
     state.log.truncateFrom(first.index);
     state.persistence.truncatedFrom(first.index);
     retractAcknowledgements(state.outbox, first.index);
-    // The configuration in effect goes with the entry that brought it (4.1).
+    // Truncating a configuration entry reverts that configuration (4.1).
     state.history.truncateFrom(first.index);
   }
   state.log.append(news);
@@ -80,9 +78,9 @@ const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): vo
 };
 
 /**
- * The entry before the leader's is not here. The response names the last entry here that could be
- * in the leader's log: its term is no later than that of the entry which the leader named (3.5, the
- * back-off by terms). Committed entries always match, so the hint never goes below them.
+ * Rejects an append whose previous entry does not match. The hint is the last local entry whose
+ * term is at most `prevTerm` (3.5). It is never below the commit index, because committed entries
+ * always match.
  */
 export const rejectAppend = (state: RaftState, message: Append): void => {
   const { log } = state;

@@ -6,7 +6,7 @@ import { type RaftState, send } from '#raft/raft-state.ts';
 import { termZero } from '#raft/types.ts';
 import { followLeader } from './leader-checks.ts';
 
-/** Takes the commit index and answers with the number of the read-index round (6.4). */
+/** Advances the commit index and echoes the read-index round (6.4). */
 export const receiveHeartbeat = (state: RaftState, message: Heartbeat): void => {
   if (!followLeader(state, message)) return;
   if (message.commitIndex > state.log.lastIndex) reportLostLog(state, message);

@@ -7,9 +7,9 @@ import { becomeFollower } from '#raft/role.ts';
 import { type LogIndex, laterOf, type NodeId, type Term } from '#raft/types.ts';
 
 /**
- * Follows the sender (dissertation 3.4: a candidate gives way to the leader of its term).
+ * Accepts the sender as leader of the current term (dissertation 3.4).
  *
- * @returns false for a second leader of the term, which election safety excludes: it is not heard
+ * @returns false if the term already has another leader, in which case the message must be ignored
  */
 export const followLeader = (state: RaftState, message: Append | Heartbeat | Snapshot): boolean => {
   invariant(message.term === state.term, 'a leader is followed in its own term');
@@ -38,7 +38,7 @@ export const isContradiction = (
 ): boolean => {
   const { log } = state;
   if (index > state.commitIndex) return false;
-  // Of what is compacted so much is known: terms never fall along a log.
+  // Terms never decrease, so the compacted term is an upper bound for compacted entries.
   const known = log.termAt(laterOf(index, log.compactedIndex));
   invariant(known !== undefined, 'the log holds what is committed');
   const fits = index < log.compactedIndex ? term <= known : term === known;

@@ -31,11 +31,11 @@ const adoptSnapshot = (state: RaftState, message: Snapshot): void => {
   const { index, indexTerm, membership } = message;
   if (index <= state.commitIndex) return;
   if (state.log.matches(index, indexTerm)) {
-    // The log holds the snapshot's last entry, and so all before it: it need only be applied.
+    // The log already contains everything in the snapshot, so committing it is enough.
     state.commitIndex = index;
     return;
   }
-  // Entries behind a conflict with a committed one cannot be committed, so none is lost here.
+  // Entries after a conflict with a committed entry are uncommitted and safe to discard.
   state.log.resetToSnapshot(index, indexTerm);
   state.persistence.pendingSnapshotReset(index, indexTerm);
   retractAcknowledgements(state.outbox, indexAfter(index));

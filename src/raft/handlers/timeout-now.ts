@@ -4,7 +4,7 @@ import { mayCampaign, startElection } from '#raft/election.ts';
 import type { TimeoutNow } from '#raft/message.ts';
 import { leaderOf, type RaftState } from '#raft/raft-state.ts';
 
-/** Campaigns at once, without a PreVote: the leader itself asked for it. */
+/** Starts an election immediately, skipping PreVote. */
 export const receiveTimeoutNow = (state: RaftState, message: TimeoutNow): void => {
   invariant(message.term === state.term, 'TimeoutNow has the current term');
   if (state.role.kind !== 'follower' || !mayCampaign(state)) return;

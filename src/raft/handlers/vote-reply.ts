@@ -4,9 +4,7 @@ import { tally } from '#raft/election.ts';
 import type { VoteReply } from '#raft/message.ts';
 import type { RaftState } from '#raft/raft-state.ts';
 
-/**
- * Counts the response if it belongs to the campaign in progress; a node's first response stands.
- */
+/** Counts each node's first response to the current campaign. */
 export const receiveVoteReply = (state: RaftState, message: VoteReply): void => {
   const { role } = state;
   if (role.kind !== (message.preVote ? 'pre-candidate' : 'candidate')) return;

@@ -1,5 +1,5 @@
-// RequestVote and its PreVote at the receiver (dissertation 3.4, 3.6.1, 9.6). The receiver's own
-// configuration is not asked: it may be older than the candidate's (4.1).
+// Handles RequestVote and PreVote requests (dissertation 3.4, 3.6.1, 9.6). The receiver ignores its
+// own configuration, which may be older than the candidate's (4.1).
 import { invariant } from '#invariant.ts';
 import type { VoteRequest } from '#raft/message.ts';
 import { leaderOf, type RaftState, send } from '#raft/raft-state.ts';
@@ -24,7 +24,7 @@ export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void
     kind: 'vote-reply',
     from: state.self,
     to: message.from,
-    // A granted PreVote names the term that it is for; a refusal tells the node's own term.
+    // A granted PreVote carries the requested term. Other responses carry the current term.
     term: message.preVote && granted ? termOf(message.term) : state.term,
     preVote: message.preVote,
     granted,
@@ -38,9 +38,7 @@ const isFree = (state: RaftState, message: VoteRequest): boolean => {
   return state.votedFor === undefined && leaderOf(state) === undefined;
 };
 
-/**
- * Whether the candidate's log holds everything that may be committed, as far as is known (3.6.1).
- */
+/** Whether the candidate's log is at least as up to date as this node's (3.6.1). */
 const isUpToDate = (state: RaftState, message: VoteRequest): boolean => {
   const { lastTerm, lastIndex } = state.log;
   if (message.lastTerm !== lastTerm) return message.lastTerm > lastTerm;

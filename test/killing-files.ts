@@ -1,15 +1,13 @@
-// A file system that kills this process with SIGKILL right before one of its changes to the disk,
-// for tests that try every one of them.
+// A file system that kills this process with SIGKILL just before a chosen write operation.
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 
-/** See the head of this file. */
 export interface KillingFiles {
   readonly files: FileSystem;
-  /** From now on changes are counted. */
+  /** Starts counting operations. */
   arm(): void;
 }
 
-/** Kills before change number `killBefore`, from 0; what it was about to do is printed. */
+/** Prints operation number `killBefore` (from 0) and kills the process instead of running it. */
 export const killingFiles = (real: FileSystem, killBefore: number): KillingFiles => {
   let changes = 0;
   let armed = false;
@@ -18,7 +16,7 @@ export const killingFiles = (real: FileSystem, killBefore: number): KillingFiles
     if (changes === killBefore) {
       process.stdout.write(`${what}\n`);
       process.kill(process.pid, 'SIGKILL');
-      // Until the signal is there.
+      // Block until the signal arrives.
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
     }
     changes += 1;

@@ -70,10 +70,10 @@ export interface ModuleRule {
   readonly only: readonly string[];
 }
 
-/** Everything with effects: all directories but the pure ones. */
+/** All directories that may have side effects. */
 const effects = layers.filter((layer) => !pure.includes(layer)).map((layer) => `${layer}/`);
 
-/** Servers of HTTP, and clients of it. */
+/** HTTP servers and clients. */
 const overHttp = ['http/', 'cli/', 'cluster/', 'backup/store/'];
 
 /**
@@ -135,7 +135,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },
   { module: 'node:crypto', only: effects },
   { module: 'node:zlib', only: ['log/', 'db/', 'transport/', 'cluster/', 'http/'] },
-  // Without effects of their own.
+  // Modules without side effects.
   { module: 'node:buffer', only: effects },
   { module: 'node:events', only: effects },
   { module: 'node:path', only: effects },

@@ -1,10 +1,10 @@
-// The layer table as a test: every import of src and certs-tool goes where the table lets it.
+// Checks every import in src and certs-tool against the layer table.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { forbidden, layers, moduleRules, pure } from './layer-table.ts';
 import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
 
-/** `src/raft/raft.ts` is `raft/raft.ts`, `certs-tool/main.ts` stays: the names the table uses. */
+/** A path as the table names it, without the `src/` prefix. */
 const placeOf = (path: string): string => path.replace(/^src\//, '');
 const layerOf = (place: string): string =>
   layers.find((layer) => place.startsWith(`${layer}/`) || place === `${layer}.ts`) ?? '';
@@ -68,10 +68,10 @@ const faultsIn = (files: readonly SourceFile[]): readonly string[] =>
 
 const sources = sourceFiles(['src', 'certs-tool']);
 
-/** A made-up file of one import, to see the rules refuse it. */
+/** Checks a synthetic file that has a single import. */
 const faultsOf = (path: string, text: string): readonly string[] => faultsIn([{ path, text }]);
 
-test('every import of src and certs-tool goes where the layer table lets it', () => {
+test('every import in src and certs-tool follows the layer table', () => {
   assert.ok(sources.length > 10);
   assert.deepEqual(faultsIn(sources), []);
 });
@@ -80,7 +80,7 @@ test('every directory of src is a layer of the table', () => {
   for (const { path } of sources) assert.ok(layerOf(placeOf(path)) !== '', path);
 });
 
-test('an import across layers, against a module rule or by ../ is a fault', () => {
+test('imports that violate a layer or module rule, or use ../, are reported', () => {
   for (const [path, text] of [
     ['src/raft/x.ts', "import { decodeCommand } from '#protocol/command-codec.ts';"],
     ['src/raft/x.ts', "import { join } from 'node:path';"],
@@ -108,7 +108,7 @@ test('an import across layers, against a module rule or by ../ is a fault', () =
   }
 });
 
-test('an import that the table allows is no fault', () => {
+test('allowed imports are not reported', () => {
   for (const [path, text] of [
     ['src/raft/x.ts', "import { invariant } from '#invariant.ts';"],
     ['src/raft/x.ts', "import { y } from './y.ts';"],
@@ -154,19 +154,19 @@ test('imports are found in every form, and none in strings, comments or patterns
   assert.equal(codeOf(text).length, text.length);
 });
 
-/** Ways around `import`. */
+/** Ways to load a module without `import`. */
 const otherLoaders = /\b(?:require|createRequire|getBuiltinModule|eval)\s*\(|\bnew\s+Function\b/;
 
 /** See that file for the reason. It follows the rule for `node:http`. */
 const loadsHttp = 'src/io/plain-http.ts';
 
-test('no module is loaded by another way than import, but for one of Node', () => {
+test('modules are loaded only by import, except for node:http', () => {
   for (const { path, text } of sources) {
     if (path !== loadsHttp) assert.doesNotMatch(codeOf(text), otherLoaders, path);
   }
 });
 
-/** `process.env`, and `env` taken out of node:process. */
+/** Matches `process.env`, and `env` imported from node:process. */
 const environment = /\bprocess\s*\.\s*env\b|\{[^}]*\benv\b[^}]*\}\s*(?:=\s*process\b|from\b)/;
 
 test('the environment is read in one file, and changed in one, for SQLite', () => {

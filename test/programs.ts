@@ -1,5 +1,4 @@
-// The programs that tests run as processes of their own: as they are shipped, where tools/test.mjs
-// has made them, else their sources.
+// The programs that tests spawn: the bundles if tools/test.mjs built them, otherwise the sources.
 import { join } from 'node:path';
 
 const made = process.env['STOCKADE_TEST_PROGRAMS'];

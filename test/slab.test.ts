@@ -1,10 +1,10 @@
-// Slab for things that come and go: each has one of its own, and the next one gets it.
+// Slot allocation and reuse.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Slab } from '#slab.ts';
 import { fc } from './seeded-fast-check.ts';
 
-test('a place is free for the next thing, and two never share one', () => {
+test('a freed slot is reused, and live values never share one', () => {
   const places = new Slab<string>();
   const [one, other] = [places.put('one'), places.put('other')];
   assert.notEqual(one, other);
@@ -14,7 +14,7 @@ test('a place is free for the next thing, and two never share one', () => {
   assert.deepEqual([places.at(one), places.at(other), places.size], ['third', 'other', 2]);
 });
 
-test('whatever is put and taken, what is there is what a Map would hold', () => {
+test('any sequence of put and take matches a Map', () => {
   fc.assert(
     fc.property(fc.array(fc.nat(30), { maxLength: 200 }), (steps) => {
       const places = new Slab<object>();
@@ -41,7 +41,7 @@ test('whatever is put and taken, what is there is what a Map would hold', () => 
   );
 });
 
-test('things may be taken while all are looked at', () => {
+test('values may be removed during iteration', () => {
   const places = new Slab<number>();
   for (let at = 0; at < 10; at++) places.put(at);
   const seen: number[] = [];

@@ -1,11 +1,11 @@
-// A small file system of a test's own, to be filled for real; only root can mount one.
+// Mounts a small file system that a test can fill. Requires root.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 
-/** Its directory, gone when the test ends; undefined where this user may not mount. */
+/** Returns the mount point, or undefined if mounting is not permitted. Unmounts after the test. */
 export const mountSmallDisk = (t: TestContext, bytes: number): string | undefined => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-small-'));
   const options = `size=${bytes},mode=0700`;

@@ -1,5 +1,4 @@
-// Reads TypeScript sources just far enough for the tests about sources: what is code, what is
-// comment and what is string, and which modules a file imports. Holds no test itself.
+// A minimal TypeScript scanner that separates code from comments and strings, and finds imports.
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
 
@@ -55,8 +54,8 @@ const matchAt = (pattern: RegExp, text: string, at: number): string => {
 };
 
 /**
- * The code alone, every other character in its place: comments, insides of strings, of templates'
- * texts and of regular expressions are blanks; quotes stay.
+ * Blanks out comments and the contents of strings, templates and regular expressions. Quotes and
+ * offsets are preserved.
  */
 export const codeOf = (text: string): string => {
   let code = '';

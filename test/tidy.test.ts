@@ -8,7 +8,7 @@ const columnsMax = 100;
 const product = sourceFiles(['src', 'certs-tool']);
 const everything = sourceFiles(['src', 'certs-tool', 'test', 'tools']);
 
-/** `path:line` of every line that a rule finds fault with. */
+/** Returns `path:line` for every line that violates a rule. */
 const faults = (
   files: readonly SourceFile[],
   isFault: (line: string, index: number, lines: readonly string[]) => boolean,
@@ -20,7 +20,7 @@ const faults = (
     );
   });
 
-test('every source file opens with a comment that says what it is', () => {
+test('every source file starts with a comment', () => {
   const silent = everything.filter(({ text }) => !/^(?:#![^\n]*\n)?(?:\/\/ \S|\/\*\*)/.test(text));
   assert.deepEqual(
     silent.map(({ path }) => path),
@@ -34,7 +34,7 @@ test(`no comment is wider than ${columnsMax} columns, unless it holds a URL (cod
   assert.deepEqual(faults(everything, isWide), []);
 });
 
-test('nothing is left to do: no marker of unfinished work', () => {
+test('no file has a marker of unfinished work', () => {
   const marker = new RegExp(`\\b(?:${['TO' + 'DO', 'FIX' + 'ME', 'X' + 'XX'].join('|')})\\b`);
   assert.deepEqual(
     faults(everything, (line) => marker.test(line)),
@@ -42,7 +42,7 @@ test('nothing is left to do: no marker of unfinished work', () => {
   );
 });
 
-test('nothing is exported by default', () => {
+test('there are no default exports', () => {
   const byDefault = everything.filter(({ text }) => /\bexport\s+default\b/.test(codeOf(text)));
   assert.deepEqual(
     byDefault.map(({ path }) => path),
@@ -50,7 +50,7 @@ test('nothing is exported by default', () => {
   );
 });
 
-test('exports stand where they are declared, so that their comment is seen', () => {
+test('exports are declared inline, next to their documentation', () => {
   const lists = product.filter(({ text }) => /\bexport\s*\{/.test(codeOf(text)));
   assert.deepEqual(
     lists.map(({ path }) => path),

@@ -1,4 +1,4 @@
-// Which URIs of certificates name somebody, and whom.
+// Formatting and parsing of certificate URIs.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { certificateUriOf, identityFromUri } from '#identity/certificate-uri.ts';
@@ -6,17 +6,17 @@ import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
 
 const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 
-test('a node identity survives the way through its URI', () => {
+test('a node identity round-trips', () => {
   const identity = { kind: 'node', cluster, name: nodeNameFrom('n1') } as const;
   assert.deepEqual(identityFromUri(certificateUriOf(identity)), identity);
 });
 
-test('a user identity survives the way through its URI', () => {
+test('a user identity round-trips', () => {
   const identity = { kind: 'user', cluster, name: userNameFrom('Ada.L@example') } as const;
   assert.deepEqual(identityFromUri(certificateUriOf(identity)), identity);
 });
 
-test('ID-02 a URI outside the one form names nobody', () => {
+test('ID-02 a non-canonical URI has no identity', () => {
   const id = String(cluster);
   for (const uri of [
     `spiffe://${id.toUpperCase()}/node/n1`,

@@ -1,4 +1,4 @@
-// The real disk behind the FileSystem interface: modes, symbolic links, names and whole writes.
+// The real FileSystem: modes, symbolic links, directory operations and writes.
 import assert from 'node:assert/strict';
 import { chmodSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
@@ -14,7 +14,7 @@ const temporaryDirectory = (context: TestContext): string => {
 
 const hasCode = (code: string) => (error: unknown) => systemErrorCode(error) === code;
 
-test('PERM-05 files are 0600 and directories 0700 whatever the umask, other modes as asked', (context) => {
+test('PERM-05 modes default to 0600 and 0700 and ignore the umask', (context) => {
   const directory = temporaryDirectory(context);
   const before = process.umask();
   context.after(() => process.umask(before));
@@ -30,7 +30,7 @@ test('PERM-05 files are 0600 and directories 0700 whatever the umask, other mode
   }
 });
 
-test('what is written in parts is read back at its place, and reading stops at the end', (context) => {
+test('a write in parts is read back at its position, and reads stop at the end', (context) => {
   const file = systemFiles.create(join(temporaryDirectory(context), 'file'));
   const parts = Array.from({ length: 40 }, (_, at) => Buffer.alloc(at % 3 === 0 ? 0 : at, at));
   file.write(parts, 5);
@@ -44,7 +44,7 @@ test('what is written in parts is read back at its place, and reading stops at t
   file.close();
 });
 
-test('a file is created only where nothing is, and a symbolic link is something', (context) => {
+test('create fails if the path exists, even as a symbolic link', (context) => {
   const directory = temporaryDirectory(context);
   const target = join(directory, 'target');
   const link = join(directory, 'link');
@@ -79,12 +79,12 @@ test('a file opened for reading cannot be written', (context) => {
   file.close();
 });
 
-test('the room on a disk is known', (context) => {
+test('disk space is reported', (context) => {
   const { freeBytes, totalBytes } = systemFiles.space(temporaryDirectory(context));
   assert.ok(freeBytes > 0 && freeBytes <= totalBytes);
 });
 
-test('errors of a disk that Node has no name for have one here: a quota is a lack of room', () => {
+test('unnamed errno values get a name, and an exceeded quota counts as a full disk', () => {
   const number = constants.errno.EDQUOT;
   const code = `Unknown system error -${number}`;
   const quota = Object.assign(new Error(`${code}: ${code}, write`), { errno: -number, code });

@@ -1,4 +1,4 @@
-// Large files reach the disk, and leave it, a little at a time.
+// Large files are synced and freed incrementally.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -8,7 +8,7 @@ import { temporaryDirectory } from '../db/support.ts';
 
 const mib = 2 ** 20;
 
-test('a large file is synced with each MiB, and given back in steps', (t) => {
+test('a large file is synced after each MiB and freed in steps', (t) => {
   const file = systemFiles.create(join(temporaryDirectory(t), 'large'));
   const [syncs, cuts] = [t.mock.method(file, 'syncData'), t.mock.method(file, 'truncate')];
   const large = syncedAsWritten(file);
@@ -22,7 +22,7 @@ test('a large file is synced with each MiB, and given back in steps', (t) => {
   assert.throws(() => file.status(), { code: 'EBADF' });
 });
 
-test('one that cannot be cut is closed all the same', (t) => {
+test('a file that cannot be truncated is still closed', (t) => {
   const path = join(temporaryDirectory(t), 'large');
   const made = systemFiles.create(path);
   made.truncate(10 * mib);

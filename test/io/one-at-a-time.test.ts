@@ -1,10 +1,10 @@
-// Questions that many ask at once.
+// Coalescing of concurrent calls.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { oneAtATime } from '#io/one-at-a-time.ts';
 
-test('who ask while a question is under way share the next one, also behind a failure', async () => {
+test('callers that arrive during a call share the next one, even after a failure', async () => {
   const pending: PromiseWithResolvers<string>[] = [];
   const run = oneAtATime(() => {
     const question = Promise.withResolvers<string>();

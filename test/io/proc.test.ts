@@ -1,4 +1,4 @@
-// A process that stands back does so with all its threads, and never on behalf of its parent.
+// Lowering a process's priority affects all its threads and never its parent.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -19,11 +19,13 @@ const seenBy = async (detached: boolean): Promise<unknown> => {
   return JSON.parse(await text(child.stdout));
 };
 
-// Linux lets others than root do this once in a tenth of a second, all of them together.
+// Linux allows unprivileged processes one such change per 100 ms, system-wide.
 const mayRun = existsSync('/proc/self/autogroup') && process.getuid?.() === 0;
 const skip = mayRun ? false : 'needs autogroups of Linux, and root';
 
-test('all threads stand back, and the session if it is its own', { skip }, async () => {
+test('priority is lowered for all threads, and for the autogroup of a session leader', {
+  skip,
+}, async () => {
   assert.deepEqual(await seenBy(true), [true, true]);
   assert.deepEqual(await seenBy(false), [true, false]);
 });

@@ -1,9 +1,9 @@
-// The two sources of randomness: range, and what a seed promises.
+// Range and reproducibility of the random generators.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { cryptoRandom, seededRandom } from '#io/random.ts';
 
-test('numbers below a limit are whole, in range, and all of them come', () => {
+test('below returns every integer in range and nothing else', () => {
   for (const random of [cryptoRandom, seededRandom(5)]) {
     const seen = new Set<number>();
     for (let count = 0; count < 500; count++) seen.add(random.below(7));
@@ -16,7 +16,7 @@ test('numbers below a limit are whole, in range, and all of them come', () => {
   }
 });
 
-test('a seed gives the same bytes again, another seed gives others', () => {
+test('the output is determined by the seed', () => {
   const bytesOf = (seed: number): string =>
     Buffer.from(seededRandom(seed).bytes(32)).toString('hex');
   assert.equal(bytesOf(1), bytesOf(1));

@@ -1,11 +1,11 @@
-// Time in which this process stalled is no time that another one had.
+// Timeouts discount time during which this process was paused.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { awakeTimeout } from '#io/timers.ts';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('a timeout is not over when this process stood still for longer, and is over later', async () => {
+test('a pause longer than the timeout does not make it expire early', async () => {
   let isOver = false;
   const over = new Promise<void>((resolve) => {
     awakeTimeout(200, () => {
@@ -22,7 +22,7 @@ test('a timeout is not over when this process stood still for longer, and is ove
   await over;
 });
 
-test('a timeout that is cancelled never comes', async () => {
+test('a cancelled timeout never fires', async () => {
   const cancel = awakeTimeout(20, () => assert.fail('it was cancelled'));
   cancel();
   await new Promise<void>((resolve) => {

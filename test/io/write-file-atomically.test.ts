@@ -1,4 +1,4 @@
-// Whole files at once on the real disk: content, mode, order of steps, and what a failure leaves.
+// Atomic writes on a real disk: content, mode, ordering and cleanup.
 import assert from 'node:assert/strict';
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,7 +17,7 @@ const temporaryDirectory = (context: TestContext): string => {
   return directory;
 };
 
-/** The real disk, with a record of the steps that matter for what a power cut leaves. */
+/** The real file system, recording the operations that affect durability. */
 const watched = () => {
   const steps: string[] = [];
   const files: FileSystem = {
@@ -64,7 +64,7 @@ test('a file is made and replaced with its content and mode, and no temporary fi
   assert.deepEqual(systemFiles.list(directory), ['file']);
 });
 
-test('the content is durable before it takes the name, the name before the call returns', (context) => {
+test('the content is synced before the rename, and the directory after it', (context) => {
   const directory = temporaryDirectory(context);
   const replaced = watched();
   writeFileAtomically({ path: join(directory, 'a'), content: Buffer.from('x') }, replaced.effects);
@@ -74,7 +74,7 @@ test('the content is durable before it takes the name, the name before the call 
   assert.deepEqual(created.steps, ['write', 'sync file', 'link', 'sync directory']);
 });
 
-test('a new file is refused where something is, and that is left as it was', (context) => {
+test('writeNewFile does not overwrite an existing path', (context) => {
   const directory = temporaryDirectory(context);
   const path = join(directory, 'key');
   writeNewFile({ path, content: Buffer.from('first') }, effects);

@@ -1,23 +1,22 @@
-// What a configuration file may say, and that none of it grows: a few lines of anchors can stand
-// for gigabytes.
+// The accepted YAML subset. Aliases are refused, because a few lines can expand to gigabytes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseYaml, yamlFrom } from '#io/yaml-text.ts';
 
-test('a file without a word says nothing', () => {
+test('an empty document is null', () => {
   for (const text of ['', '\n', '\uFEFF', '# nothing\n  # at all', '  \r\n#x\r\n']) {
     assert.equal(parseYaml(text), null, JSON.stringify(text));
   }
 });
 
-test('values are those of YAML 1.2: what is no number, true, false or null is a text', () => {
+test('scalars follow YAML 1.2', () => {
   const text =
     'a: 1\nb: 1.5\nc: yes\nd: off\ne: 12:30\nf: 127.0.0.1:4001\ng: true\nh: ~\ni: 0o17\n';
   const expected = { a: 1, b: 1.5, c: 'yes', d: 'off', e: '12:30', f: '127.0.0.1:4001' };
   assert.deepEqual(parseYaml(text), { ...expected, g: true, h: null, i: 15 });
 });
 
-test('what is refused names its reason and line', () => {
+test('an error gives the reason and the line', () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['a: 1\na: 2', /duplicated mapping key \(line 2\)/],
     ['a:\n\tb: 1', /tab characters .* \(line 2\)/],
@@ -39,7 +38,7 @@ test('what is refused names its reason and line', () => {
   }
 });
 
-test('what is written is read as the same', () => {
+test('values round-trip', () => {
   const value = { node: { name: 'n1', data: '/srv/a b' }, text: 'no', odd: '[::1]:4001', n: 7 };
   assert.deepEqual(parseYaml(yamlFrom(value)), value);
 });

@@ -1,4 +1,4 @@
-// Children of a node: a bare environment, no debugger by signal, gone with the pipe.
+// Child processes: environment, signals and termination.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -38,7 +38,7 @@ pipe.on('close', () => process.exit(0));
 pipe.resume();
 `;
 
-test('a child sees the named settings and nothing of our environment', async (t) => {
+test('a child gets only the specified environment variables', async (t) => {
   const child = start(t, `${pipe}pipe.write(JSON.stringify(Object.keys(process.env).sort()));`);
   const names = JSON.parse(await firstChunk(child.stream)) as string[];
   // The shell that sets the limits adds PWD, SHLVL and _ of its own, depending on which one it is.
@@ -46,7 +46,7 @@ test('a child sees the named settings and nothing of our environment', async (t)
   assert.deepEqual(ours, ['LC_ALL', 'NODE_COMPILE_CACHE', 'TZ']);
 });
 
-test('a child keeps compiled code beside the program, wherever it runs', async (t) => {
+test("a child's code cache is next to the program, regardless of the working directory", async (t) => {
   const text = `${pipe}const { getCompileCacheDir } = await import('node:module');
 pipe.write(String(getCompileCacheDir()));`;
   const child = start(t, text);
@@ -63,7 +63,7 @@ test('SIGUSR1 opens no debugger in a child', async (t) => {
   process.kill(child.pid, 'SIGUSR1');
   const later = firstChunk(child.stream);
   process.kill(child.pid, 'SIGUSR2');
-  // Either it is gone (the signal's default) or it goes on; a debugger it has not.
+  // The child may exit or continue, but must not open a debugger.
   await Promise.race([later, child.ended]);
   const refused = await new Promise<boolean>((resolve) => {
     const socket = connect(9229, '127.0.0.1');
@@ -83,7 +83,7 @@ test('a child ends when its pipe closes', async (t) => {
   assert.deepEqual(await child.ended, { code: 0, signal: null });
 });
 
-test('without a descriptor to spare a child has ended, and nothing is thrown', () => {
+test('running out of descriptors is reported as an exited child', () => {
   const program = `import { openSync } from 'node:fs';
     import { spawnChild } from '${import.meta.resolve('#ipc/child.ts')}';
     try { for (;;) openSync('/dev/null'); } catch {}

@@ -1,4 +1,4 @@
-// A process ends although a thread of V8 waits for a collection; `process.exit` hangs there.
+// Exiting while a V8 thread waits for garbage collection, where `process.exit` hangs.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
@@ -22,12 +22,12 @@ const ending = (how: string) => {
   });
 };
 
-test('a process ends with its code, behind its listeners', () => {
+test('a process exits with its code after running exit listeners', () => {
   const { status, stdout, stderr } = ending('exitNow(3)');
   assert.deepEqual([status, stdout, stderr], [3, 'heard', '']);
 });
 
-test('a child that meets a fault says which, and ends', () => {
+test('a child reports an uncaught error and exits', () => {
   const { status, stderr } = ending("throw new Error('out of order')");
   assert.equal(status, 1);
   assert.match(stderr, /Error: out of order\n +at /);

@@ -1,4 +1,4 @@
-// Links and IPC channels over real sockets: framing, batches, bounds, the end of the other side.
+// Links and IPC channels over real sockets: framing, batching, limits and disconnection.
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
@@ -85,7 +85,7 @@ test('frames sent in one turn arrive in order and leave in one write', async (t)
   assert.deepEqual(frames[41], { kind: 7, request: 42, text: 'a42' });
 });
 
-test('a frame that arrives byte by byte is put together', async (t) => {
+test('a frame that arrives byte by byte is reassembled', async (t) => {
   const [left, right] = await socketPair(t);
   right.setNoDelay(true);
   left.setNoDelay(true);
@@ -99,7 +99,7 @@ test('a frame that arrives byte by byte is put together', async (t) => {
   assert.deepEqual(frames, [{ kind: 3, request: 9, text: 'hello' }]);
 });
 
-test('frames arrive whole wherever their bytes are cut, also large ones beside small ones', async () => {
+test('large and small frames are reassembled across any chunk boundary', async () => {
   const sizes = [0, 1, 70_000, 3, 0, 200];
   const texts = sizes.map((size, at) => String(at).repeat(size));
   const whole = Buffer.concat(
@@ -144,7 +144,7 @@ test('frames arrive whole wherever their bytes are cut, also large ones beside s
   }
 });
 
-test('a length above the cap ends the link before anything is read', async (t) => {
+test('an oversized length closes the link before the payload is read', async (t) => {
   const [left, right] = await socketPair(t);
   const { frames, closed } = collectFrames(right, 1024);
   left.write(Buffer.from([0xff, 0xff, 0xff, 0xff, 1, 1, 0, 0, 0]));
@@ -152,7 +152,7 @@ test('a length above the cap ends the link before anything is read', async (t) =
   assert.equal(frames.length, 0);
 });
 
-test('a length below a header ends the link', async (t) => {
+test('a length shorter than the header closes the link', async (t) => {
   const [left, right] = await socketPair(t);
   const { closed } = collectFrames(right, 1024);
   left.write(Buffer.from([4, 0, 0, 0, 1, 1, 0, 0, 0]));
@@ -173,7 +173,7 @@ const channelPair = async (t: TestContext): Promise<[Channel, Channel, Socket]> 
   return [new Channel(left, options), new Channel(right, options), right];
 };
 
-test('calls are answered to whoever asked, in any order of answers', async (t) => {
+test('replies reach their callers in any order', async (t) => {
   const [caller, server] = await channelPair(t);
   const waiting: (() => void)[] = [];
   server.serve(double, ({ n }, reply) => {
@@ -185,14 +185,14 @@ test('calls are answered to whoever asked, in any order of answers', async (t) =
   assert.equal(caller.callsInFlight, 0);
 });
 
-test('events arrive without an answer', async (t) => {
+test('events are delivered without a reply', async (t) => {
   const [left, right] = await channelPair(t);
   const delivered = new Promise<string>((resolve) => right.on(news, resolve));
   left.notify(news, 'leader changed');
   assert.equal(await delivered, 'leader changed');
 });
 
-test('a call whose other side dies ends once, as gone', async (t) => {
+test('a call completes once, as gone, if the other side dies', async (t) => {
   const [caller, server, socket] = await channelPair(t);
   const arrived = new Promise<void>((resolve) => server.serve(never, () => resolve()));
   const ended: string[] = [];
@@ -211,8 +211,8 @@ test('a call whose other side dies ends once, as gone', async (t) => {
   assert.deepEqual(ended, ['gone', 'gone']);
 });
 
-test('a link that gathers writes when turns bring no more, when it has much, or behind 32 turns', async () => {
-  /** Frames in each write, when one is sent in each of so many turns. */
+test('a gathering link flushes when idle, when full or after 32 turns', async () => {
+  /** Sends one frame per turn and returns the number of frames in each write. */
   const batchesOf = async (turns: number, frameBytes: number): Promise<readonly number[]> => {
     const batches: number[] = [];
     const write = (bytes: Buffer): boolean => batches.push(bytes.length / frameBytes) > 0;
@@ -230,7 +230,7 @@ test('a link that gathers writes when turns bring no more, when it has much, or 
   assert.deepEqual(await batchesOf(7, 4096), [3, 3, 1]);
 });
 
-test('a call over a stream that had closed before anybody listened is answered: gone', async (t) => {
+test('a call on an already closed stream completes as gone', async (t) => {
   const [left] = await socketPair(t);
   await once(left.destroy(), 'close');
   const channel = new Channel(left, { frameBytesMax: 1024, onClose: () => undefined });
@@ -240,7 +240,7 @@ test('a call over a stream that had closed before anybody listened is answered: 
   assert.deepEqual(respond, { kind: 'gone' });
 });
 
-test('who answers is left alone; who does not is told of, once', async (t) => {
+test('only an unresponsive child is reported, and only once', async (t) => {
   const [left, right] = await socketPair(t);
   const options = { frameBytesMax: 1024, onClose: () => undefined };
   const [node, child] = [new Channel(left, options), new Channel(right, options)];

@@ -1,4 +1,4 @@
-// Commands that are counted along their bytes are those that would be decoded, whatever the bytes.
+// The fast batch scanner must agree with the full decoder on any input.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
@@ -8,7 +8,7 @@ import { logIndex, term } from '#raft/types.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 import { entryAt, hardStateOf } from './log-fixtures.ts';
 
-/** What a start needs of the records: not what commands say. */
+/** The parts of records that recovery needs, without command data. */
 const factsOf = (records: readonly ReadRecord[]): readonly unknown[] =>
   records.flatMap((record): readonly unknown[] => {
     if (record.kind === 'commands') {
@@ -28,7 +28,7 @@ const factsOrFault = (read: () => readonly ReadRecord[]): unknown => {
   }
 };
 
-/** Runs of one to five entries, some with another kind or without data, and what lies between. */
+/** Runs of one to five entries of varying kind and size, separated by other records. */
 const batch: fc.Arbitrary<readonly LogRecord[]> = fc
   .array(
     fc.oneof(
@@ -69,7 +69,7 @@ test('a run is one record, however many commands it has', () => {
   ]);
 });
 
-test('what is read of a batch is what decoding it gives', () => {
+test('scanning a batch agrees with decoding it', () => {
   fc.assert(
     fc.property(batch, (records) => {
       assert.deepEqual(factsOf(readBatch(encodeBatch(records))), factsOf(records));
@@ -77,7 +77,7 @@ test('what is read of a batch is what decoding it gives', () => {
   );
 });
 
-test('of bytes that somebody has changed both make the same, or both refuse them', () => {
+test('scanner and decoder agree on corrupted input', () => {
   fc.assert(
     fc.property(batch, fc.nat(), fc.nat(255), fc.nat(40), (records, at, byte, cut) => {
       const whole = encodeBatch(records);

@@ -1,4 +1,4 @@
-// A compact of many segments makes no append wait until the disk has taken all of them back.
+// Appends do not wait for the space of compacted segments to be freed.
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
@@ -12,7 +12,7 @@ import { entryAt, temporaryDirectory } from './log-fixtures.ts';
 
 const mib = 2 ** 20;
 
-test('compacted segments lose their names at once, and their room in idle moments', (t) => {
+test('compacted segments are unlinked at once and freed when idle', (t) => {
   const directory = temporaryDirectory(t);
   const idle: (() => void)[] = [];
   const cuts: number[] = [];

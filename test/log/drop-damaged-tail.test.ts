@@ -1,4 +1,4 @@
-// The way out of a damaged tail, on purpose only.
+// Explicit repair of a damaged log.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '#io/random.ts';
@@ -10,7 +10,7 @@ import { contentOf, directory, openOn } from './simulated-log.ts';
 
 const pathOf = (number: number): string => `${directory}/${segmentNameOf(number)}`;
 
-/** A log of one entry an append, over some segments. */
+/** A log of several segments, with one entry per append. */
 const logOver = (segments: number) => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
@@ -26,7 +26,7 @@ const flip = (disk: SimulatedDisk, segment: number, at: number): void => {
   bytes[at] = (bytes[at] ?? 0) ^ 1;
 };
 
-test('a log that is not damaged is left alone', () => {
+test('an intact log is not changed', () => {
   const disk = logOver(2);
   const before = Buffer.from(disk.bytesOf(pathOf(2)));
   assert.equal(dropDamagedTail(disk, directory), undefined);
@@ -34,7 +34,7 @@ test('a log that is not damaged is left alone', () => {
   assert.equal(dropDamagedTail(new SimulatedDisk(), directory), undefined);
 });
 
-test('behind the damage everything is dropped, and what follows never comes back', () => {
+test('everything after the damage is dropped and never reappears', () => {
   const disk = logOver(3);
   // The second frame of the second segment.
   const first = openOn(disk).log.recovered.lastIndex;
@@ -45,12 +45,12 @@ test('behind the damage everything is dropped, and what follows never comes back
   const opened = openOn(disk);
   const { lastIndex } = opened.log.recovered;
   assert.ok(lastIndex > 0 && lastIndex < first);
-  // A frame of the same length in the place of the broken one: old ones would follow it exactly.
+  // Use a frame of the same length, so that stale frames would line up after it.
   opened.append({ entries: [entryAt(lastIndex + 1, 1, Buffer.alloc(100, 'n'))] });
   assert.equal(openOn(disk).log.recovered.lastIndex, lastIndex + 1);
 });
 
-test('a log whose first page is broken is given up as a whole', () => {
+test('a log with a corrupt first header is discarded entirely', () => {
   const disk = logOver(2);
   flip(disk, 1, 30);
   assert.equal(dropDamagedTail(disk, directory)?.code, 'log_damaged');
@@ -71,7 +71,7 @@ test('a missing segment ends the log before it', () => {
   );
 });
 
-/** Cuts the power at each step of dropping a tail; `check` sees what a start after it finds. */
+/** Cuts the power at each step of the repair, and calls `check` with the result. */
 const cutAtEachStep = (
   damage: (disk: SimulatedDisk) => void,
   check: (disk: SimulatedDisk) => void,
@@ -91,7 +91,7 @@ const cutAtEachStep = (
   }
 };
 
-test('a cut of power while a tail is dropped leaves a log that can be dropped again', () => {
+test('a repair interrupted by a power failure can be repeated', () => {
   const damage = (disk: SimulatedDisk): void => flip(disk, 2, 4096 + 200);
   const whole = logOver(4);
   damage(whole);
@@ -103,7 +103,7 @@ test('a cut of power while a tail is dropped leaves a log that can be dropped ag
   });
 });
 
-test('a cut of power while a whole log is dropped never leaves a log that looks compacted', () => {
+test('a power failure while discarding a log never makes it look compacted', () => {
   cutAtEachStep(
     (disk) => flip(disk, 1, 30),
     (disk) => {

@@ -1,4 +1,4 @@
-// Frames of records: length, checksum, segment.
+// Frame headers and checksums.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crcSeedOf, encodeFrameHeader, frameHeaderAt, payloadMatches } from '#log/frame.ts';
@@ -16,7 +16,7 @@ test('a frame is read back with its number, also beyond 32 bits', () => {
   }
 });
 
-test('a frame of a file with another salt is none, whatever its number', () => {
+test('a frame with another salt is rejected', () => {
   const bytes = encodeFrameHeader(7, payload, other);
   assert.equal(frameHeaderAt(bytes, 0, seed), undefined);
   // Its payload alone does not pass either.
@@ -24,7 +24,7 @@ test('a frame of a file with another salt is none, whatever its number', () => {
   assert.ok(header !== undefined && !payloadMatches(header, payload, seed));
 });
 
-test('a frame with any bit flipped is none, or its payload does not match', () => {
+test('any flipped bit in a frame is detected', () => {
   const whole = Buffer.concat([encodeFrameHeader(7, payload, seed), payload]);
   for (let bit = 0; bit < whole.length * 8; bit++) {
     const bytes = Buffer.from(whole);
@@ -34,6 +34,6 @@ test('a frame with any bit flipped is none, or its payload does not match', () =
   }
 });
 
-test('zeros are no frame', () => {
+test('zeros are not a frame', () => {
   assert.equal(frameHeaderAt(Buffer.alloc(64), 0, seed), undefined);
 });

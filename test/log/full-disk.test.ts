@@ -1,4 +1,4 @@
-// A full disk loses nothing and goes on when there is space.
+// The log loses nothing on a full disk, and resumes when space is freed.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
@@ -17,7 +17,7 @@ const batchOf = (index: number, bytes: number): Buffer => {
   return encodeBatch([record]);
 };
 
-test('a batch that the disk has no room for is refused, is not there, and can be tried again', () => {
+test('a batch refused on a full disk is not stored and can be retried', () => {
   for (const availableBytes of [0, 10, 20, 100, 700]) {
     const disk = new SimulatedDisk();
     const { log } = openOn(disk);
@@ -36,7 +36,7 @@ test('a batch that the disk has no room for is refused, is not there, and can be
   }
 });
 
-test('a shorter batch after a refused one leaves nothing of it', () => {
+test('a refused batch does not reappear after a shorter one', () => {
   const disk = new SimulatedDisk();
   const { log } = openOn(disk);
   disk.availableBytes = 900;
@@ -46,7 +46,7 @@ test('a shorter batch after a refused one leaves nothing of it', () => {
   assert.equal(openOn(disk).log.recovered.lastIndex, 1);
 });
 
-test('a segment that the disk has no room for is refused at each size, and nothing of it stays', () => {
+test('a segment that does not fit is refused and leaves no file', () => {
   for (const availableBytes of [0, 1000, 4000, 6143, 6144, 8000]) {
     const disk = new SimulatedDisk();
     const { log } = openOn(disk);
@@ -66,18 +66,18 @@ test('a segment that the disk has no room for is refused at each size, and nothi
   }
 });
 
-test('a batch that is larger than a segment gets a segment of its own size, written before', () => {
+test('an oversized batch gets a larger, preallocated segment', () => {
   const disk = new SimulatedDisk();
   const { log } = openOn(disk);
   const large = batchOf(1, 9001);
   log.append(large);
-  // A file that grew under the frame would end with its last byte.
+  // Without preallocation, the file would end exactly where the frame ends.
   const bytes = disk.status(`${directory}/${segmentNameOf(2)}`)?.bytes;
   assert.equal(bytes, 4096 + frameBytesOf(large.length));
   assert.notEqual(bytes, 4096 + 20 + large.length);
 });
 
-test('preparing the next segment on a full disk is given up without harm', () => {
+test('preallocation is safely abandoned on a full disk', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   opened.log.append(batchOf(1, 1200));
@@ -89,7 +89,7 @@ test('preparing the next segment on a full disk is given up without harm', () =>
   assert.equal(openOn(disk).log.recovered.lastIndex, 2);
 });
 
-test('after an error of the disk nothing more is written', () => {
+test('nothing is written after a disk error', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   opened.append({ entries: entriesAt(1, 3) });

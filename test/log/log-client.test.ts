@@ -1,4 +1,4 @@
-// The side of the log that lives on the main thread: joining of batches, order of reports.
+// The main-thread side of the log: batching and the order of callbacks.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
@@ -24,8 +24,8 @@ import { directory } from './simulated-log.ts';
 const options: DurableLogOptions = { directory, segmentBytes: 64 * 1024, recentBytesMax: 1 << 20 };
 
 /**
- * Both sides of the log in one thread over a simulated disk. Messages lie in two queues until
- * `turn` or `settle` hands them on, so a test says what happens while a sync is in progress.
+ * Client and service in one thread, on a simulated disk. Messages are queued until `turn` or
+ * `settle`, so a test controls what happens during a sync.
  */
 const connect = (disk: SimulatedDisk, settings: Partial<DurableLogOptions> = {}) => {
   const toThread: ToLogThread[] = [];
@@ -69,9 +69,7 @@ const connect = (disk: SimulatedDisk, settings: Partial<DurableLogOptions> = {})
       onDiskFull: (isFull) => full.push(isFull),
     },
   );
-  /**
-   * The thread handles one message, then the main side what the thread said; true: more is there.
-   */
+  /** Delivers one message to the service, and its responses. Returns whether more are queued. */
   const turn = (): boolean => {
     const message = toThread.shift();
     if (message !== undefined) service.receive(message);
@@ -105,7 +103,7 @@ const connect = (disk: SimulatedDisk, settings: Partial<DurableLogOptions> = {})
   };
 };
 
-test('appends that come while the disk works share one sync, and are reported in order', () => {
+test('appends during a sync share the next one and are reported in order', () => {
   const disk = new SimulatedDisk();
   const { client, durable, settle, toThread } = connect(disk);
   const syncs = disk.dataSyncs;
@@ -121,7 +119,7 @@ test('appends that come while the disk works share one sync, and are reported in
   assert.equal(disk.dataSyncs - syncs, 2, 'the first, and all others together');
 });
 
-test('each sync tells how long it took, once, before what it made durable', () => {
+test('each sync reports its duration once, before its appends are reported', () => {
   const { client, durable, synced, settle } = connect(new SimulatedDisk());
   for (let index = 1; index <= 3; index++) {
     client.append(index, appendOf({ entries: [entryAt(index)] }));
@@ -150,7 +148,7 @@ test('nothing is reported before its sync', () => {
   assert.equal(disk.dataSyncs, syncs + 1);
 });
 
-test('a batch is closed before it grows beyond its bound', () => {
+test('a batch does not exceed its size limit', () => {
   const { client, durable, settle, turn } = connect(new SimulatedDisk());
   const large = Buffer.alloc(3 << 20);
   for (let index = 1; index <= 4; index++) {
@@ -164,7 +162,7 @@ test('a batch is closed before it grows beyond its bound', () => {
   assert.deepEqual(durable, [1, 2, 3, 4]);
 });
 
-test('reads see what was handed over: entries that wait, truncations that wait, a snapshot that waits', async () => {
+test('reads reflect pending entries, truncations and snapshots', async () => {
   const { client, settle } = connect(new SimulatedDisk());
   client.append(1, appendOf({ entries: entriesAt(1, 6) }));
   settle();
@@ -176,7 +174,7 @@ test('reads see what was handed over: entries that wait, truncations that wait, 
     settle();
     return plain(await entries);
   };
-  // In the order in which the thread answers, before and after the batches are written.
+  // Responses come in order, before and after the batches are written.
   const early = client.read(logIndex(3), 1 << 20);
   assert.deepEqual(plain(await client.read(logIndex(5), 1)), plain(entriesAt(5, 5, 2)));
   assert.deepEqual(plain(await client.read(logIndex(7), 1)), plain(entriesAt(7, 7, 2)));
@@ -201,7 +199,7 @@ test('reads see what was handed over: entries that wait, truncations that wait, 
   assert.deepEqual(await read(11), plain(entriesAt(11, 12, 3)));
 });
 
-test('a read gives at least one entry and stops at the bytes asked for', async () => {
+test('a read returns at least one entry and respects its size limit', async () => {
   const { client, settle } = connect(new SimulatedDisk());
   const data = Buffer.alloc(1000);
   client.append(1, appendOf({ entries: [1, 2, 3, 4].map((index) => entryAt(index, 1, data)) }));
@@ -242,7 +240,7 @@ test('a failed sync is reported once, ends the log, and nothing more is written 
   await client.close();
 });
 
-test('a full disk is reported, what was handed over waits and becomes durable when there is room', () => {
+test('a full disk is reported, and pending appends complete when space is freed', () => {
   const disk = new SimulatedDisk();
   const { client, durable, failures, full, settle, runTimers } = connect(disk);
   disk.availableBytes = 10;
@@ -260,7 +258,7 @@ test('a full disk is reported, what was handed over waits and becomes durable wh
   assert.deepEqual(failures, []);
 });
 
-test('reads are answered while the disk is full', async () => {
+test('reads work while the disk is full', async () => {
   const disk = new SimulatedDisk();
   const { client, settle } = connect(disk);
   client.append(1, appendOf({ entries: [entryAt(1)] }));
@@ -273,7 +271,7 @@ test('reads are answered while the disk is full', async () => {
   assert.deepEqual(plain(await read), plain([entryAt(1)]));
 });
 
-test('a log that is held keeps what it is handed, and makes it durable when it is let go', async () => {
+test('a held log queues appends and writes them when released', async () => {
   const disk = new SimulatedDisk();
   const { client, durable, full, settle } = connect(disk);
   client.hold(true);
@@ -292,7 +290,7 @@ test('a log that is held keeps what it is handed, and makes it durable when it i
   assert.deepEqual(full, []);
 });
 
-test('a close of a log that is held does not wait for what was never written', async () => {
+test('closing a held log does not wait for queued appends', async () => {
   const disk = new SimulatedDisk();
   const { client, durable, settle } = connect(disk);
   client.append(1, appendOf({ entries: [entryAt(1)] }));
@@ -305,7 +303,7 @@ test('a close of a log that is held does not wait for what was never written', a
   assert.equal(connect(disk).client.recovered.lastIndex, 1);
 });
 
-test('a close waits for what was handed over; on a full disk it does not wait for ever', async () => {
+test('close waits for pending appends unless the disk is full', async () => {
   const disk = new SimulatedDisk();
   const first = connect(disk);
   for (let index = 1; index <= 5; index++) {
@@ -329,7 +327,7 @@ test('a close waits for what was handed over; on a full disk it does not wait fo
   assert.equal(connect(disk).client.recovered.lastIndex, 5);
 });
 
-test('a read of a record that rotted is refused, and the log goes on', async () => {
+test('reading a corrupt record fails without stopping the log', async () => {
   const disk = new SimulatedDisk();
   const { client, durable, settle } = connect(disk);
   client.append(1, appendOf({ entries: [entryAt(1)] }));
@@ -344,7 +342,7 @@ test('a read of a record that rotted is refused, and the log goes on', async () 
   assert.deepEqual(durable, [1, 2, 3]);
 });
 
-test('the next segment is prepared while nothing else is to do, and the turn to it writes no zeros', () => {
+test('the next segment is prepared when idle, so rotation writes no zeros', () => {
   const disk = new SimulatedDisk();
   const { client, runIdle, settle } = connect(disk);
   const half = Buffer.alloc(33 * 1024);
@@ -358,7 +356,7 @@ test('the next segment is prepared while nothing else is to do, and the turn to 
   assert.equal(disk.writes - writes, 2, 'the first page and the frame');
 });
 
-test('a compact reaches the disk, in order with what was handed over before', () => {
+test('compaction is ordered after earlier appends', () => {
   const disk = new SimulatedDisk();
   const { client, durable, settle } = connect(disk);
   const half = Buffer.alloc(33 * 1024);
@@ -374,7 +372,7 @@ test('a compact reaches the disk, in order with what was handed over before', ()
   assert.deepEqual(durable, [1, 2, 3, 4]);
 });
 
-test('a large segment is prepared slice by slice, and messages between the slices are answered', () => {
+test('a large segment is prepared in slices, with messages handled between them', () => {
   const disk = new SimulatedDisk();
   const { client, durable, idle, settle } = connect(disk, { segmentBytes: 4 << 20 });
   client.append(1, appendOf({ entries: [entryAt(1, 1, Buffer.alloc(3 << 20))] }));
@@ -391,7 +389,7 @@ test('a large segment is prepared slice by slice, and messages between the slice
   assert.equal(spareBytes(), 2 << 20);
 });
 
-test('an error of the disk while a segment is prepared ends the log', () => {
+test('a disk error during preallocation stops the log', () => {
   const disk = new SimulatedDisk();
   const { client, failures, runIdle, settle } = connect(disk);
   client.append(1, appendOf({ entries: [entryAt(1, 1, Buffer.alloc(33 * 1024))] }));
@@ -402,17 +400,17 @@ test('an error of the disk while a segment is prepared ends the log', () => {
   assert.match(String(failures), /EIO/);
 });
 
-test('a broken rule is no error of the disk: it leaves the service as what it is', () => {
+test('a broken invariant is rethrown, not reported as a disk error', () => {
   const { client, failures, toThread, turn } = connect(new SimulatedDisk());
   client.append(1, appendOf({ entries: [entryAt(1)] }));
   toThread.splice(0);
-  // Entry 2 without entry 1: no main side sends that.
+  // Entry 2 without entry 1, which a correct client never sends.
   toThread.push({ kind: 'batch', payload: encodeBatch([{ kind: 'entry', entry: entryAt(2) }]) });
   assert.throws(turn, InvariantError);
   assert.deepEqual(failures, []);
 });
 
-test('a thread that says twice that it opened is not heard the second time', () => {
+test('a duplicate opened message is ignored', () => {
   const { client, durable, settle } = connect(new SimulatedDisk());
   const nothing = new Uint8Array(0);
   const { recovered } = client;
@@ -427,16 +425,16 @@ test('a thread that says twice that it opened is not heard the second time', () 
   assert.deepEqual(durable, [1]);
 });
 
-test('what is thrown and is no error, and an error without a hint, cross the thread all the same', () => {
+test('non-Error values and errors without a hint can be serialized', () => {
   const thrown = serializeError('the cable fell out');
   assert.equal(thrown.code, 'storage_failed');
   assert.match(thrown.message, /the cable fell out/);
   const back = errorFrom(serializeError(new CodedError('disk_full', 'No room.')));
   assert.equal(back.code, 'disk_full');
-  assert.ok(!('hint' in back.details), 'no hint is not a hint of nothing');
+  assert.ok(!('hint' in back.details), 'a missing hint stays absent');
 });
 
-test('what was held back when the log failed is not written when it is let go', () => {
+test('releasing a failed log does not write its queued appends', () => {
   const { client, failures, toThread } = connect(new SimulatedDisk());
   client.hold(true);
   client.append(1, appendOf({ entries: [entryAt(1)] }));

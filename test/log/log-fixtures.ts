@@ -7,7 +7,7 @@ import type { TestContext } from 'node:test';
 import type { LogAppend } from '#log/durable-log.ts';
 import { type Entry, type EntryKind, type HardState, logIndex, nodeId, term } from '#raft/types.ts';
 
-/** An entry whose data says what it is. */
+/** An entry with self-describing data. */
 export const entryAt = (
   index: number,
   entryTerm = 1,
@@ -24,14 +24,13 @@ export const entryAt = (
 export const entriesAt = (from: number, through: number, entryTerm = 1): Entry[] =>
   Array.from({ length: through - from + 1 }, (_, offset) => entryAt(from + offset, entryTerm));
 
-/** A hard state. */
 export const hardStateOf = (stateTerm: number, commitIndex = 0, votedFor?: string): HardState => ({
   term: term(stateTerm),
   votedFor: votedFor === undefined ? undefined : nodeId(votedFor),
   commitIndex: logIndex(commitIndex),
 });
 
-/** An append with the parts that are given. */
+/** An append with defaults for omitted fields. */
 export const appendOf = (parts: Partial<LogAppend>): LogAppend => ({
   snapshot: undefined,
   truncateFrom: undefined,
@@ -40,7 +39,7 @@ export const appendOf = (parts: Partial<LogAppend>): LogAppend => ({
   ...parts,
 });
 
-/** A private directory that is gone when the test is over. */
+/** A private directory that is removed after the test. */
 export const temporaryDirectory = (context: TestContext): string => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-log-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));

@@ -1,4 +1,4 @@
-// The bytes of the log's records: those of log.proto, back again, and strict about all others.
+// The log record codec: round trips, conformance to log.proto, and malformed input.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
@@ -48,7 +48,7 @@ const plainRecord = (item: LogRecord): unknown =>
     ? { ...item, entry: { ...item.entry, data: Buffer.from(item.entry.data).toString('hex') } }
     : item;
 
-test('records survive the way through their bytes', () => {
+test('records round-trip', () => {
   fc.assert(
     fc.property(fc.array(record, { maxLength: 20 }), (records) => {
       const again = decodeBatch(encodeBatch(records));
@@ -57,7 +57,7 @@ test('records survive the way through their bytes', () => {
   );
 });
 
-test('the bytes are those that log.proto describes', () => {
+test('the encoding matches log.proto', () => {
   const batch = encodeBatch([
     { kind: 'entry', entry: entryAt(300, 2, 'hi', 'configuration') },
     { kind: 'hard-state', hardState: hardStateOf(2, 1, 'n1') },
@@ -85,7 +85,7 @@ test('a record of an unknown kind is refused, an unknown field inside a record i
   assert.deepEqual(snapshot, { kind: 'snapshot', index: 9, term: 0 });
 });
 
-test('bytes that are no batch are refused and never more than that', () => {
+test('malformed input fails only with the expected error', () => {
   fc.assert(
     fc.property(
       fc.array(record, { minLength: 1, maxLength: 3 }),
@@ -104,7 +104,7 @@ test('bytes that are no batch are refused and never more than that', () => {
   );
 });
 
-test('an entry of an unknown kind is refused, numbers that were left out are zero', () => {
+test('an unknown entry kind is refused, and omitted integers are zero', () => {
   const batchWith = (field: number, ...body: readonly number[]): Buffer =>
     Buffer.from([10, body.length + 2, field * 8 + 2, body.length, ...body]);
   for (const body of [[], [24, 0], [24, 4]]) {

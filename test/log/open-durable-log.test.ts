@@ -19,7 +19,7 @@ import {
 
 const settings = { segmentBytes: 64 * 1024, recentBytesMax: 64 * 1024 };
 
-/** An open log, what it reported, and a way to wait for a report. */
+/** An open log that records its callbacks. */
 const openAt = async (context: TestContext, options: DurableLogOptions) => {
   const durable: number[] = [];
   const syncs = new Set<number>();
@@ -51,7 +51,7 @@ const openAt = async (context: TestContext, options: DurableLogOptions) => {
   return { log, durable, syncs, until, close };
 };
 
-test('what was appended is there after a reopen: entries, terms, hard state, configurations', async (context) => {
+test('entries, terms, hard state and configurations survive a reopen', async (context) => {
   const directory = temporaryDirectory(context);
   const first = await openAt(context, { directory, ...settings });
   assert.equal(first.log.recovered.lastIndex, 0);
@@ -75,7 +75,7 @@ test('what was appended is there after a reopen: entries, terms, hard state, con
   await second.close();
 });
 
-test('a read during appends gives durable entries and those that are only handed over', async (context) => {
+test('a read returns both durable and pending entries', async (context) => {
   const { log, until, close } = await openAt(context, {
     directory: temporaryDirectory(context),
     ...settings,
@@ -90,7 +90,7 @@ test('a read during appends gives durable entries and those that are only handed
   await close();
 });
 
-test('a burst of appends shares syncs, and all of it is there after a reopen', async (context) => {
+test('a burst of appends shares syncs and survives a reopen', async (context) => {
   const directory = temporaryDirectory(context);
   const { log, durable, syncs, until, close } = await openAt(context, { directory, ...settings });
   const data = Buffer.alloc(200, 'x');
@@ -113,7 +113,7 @@ test('a burst of appends shares syncs, and all of it is there after a reopen', a
   await again.close();
 });
 
-test('segments are turned, compacted and reused on a real disk, and stay whole', async (context) => {
+test('segments stay intact through rotation, compaction and reuse', async (context) => {
   const directory = temporaryDirectory(context);
   const { log, until, close } = await openAt(context, { directory, ...settings });
   const data = Buffer.alloc(4000, 'x');
@@ -135,7 +135,7 @@ test('segments are turned, compacted and reused on a real disk, and stay whole',
   await again.close();
 });
 
-test('recent entries are the newest that fit, without a gap, also when there are many segments', async (context) => {
+test('recent entries are consecutive and within the limit across many segments', async (context) => {
   const directory = temporaryDirectory(context);
   const { log, until, close } = await openAt(context, { directory, ...settings });
   for (let index = 1; index <= 300; index++) {
@@ -167,7 +167,7 @@ const rejectsWith = (context: TestContext, directory: string, code: string): Pro
     (error) => error instanceof CodedError && error.code === code,
   );
 
-test('a damaged log does not open, and the error crosses the thread with its hint', async (context) => {
+test('opening a damaged log fails with a hint', async (context) => {
   const directory = temporaryDirectory(context);
   const { log, until, close } = await openAt(context, { directory, ...settings });
   log.append(1, appendOf({ entries: [entryAt(1)] }));
@@ -204,7 +204,7 @@ test('PERM-07 the log directory is 0700 and its files 0600; a directory open to 
   await rejectsWith(context, directory, 'file_permissions');
 });
 
-test('a directory that cannot be made is an error of the storage, with the reason', async (context) => {
+test('a failure to create the directory is a storage error with the reason', async (context) => {
   const directory = join(temporaryDirectory(context), 'missing', 'raft');
   await rejectsWith(context, directory, 'storage_failed');
 });

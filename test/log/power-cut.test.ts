@@ -1,4 +1,4 @@
-// The power goes at any write or sync: what was acknowledged is there.
+// Acknowledged appends survive a power failure at any write or sync.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unreachable } from '#invariant.ts';
@@ -10,13 +10,13 @@ import { appendOf, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { PowerCut, SimulatedDisk } from './simulated-disk.ts';
 import { contentOf, openOn, type SimulatedLog } from './simulated-log.ts';
 
-/** What the log must hold, kept the simple way: as a list. */
+/** A model of the log as a plain list. */
 interface Model {
   readonly hardState: HardState;
-  /** The log is empty behind this entry, as far as snapshots say. */
+  /** The last entry of the latest snapshot. */
   readonly base: { readonly index: number; readonly term: number };
   readonly entries: readonly Entry[];
-  /** Entries up to here may be gone. */
+  /** Entries up to here may be compacted. */
   readonly trimmable: number;
 }
 
@@ -47,7 +47,7 @@ const appended = (model: Model, append: LogAppend): Model => {
   };
 };
 
-/** Whether a recovered log is what the model says. */
+/** Whether a recovered log matches the model. */
 const matches = (
   model: Model,
   { state, log }: SimulatedLog,
@@ -150,7 +150,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   },
 );
 
-/** The append that a step means for a log like the model, or undefined when it does not fit. */
+/** Converts a step to an append. Returns undefined if it is invalid in the model's state. */
 const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
   const { hardState } = model;
   const last = lastOf(model);
@@ -209,12 +209,12 @@ const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
   }
 };
 
-/** Runs the steps and checks every start; gives the number of operations of a run without a cut. */
+/** Runs the steps and checks each recovery. Returns the operation count of an uninterrupted run. */
 const run = (steps: readonly Step[]): number => {
   let disk = new SimulatedDisk();
   let opened = openOn(disk);
   let model = emptyModel;
-  /** What may be there too: an append that was not acknowledged. */
+  /** An unacknowledged append may also have survived. */
   let attempted: Model | undefined;
 
   const reopen = (next: SimulatedDisk): void => {
@@ -266,7 +266,7 @@ const run = (steps: readonly Step[]): number => {
   let cutSeed = 1;
   for (const item of steps) {
     if (item.kind === 'cut') {
-      // The power goes in the middle of what comes next, a start included.
+      // The power fails during a later operation, which may be a recovery.
       disk.operationsLeft ??= item.after;
       cutSeed = item.seed;
       continue;
@@ -284,7 +284,7 @@ const run = (steps: readonly Step[]): number => {
   return operations;
 };
 
-test('after any cut of power all that was acknowledged is there and nothing that was not appended', () => {
+test('a power failure loses no acknowledged append and invents none', () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), (steps) => {
       run(steps);
@@ -293,7 +293,7 @@ test('after any cut of power all that was acknowledged is there and nothing that
   );
 });
 
-test('a cut of power at each operation of rotating, compacting, reusing and snapshots loses nothing', () => {
+test('a power failure at any step of rotation, compaction, reuse or a snapshot loses nothing', () => {
   const fill: Step[] = Array.from({ length: 9 }, () => ({
     kind: 'append',
     count: 2,

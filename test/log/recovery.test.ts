@@ -1,4 +1,4 @@
-// What a start makes of segments after a crash, and what it refuses.
+// Crash recovery and corruption detection.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
@@ -38,7 +38,7 @@ const threeAppends = () => {
   return { disk, ends };
 };
 
-/** Behind the last byte that is not zero. */
+/** The offset after the last non-zero byte. */
 const lengthOf = (bytes: Buffer): number => bytes.findLastIndex((byte) => byte !== 0) + 1;
 
 test('a last frame torn at any byte is dropped and the one before is kept', () => {
@@ -60,7 +60,7 @@ test('a last frame torn at any byte is dropped and the one before is kept', () =
   }
 });
 
-test('a last segment that was cut short refuses to start', () => {
+test('a truncated last segment prevents startup', () => {
   const { disk, ends } = threeAppends();
   const cut = Buffer.from(disk.bytesOf(pathOf(1)).subarray(0, (ends[1] ?? 0) + 20));
   disk.replace(pathOf(1), cut);
@@ -71,13 +71,13 @@ test('a last segment that was cut short refuses to start', () => {
   );
 });
 
-test('a last frame that survived in any of its sectors but not all is dropped', () => {
+test('a last frame with any sector missing is dropped', () => {
   const random = seededRandom(1);
   for (let round = 0; round < 200; round++) {
     const disk = new SimulatedDisk();
     const opened = openOn(disk, { segmentBytes: 32 * 1024 });
     opened.append({ entries: [entryAt(1)] });
-    // The power goes at the sync: the write of eight sectors may be there in part.
+    // The power fails at the sync, so any of the eight sectors may be lost.
     disk.operationsLeft = 1;
     const data = Buffer.alloc(4096, 'x');
     assert.throws(() => opened.append({ entries: [entryAt(2, 1, data)] }), /PowerCut/);
@@ -89,12 +89,12 @@ test('a last frame that survived in any of its sectors but not all is dropped', 
   }
 });
 
-test('a flipped bit anywhere before the last frame refuses to start', () => {
+test('a flipped bit before the last frame prevents startup', () => {
   const { disk, ends } = threeAppends();
   const whole = Buffer.from(disk.bytesOf(pathOf(1)));
   const [start = 0, , end = 0] = ends;
   for (let at = start; at < end; at++) {
-    // Frames are padded; the padding says nothing and is not checked.
+    // Padding is not checksummed.
     if (whole[at] === 0 && ends.some((frameEnd) => at >= frameEnd && at < frameEnd + 8)) continue;
     const broken = Buffer.from(whole);
     broken[at] = (broken[at] ?? 0) ^ 0x10;
@@ -103,20 +103,20 @@ test('a flipped bit anywhere before the last frame refuses to start', () => {
   }
 });
 
-test('zeros in the middle (a write that never reached the disk) refuse to start', () => {
+test('a lost write in the middle of the log prevents startup', () => {
   const { disk, ends } = threeAppends();
   disk.bytesOf(pathOf(1)).fill(0, ends[1], ends[2]);
   refuses(disk, 'log_damaged', /no frame can be read there, but one follows/);
 });
 
-test('a flipped bit in the first page refuses to start', () => {
+test('a flipped bit in the segment header prevents startup', () => {
   const { disk } = threeAppends();
   const page = disk.bytesOf(pathOf(1));
   page[30] = (page[30] ?? 0) ^ 1;
   refuses(disk, 'log_damaged', /first page/);
 });
 
-test('another format version is refused in words', () => {
+test('another format version is refused with a clear error', () => {
   const { disk } = threeAppends();
   disk.bytesOf(pathOf(1)).writeUInt32LE(2, 8);
   refuses(
@@ -144,14 +144,14 @@ test('a log over several segments is read back whole', () => {
   assert.deepEqual(opened.log.recovered.hardState, hardStateOf(1, lastIndex - 1, 'n1'));
 });
 
-test('a missing segment between two refuses to start', () => {
+test('a gap between segments prevents startup', () => {
   const disk = new SimulatedDisk();
   fill(disk, 3);
   disk.remove(pathOf(2));
   refuses(disk, 'log_damaged', /0002\.log is missing/);
 });
 
-test('a last frame that is gone from a segment with a successor refuses to start', () => {
+test('a missing last frame in an older segment prevents startup', () => {
   const disk = new SimulatedDisk();
   fill(disk, 2);
   const bytes = disk.bytesOf(pathOf(1));
@@ -159,7 +159,7 @@ test('a last frame that is gone from a segment with a successor refuses to start
   refuses(disk, 'log_damaged', /the segment before it can be read to frame/);
 });
 
-test('a first page that differs from what the segment before it came to refuses to start', () => {
+test('a header that does not match the previous segment prevents startup', () => {
   const changes: ((header: SegmentHeader) => Partial<SegmentHeader>)[] = [
     ({ firstFrame }) => ({ firstFrame: firstFrame + 1 }),
     ({ previousIndex }) => ({ previousIndex: logIndex(previousIndex - 1) }),
@@ -179,7 +179,7 @@ test('a first page that differs from what the segment before it came to refuses 
   }
 });
 
-test('whole frames that do not follow one another refuse to start', () => {
+test('intact frames with inconsistent records prevent startup', () => {
   const cases = [
     [[{ kind: 'hard-state', hardState: hardStateOf(2, 5) }], /commit index 5 is beyond/],
     [[{ kind: 'entry', entry: entryAt(3) }], /entry 3 comes after entry 1/],
@@ -192,13 +192,13 @@ test('whole frames that do not follow one another refuse to start', () => {
     const disk = new SimulatedDisk();
     const opened = openOn(disk);
     opened.append({ entries: [entryAt(1)], hardState: hardStateOf(2, 1) });
-    // Past the check of the caller, as a fault of the program would come.
+    // Bypass the caller's check, as a bug would.
     assert.throws(() => opened.log.append(encodeBatch(records)), /broken invariant/);
     refuses(disk, 'log_damaged', pattern);
   }
 });
 
-test('an append that does not follow is refused before it reaches the disk', () => {
+test('an inconsistent append is refused before it is written', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   const { writes } = disk;
@@ -206,14 +206,14 @@ test('an append that does not follow is refused before it reaches the disk', () 
   assert.equal(disk.writes, writes);
 });
 
-test('frames of an earlier life of the file are never taken for frames of this one', () => {
+test('stale frames in a reused file are ignored', () => {
   const disk = new SimulatedDisk();
   const { opened, lastIndex } = fill(disk, 3);
   opened.append({ hardState: hardStateOf(1, lastIndex) });
   opened.log.compact(logIndex(lastIndex));
   const reused = disk.list(directory).filter((name) => name.endsWith('.spare'));
   assert.equal(reused.length, 2);
-  // The next segments lie in old files, full of frames that were valid, at the same places.
+  // The next segments reuse files that have formerly valid frames at the same offsets.
   let index = lastIndex + 1;
   for (; disk.status(pathOf(4)) === undefined; index++) {
     opened.append({ entries: [entryAt(index)], hardState: hardStateOf(1, index - 1, 'n1') });
@@ -223,12 +223,12 @@ test('frames of an earlier life of the file are never taken for frames of this o
   assert.equal(again.log.recovered.lastIndex, index - 1);
   const { compactedIndex } = again.log.recovered;
   assert.deepEqual(plain(contentOf(again)), plain(entriesAt(compactedIndex + 1, index - 1)));
-  // Also not as frames that follow a torn one.
+  // They are also ignored after a torn frame.
   disk.bytesOf(pathOf(4)).fill(0xff, 4096 + 20, 4096 + 28);
   assert.equal(openOn(disk).log.recovered.lastIndex, index - 2);
 });
 
-test('an entry that looks like a frame of this segment is data, also when its own frame is torn', () => {
+test('entry data that imitates a frame is ignored, even inside a torn frame', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk, { segmentBytes: 32 * 1024 });
   opened.append({ entries: [entryAt(1)] });
@@ -241,21 +241,25 @@ test('an entry that looks like a frame of this segment is data, also when its ow
   assert.equal(openOn(disk).log.recovered.lastIndex, 1);
 });
 
-test('a batch that was in the memory of the kernel only is made durable before it counts', () => {
+test('recovery makes a batch durable if it was only in the page cache', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   opened.append({ entries: [entryAt(1)] });
-  // The sync fails, and the kernel holds its pages for clean from then on.
+  // The sync fails, and the kernel marks the pages as clean.
   disk.failNextSync = true;
   assert.throws(() => opened.append({ entries: [entryAt(2)] }), /EIO/);
   const restarted = disk.crash();
   const { lastIndex } = openOn(restarted).log.recovered;
   assert.equal(lastIndex, 2);
   const after = openOn(restarted.cutPower(seededRandom(7)));
-  assert.equal(after.log.recovered.lastIndex, 2, 'what a start reported survives the next cut');
+  assert.equal(
+    after.log.recovered.lastIndex,
+    2,
+    'recovered entries survive the next power failure',
+  );
 });
 
-test('truncate, append and a crash: the new entries are there and the old ones are not', () => {
+test('entries that replace truncated ones survive a crash', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   opened.append({ entries: entriesAt(1, 5), hardState: hardStateOf(1, 2) });
@@ -272,7 +276,7 @@ test('truncate, append and a crash: the new entries are there and the old ones a
   ]);
 });
 
-test('a truncation behind the last entry removes nothing', () => {
+test('a truncation after the last entry removes nothing', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   opened.append({ entries: [entryAt(1)] });
@@ -305,7 +309,7 @@ test('a hard state alone is kept, with a vote and without', () => {
   assert.deepEqual(openOn(disk).log.recovered.hardState, hardStateOf(8));
 });
 
-test('behind a snapshot the log is empty, the hard state is kept and old segments go', () => {
+test('a snapshot empties the log, keeps the hard state and removes old segments', () => {
   const disk = new SimulatedDisk();
   const { opened, lastIndex } = fill(disk, 3);
   opened.append({ snapshot: { index: logIndex(lastIndex + 100), term: term(5) } });
@@ -325,7 +329,7 @@ test('behind a snapshot the log is empty, the hard state is kept and old segment
   assert.deepEqual(plain(contentOf(openOn(disk))), plain([entryAt(lastIndex + 101, 5)]));
 });
 
-test('a compact removes whole segments only, never an entry behind the index, and the beginning is known', () => {
+test('compaction removes only whole segments up to the index, and records the new start', () => {
   const disk = new SimulatedDisk();
   const { opened, lastIndex } = fill(disk, 4);
   const before = contentOf(opened);
@@ -339,13 +343,13 @@ test('a compact removes whole segments only, never an entry behind the index, an
   assert.deepEqual(opened.log.read(logIndex(compactedIndex), 100), []);
 });
 
-test('a compact up to entries that were truncated later leaves the right beginning and term', () => {
+test('compaction after a truncation leaves the correct first index and term', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   let index = 1;
   for (; disk.status(pathOf(2)) === undefined; index++)
     opened.append({ entries: [entryAt(index)] });
-  // Segment 2 says that it begins behind an entry which is truncated now.
+  // The header of segment 2 refers to an entry that is now truncated.
   const from = index - 5;
   opened.append({ truncateFrom: logIndex(from), entries: [entryAt(from, 2)] });
   opened.append({ hardState: hardStateOf(2, from) });
@@ -363,7 +367,7 @@ test('a compact up to entries that were truncated later leaves the right beginni
   assert.deepEqual(plain(opened.log.read(logIndex(from), 1)), plain([entryAt(from, 2)]));
 });
 
-test('a start with a log of no segment but leftover spares makes a new log', () => {
+test('a directory with only spare files gets a new log', () => {
   const disk = new SimulatedDisk();
   disk.createDirectory(directory);
   disk.replace(`${directory}/00000000000000000001.spare`, Buffer.alloc(segmentBytes, 1));
@@ -386,7 +390,7 @@ test('a read near the end of a long segment does not read the segment from its b
   }
 });
 
-test('a log whose newest segment is gone is refused: what it held was acknowledged', () => {
+test('a missing newest segment prevents startup', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   for (let index = 1; disk.status(pathOf(3)) === undefined; index++) {

@@ -1,4 +1,4 @@
-// The search for a frame where none should be: it skips only what can be none.
+// The scan for later frames must never skip a valid header.
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -14,7 +14,7 @@ const seed = crcSeedOf(salt);
 const first = 4096;
 const fileBytes = windowBytes + 3 * 4096;
 
-/** A file of zeros with one header in it, searched behind its first page. */
+/** Scans a zero-filled file that contains one frame header. */
 const found = (path: string, at: number, scratch?: Buffer): number | undefined => {
   const bytes = Buffer.alloc(fileBytes);
   encodeFrameHeader(9, Buffer.from('payload'), seed).copy(bytes, at);
@@ -24,7 +24,7 @@ const found = (path: string, at: number, scratch?: Buffer): number | undefined =
   );
 };
 
-test('a later frame is found wherever it lies among zeros: across pages, across windows, at the end', (t) => {
+test('a later frame is found among zeros, across page and window boundaries and at the end', (t) => {
   const path = temporaryDirectory(t);
   const scratch = Buffer.alloc(windowBytes);
   const searchFrom = first + 8;
@@ -38,12 +38,12 @@ test('a later frame is found wherever it lies among zeros: across pages, across 
   }
 });
 
-test('an earlier frame is none, and zeros alone hold none', (t) => {
+test('earlier frames and zeros are ignored', (t) => {
   const path = temporaryDirectory(t);
   assert.equal(found(path, 64), undefined);
 });
 
-test('and among other bytes, whichever bytes of its number it shares with the one that is missing', (t) => {
+test('a later frame is found among other data, whichever bytes of its number differ', (t) => {
   const path = temporaryDirectory(t);
   const random = seededRandom(1);
   for (const missing of [5, 2 ** 24 - 2, 2 ** 32 - 2, 2 ** 48 - 2]) {

@@ -1,5 +1,4 @@
-// Segments as others may leave them: files that are none, pages and frames of other writers, and
-// what is read back of those that are whole.
+// Unrelated files, newer formats, and reading entries back from segments.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
@@ -34,7 +33,7 @@ const threeEntries = () => {
   return { disk, bytes, header, next };
 };
 
-test('files that are no segments are left alone, whatever their names', () => {
+test('unrelated files are left alone', () => {
   const { disk } = threeEntries();
   const unrelated = ['notes.txt', '1.log', `${'9'.repeat(20)}.log`, `${'0'.repeat(19)}1.log.old`];
   for (const name of unrelated) disk.replace(`${directory}/${name}`, Buffer.from('not a segment'));
@@ -42,9 +41,9 @@ test('files that are no segments are left alone, whatever their names', () => {
   for (const name of unrelated) assert.ok(disk.list(directory).includes(name), name);
 });
 
-test('a whole frame of records that this version does not know refuses to start', () => {
+test('an intact frame with an unknown record kind prevents startup', () => {
   const { disk, bytes, header, next } = threeEntries();
-  // Field 1 (a record) with field 15 in it: a kind of record that nobody wrote yet.
+  // A record (field 1) of an unassigned kind (field 15).
   const payload = Buffer.from([10, 2, 122, 0]);
   encodeFrameHeader(header.firstFrame + 3, payload, crcSeedOf(header.salt)).copy(bytes, next);
   payload.copy(bytes, next + 20);
@@ -52,7 +51,7 @@ test('a whole frame of records that this version does not know refuses to start'
   refuses(disk, 'log_damaged', /a record of an unknown kind/);
 });
 
-test('a frame whose header claims more than the file holds is torn, not read', () => {
+test('a frame that extends past the end of the file is treated as torn', () => {
   const { disk, bytes, header, next } = threeEntries();
   const large = Buffer.alloc(segmentBytes);
   encodeFrameHeader(header.firstFrame + 3, large, crcSeedOf(header.salt)).copy(bytes, next);
@@ -60,7 +59,7 @@ test('a frame whose header claims more than the file holds is torn, not read', (
   assert.equal(openOn(disk).log.recovered.lastIndex, 3);
 });
 
-test('a first page of a newer writer: unknown fields are skipped, fields left out are zero', () => {
+test('unknown header fields are skipped, and omitted ones are zero', () => {
   const writer = new WireWriter();
   writer.stringField(20, 'from the future');
   const page = (message: Buffer, length = message.length): Buffer => {
@@ -86,16 +85,16 @@ test('a first page of a newer writer: unknown fields are skipped, fields left ou
   });
   assert.equal(segmentHeaderFrom(page(Buffer.alloc(0), 4096), ''), undefined, 'too long');
   assert.equal(segmentHeaderFrom(page(Buffer.alloc(0)).subarray(0, 4095), ''), undefined);
-  assert.equal(segmentHeaderFrom(Buffer.alloc(4096), ''), undefined, 'zeros are no first page');
+  assert.equal(segmentHeaderFrom(Buffer.alloc(4096), ''), undefined, 'zeros are not a header');
 });
 
-test('a file where the directory of the log should be is refused in words', () => {
+test('a file in place of the log directory gives a clear error', () => {
   const disk = new SimulatedDisk();
   disk.replace(directory, Buffer.from('a file'));
   refuses(disk, 'data_directory_foreign', /is not a directory/);
 });
 
-test('recent entries are the newest that fit, wherever segments and remembered positions lie', () => {
+test('recent entries do not depend on segment boundaries or index positions', () => {
   const disk = new SimulatedDisk();
   const sizes = { segmentBytes: 256 * 1024 };
   const opened = openOn(disk, sizes);
@@ -113,7 +112,7 @@ test('recent entries are the newest that fit, wherever segments and remembered p
   assert.deepEqual(last(1 << 20), newest(60));
 });
 
-test('recent entries keep about as much in memory as they hold, however small they are', () => {
+test('small recent entries retain memory in proportion to their size', () => {
   const disk = new SimulatedDisk();
   const sizes = { segmentBytes: 3 * 1024 * 1024 };
   const opened = openOn(disk, sizes);
@@ -126,11 +125,11 @@ test('recent entries keep about as much in memory as they hold, however small th
   assert.equal(recentEntries.length, 5000);
   const buffers = new Set(recentEntries.map((entry) => entry.data.buffer));
   const kept = [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
-  // A window of 1 MiB for each 64 KiB of entries made it sixteen times as much.
+  // Retaining a 1 MiB window per 64 KiB of entries would use 16 times as much.
   assert.ok(kept < 3 * 5000 * data.length, `${kept} bytes in ${buffers.size} windows`);
 });
 
-test('recent entries after a snapshot begin behind it', () => {
+test('recent entries start after the snapshot', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   opened.append({ entries: entriesAt(1, 3) });
@@ -139,7 +138,7 @@ test('recent entries after a snapshot begin behind it', () => {
   assert.deepEqual(plain(recentEntries), plain(entriesAt(10, 11)));
 });
 
-test('a read of entries whose segment is damaged by now is refused, not answered from another', () => {
+test('a read from a damaged segment fails instead of skipping to the next', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk);
   for (let index = 1; index <= 9; index++) {
@@ -149,12 +148,12 @@ test('a read of entries whose segment is damaged by now is refused, not answered
     disk.status(`${directory}/${segmentNameOf(3)}`) !== undefined,
     'there are several segments',
   );
-  // Its frames are gone; those of the next segment are whole and do not follow.
+  // Its frames are lost. Those of the next segment are intact but not consecutive.
   disk.bytesOf(path).fill(0, 4096);
   assert.throws(() => opened.log.read(logIndex(1), 1 << 20), /entry 1 can no longer be read/);
 });
 
-test('a log that was closed, or has failed, prepares nothing more', () => {
+test('a closed or failed log stops preallocating', () => {
   const disk = new SimulatedDisk();
   const opened = openOn(disk, { segmentBytes: 3 << 20 });
   opened.append({ entries: [entryAt(1, 1, Buffer.alloc(2 << 20))] });
@@ -168,7 +167,7 @@ test('a log that was closed, or has failed, prepares nothing more', () => {
   assert.equal(again.log.recovered.lastIndex, 1);
 });
 
-test('a segment is reused while another spare is half made', () => {
+test('a segment can be reused while another spare is being prepared', () => {
   const disk = new SimulatedDisk();
   const sizes = { segmentBytes: 3 << 20 };
   const opened = openOn(disk, sizes);

@@ -1,13 +1,12 @@
-// A disk that forgets: what was written and not synced survives a power cut in part, sector by
-// sector, as a random source decides; names survive up to a random one of the changes since the
-// directory's last sync. It can also fill up and lie like a kernel after a failed sync.
+// A simulated disk. After a power failure it keeps a random subset of unsynced sectors and a random
+// prefix of unsynced directory changes. It also simulates a full disk and failed syncs.
 import { dirname } from 'node:path';
 import type { FileStatus, FileSystem, FileSystemSpace, OpenFile } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 
 const sectorBytes = 512;
 
-/** The power went out in the middle of an operation. */
+/** Thrown when the power fails during an operation. */
 export class PowerCut extends Error {
   override readonly name = 'PowerCut';
 }
@@ -25,24 +24,24 @@ type Names = Map<string, Content>;
 const grown = (bytes: Buffer, length: number): Buffer =>
   length <= bytes.length ? bytes : Buffer.concat([bytes, Buffer.alloc(length - bytes.length)]);
 
-/** One disk; `crash` and `cutPower` give the disk that the next start finds. */
+/** `crash` and `cutPower` return the disk as it is after a restart. */
 export class SimulatedDisk implements FileSystem {
   readonly #names: Names = new Map();
   readonly #durableNames: Names = new Map();
   #nameChanges: ((names: Names) => void)[] = [];
   readonly #directories = new Set<string>();
-  /** Operations that change the disk until the power goes; undefined: never. */
+  /** Write operations left before the power fails; undefined for never. */
   operationsLeft: number | undefined;
   /** Writes fail with ENOSPC after this many bytes. */
   availableBytes = Number.POSITIVE_INFINITY;
-  /** The next sync fails with EIO and, like Linux, forgets what it did not write. */
+  /** The next sync fails with EIO and, as on Linux, marks unwritten pages as clean. */
   failNextSync = false;
   operations = 0;
   dataSyncs = 0;
   writes = 0;
   bytesRead = 0;
 
-  /** What a start finds after the process died and the machine did not. */
+  /** The disk after a process crash. */
   crash(): SimulatedDisk {
     const next = this.#successor();
     for (const [path, content] of this.#names) next.#names.set(path, content);
@@ -51,7 +50,7 @@ export class SimulatedDisk implements FileSystem {
     return next;
   }
 
-  /** What a start finds after the power went. */
+  /** The disk after a power failure. */
   cutPower(random: Random): SimulatedDisk {
     const next = this.#successor();
     const names = new Map(this.#durableNames);
@@ -66,14 +65,14 @@ export class SimulatedDisk implements FileSystem {
     return next;
   }
 
-  /** Another disk with what is durable here, as a backup of the machine would have it. */
+  /** A copy of the durable contents. */
   copy(): SimulatedDisk {
     const next = this.#successor();
     for (const [path, { durable }] of this.#durableNames) next.replace(path, durable);
     return next;
   }
 
-  /** The bytes of a file, to look at or to damage; changes are durable. */
+  /** A file's bytes, to inspect or corrupt. Changes are durable. */
   bytesOf(path: string): Buffer {
     const content = this.#content(path);
     content.durable = content.current;
@@ -177,7 +176,7 @@ export class SimulatedDisk implements FileSystem {
     this.#nameChanges.push(change);
   }
 
-  /** The power goes before the operation that comes when none is left. */
+  /** Counts an operation, and cuts the power if none are left. */
   #operation(): void {
     this.operations += 1;
     if (this.operationsLeft === undefined) return;
@@ -227,7 +226,7 @@ export class SimulatedDisk implements FileSystem {
   #write(content: Content, bytes: Buffer, position: number): void {
     const written = bytes.subarray(0, Math.min(bytes.length, this.availableBytes));
     this.availableBytes -= written.length;
-    // After `bytesOf` they are one.
+    // After `bytesOf`, both share one buffer.
     if (content.current === content.durable) content.current = Buffer.from(content.current);
     content.current = grown(content.current, position + written.length);
     written.copy(content.current, position);
@@ -239,7 +238,7 @@ export class SimulatedDisk implements FileSystem {
   }
 }
 
-/** Dirty sectors reach the disk. */
+/** Makes dirty sectors durable. */
 const settle = (content: Content): void => {
   content.durable = grown(content.durable, content.current.length);
   for (const sector of content.dirty) copySector(content.current, content.durable, sector);
@@ -250,7 +249,7 @@ const survivorOf = (content: Content, random: Random): Buffer => {
   const isLarger = content.current.length > content.durable.length && random.below(2) === 1;
   const length = isLarger ? content.current.length : content.durable.length;
   const bytes = Buffer.from(grown(content.durable, length));
-  // Sometimes nothing or everything survives; mostly some of it.
+  // Usually some sectors survive, and occasionally none or all.
   const keepsAll = random.below(4) === 0;
   for (const sector of content.dirty) {
     if (keepsAll || random.below(2) === 1) copySector(content.current, bytes, sector);

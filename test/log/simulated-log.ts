@@ -29,7 +29,7 @@ export const openOn = (
   disk: SimulatedDisk,
   options: { segmentBytes?: number; recentBytesMax?: number } = {},
 ): SimulatedLog => {
-  // Salts differ from run to run, as they do in earnest.
+  // Salts differ between runs, as in production.
   seed += 1;
   const log = new SegmentedLog(
     { directory, segmentBytes, recentBytesMax: 1 << 20, ...options },
@@ -45,7 +45,7 @@ export const openOn = (
   };
 };
 
-/** Everything a log holds, as it reads it. */
+/** Reads all entries of a log. */
 export const contentOf = ({ log, state }: SimulatedLog) =>
   log.read(logIndex(state.terms.compactedIndex + 1), Number.POSITIVE_INFINITY);
 

@@ -1,10 +1,10 @@
-// Which term each entry of a log has, as ranges.
+// Term lookup, compaction and truncation.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TermRanges } from '#log/term-ranges.ts';
 import { logIndex, term } from '#raft/types.ts';
 
-/** Entries 6 and 7 of term 2, 8 to 10 of term 4, behind entry 5 of term 1. */
+/** Entries 6 and 7 of term 2 and 8 to 10 of term 4, after compacted entry 5 of term 1. */
 const ranges = (): TermRanges => {
   const terms = new TermRanges();
   terms.reset(logIndex(5), term(1));
@@ -16,11 +16,11 @@ const ranges = (): TermRanges => {
 const termsOf = (terms: TermRanges): (number | undefined)[] =>
   [4, 5, 6, 7, 8, 9, 10, 11].map((index) => terms.termOf(logIndex(index)));
 
-test('the term of every entry is known, of the compacted one too, and of none outside', () => {
+test('terms are known from the compacted index through the last index', () => {
   assert.deepEqual(termsOf(ranges()), [undefined, 1, 2, 2, 4, 4, 4, undefined]);
 });
 
-test('a compact within a term keeps the rest of it, a compact to the end keeps nothing', () => {
+test('compaction can remove part of a term or the whole log', () => {
   const terms = ranges();
   terms.compact(logIndex(6));
   assert.deepEqual(termsOf(terms), [undefined, undefined, 2, 2, 4, 4, 4, undefined]);
@@ -33,7 +33,7 @@ test('a compact within a term keeps the rest of it, a compact to the end keeps n
   assert.deepEqual([terms.compactedIndex, terms.compactedTerm, terms.lastTerm], [10, 4, 4]);
 });
 
-test('a truncation at the first entry of a term takes the whole term', () => {
+test('truncating at the first entry of a term removes the term', () => {
   const terms = ranges();
   terms.truncate(logIndex(8));
   assert.deepEqual(termsOf(terms), [

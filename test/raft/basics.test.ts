@@ -39,7 +39,7 @@ test('an empty node never campaigns', () => {
   assert.equal(b.node.raft.softState.term, 0);
 });
 
-test('followers elect another leader when theirs is cut off, and it steps down', () => {
+test('an isolated leader steps down and the followers elect another', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.isolate('a');
   for (let count = 0; count < 60; count += 1) {
@@ -52,7 +52,7 @@ test('followers elect another leader when theirs is cut off, and it steps down',
   assert.equal(roles.filter((role) => role === 'leader').length, 1);
 });
 
-test('a restarted node goes on from its term, its vote and its log', () => {
+test('a restarted node keeps its term, vote and log', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.member('a').node.raft.propose(command('x'));
   cluster.settle('a');

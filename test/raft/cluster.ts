@@ -1,5 +1,4 @@
-// Some nodes in memory and the network between them, one message at a time. Nothing happens by
-// itself: tests tick, deliver, cut links and crash nodes; the same calls give the same run.
+// A deterministic in-memory cluster. Tests drive every tick, delivery, partition and crash.
 import { invariant } from '#invariant.ts';
 import type { Message } from '#raft/message.ts';
 import type { RaftOptions } from '#raft/raft.ts';
@@ -15,12 +14,12 @@ import {
 import { createRandom } from './random.ts';
 import { createTestNode, type Database, emptyDatabase, type TestNode } from './test-node.ts';
 
-/** One node and what was seen of it. */
+/** A node and its recorded output. */
 export interface Member {
   readonly id: NodeId;
   node: TestNode;
   readonly disk: MemoryDisk;
-  /** Whether every write is durable as soon as it is made; false: the test calls syncNext. */
+  /** Whether writes are durable immediately. Otherwise the test calls syncNext. */
   autoSync: boolean;
   readonly readStates: ReadState[];
   readonly alarms: Alarm[];
@@ -32,30 +31,30 @@ export interface Cluster {
   readonly wire: Message[];
   member(name: string): Member;
   readonly members: readonly Member[];
-  /** Adds a node with an empty disk (or `contents`), member of nothing it knows of. */
+  /** Adds a node whose disk is empty or has `contents`. */
   add(name: string, contents?: DiskContents, database?: Database): Member;
-  /** Does what a node owes, and syncs where that is automatic. */
+  /** Processes a node's Readys, syncing if `autoSync` is set. */
   settle(name: string): void;
   tick(name: string, times?: number): void;
-  /** Delivers the oldest message that is on its way (and matches); false when there is none. */
+  /** Delivers the oldest matching message. Returns false if there is none. */
   deliverOne(matches?: (message: Message) => boolean): boolean;
-  /** Delivers until nothing is on its way. */
+  /** Delivers messages until none are in flight. */
   deliverAll(): void;
-  /** Cuts or fixes the link from one node to another, one way. */
+  /** Cuts or restores a link in one direction. */
   cut(from: string, to: string): void;
   heal(): void;
   isolate(name: string): void;
-  /** Loses what was not synced and starts again from the rest. */
+  /** Restarts a node, discarding unsynced writes. */
   restart(name: string, kept?: number): void;
-  /** The oldest unsynced write of the node reaches its disk. */
+  /** Syncs the node's oldest pending write. */
   sync(name: string): void;
   /** Campaigns and delivers until the node leads. */
   elect(name: string): void;
-  /** Hands the snapshot that was asked for to the node that needs it. */
+  /** Delivers the requested snapshot to the follower. */
   sendSnapshot(request: SnapshotRequest): void;
 }
 
-/** The contents of the disk of a cluster's creator: entry 1 holds the configuration (bootstrap). */
+/** The disk of the bootstrap node: entry 1 holds the initial configuration. */
 export const createdContents = (
   voters: readonly string[],
   learners: readonly string[] = [],
@@ -67,7 +66,7 @@ export const createdContents = (
   return { ...emptyContents(), hardState, entries: [entry] };
 };
 
-/** Who is told of everything that happens. */
+/** Callbacks for cluster events. */
 export interface ClusterObserver {
   onReady?(id: NodeId, ready: Ready): void;
   onDeliver?(message: Message): void;
@@ -200,7 +199,7 @@ export const createCluster = (
   };
 };
 
-/** A cluster of voters, the first of which created it and leads. */
+/** Creates a cluster of voters, led by the first. */
 export const createLedCluster = (
   names: readonly string[],
   options: Partial<RaftOptions> = {},

@@ -1,4 +1,4 @@
-// The text form that logs, golden transcripts and the simulator's timeline share: every part of it.
+// The text format shared by logs, golden transcripts and simulator traces.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
@@ -7,7 +7,7 @@ import { command, createLedCluster } from './cluster.ts';
 import { a, b, contentsWith, createLoneNode, voteRequestTo } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 
-test('a joint configuration is told with both halves and who becomes a learner', () => {
+test('a joint configuration shows both halves and pending learners', () => {
   const joint = {
     ...membershipOf(['a', 'd'], ['e']),
     votersOutgoing: [a, b],
@@ -20,7 +20,7 @@ test('a joint configuration is told with both halves and who becomes a learner',
   );
 });
 
-test('a refused vote, and a refused PreVote, are told as such', () => {
+test('rejected votes and PreVotes are marked', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
   const [refused] = node.receive(voteRequestTo({ term: 3, last: [1, 1] }));
   assert.ok(refused !== undefined);
@@ -30,7 +30,7 @@ test('a refused vote, and a refused PreVote, are told as such', () => {
   assert.equal(describeMessage(rehearsed), 'a->b vote-reply term=3 refused pre');
 });
 
-test('a leader tells of followers that wait, for an answer or for a snapshot', () => {
+test('a leader shows followers that are paused or need a snapshot', () => {
   const cluster = createLedCluster(['a', 'b', 'c'], { inFlightMessagesMax: 1 });
   const { node } = cluster.member('a');
   cluster.cut('b', 'a');
@@ -56,7 +56,7 @@ test('a leader tells of followers that wait, for an answer or for a snapshot', (
   assert.match(node.raft.describe(), /; b replicate match=3 next=4 stalled;/);
 });
 
-test('a Ready tells of entries to load and of alarms', () => {
+test('a Ready shows load requests and alarms', () => {
   const node = createLoneNode(contentsWith(['a']));
   const ready = {
     ...node.raft.ready(),

@@ -1,4 +1,4 @@
-// Where two rules meet, and where numbers end.
+// Interactions between Raft rules, and numeric limits.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { messageNumberMax } from '#raft/limits.ts';
@@ -45,7 +45,7 @@ const heartbeatReply = (from: typeof b, readContext: number, inTerm = 2): Messag
   readContext,
 });
 
-test('the last term that a message can name is followed, voted in and written in, and never left', () => {
+test('the maximum term works for votes and appends, and is never exceeded', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const asked = { term: messageNumberMax, last: [1, 1] as const };
   const [vote] = node.receive(voteRequestTo(asked));
@@ -64,7 +64,7 @@ test('the last term that a message can name is followed, voted in and written in
   assert.equal(node.raft.softState.term, messageNumberMax);
 });
 
-test('terms that are 2^32 apart are terms like any other', () => {
+test('terms that differ by 2^32 are distinct', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const epoch = 2 ** 32;
   const entries = entriesOf(2, 1, epoch, 3 * epoch, 3 * epoch + 1);
@@ -75,7 +75,7 @@ test('terms that are 2^32 apart are terms like any other', () => {
   assert.deepEqual([hint.hintIndex, hint.hintTerm], [3, epoch]);
 });
 
-test('4.2.1, 5 a learner that is promoted while its snapshot is on its way counts when it has the rest', () => {
+test('4.2.1, 5 a learner promoted during a snapshot transfer counts once it has caught up', () => {
   const node = leaderOf(['a', 'b'], ['d']);
   node.raft.propose(command('x'));
   node.cluster.settle('a');
@@ -113,7 +113,7 @@ test('4.2.1, 5 a learner that is promoted while its snapshot is on its way count
   assert.equal(node.raft.commitIndex, 5, 'a and d');
 });
 
-test('4.3, 3.10 a joint configuration is left in the middle of a transfer, and its target is told first', () => {
+test('4.3, 3.10 a joint configuration ends during a transfer, and the target receives that entry first', () => {
   const node = leaderOf(['a', 'b', 'c']);
   change(node, ...[d, e].map((name) => ({ kind: 'add-voter', node: name }) as const), {
     kind: 'remove',
@@ -126,7 +126,7 @@ test('4.3, 3.10 a joint configuration is left in the middle of a transfer, and i
   assert.ok(node.receive(acceptedBy(b, 2, 4)).some(({ kind }) => kind === 'timeout-now'));
 });
 
-test('4.2.2, 3.10 a removed leader that hands over already asks nobody else to campaign', () => {
+test('4.2.2, 3.10 a leader removed during a transfer sends TimeoutNow only to its target', () => {
   const asked = (...acknowledge: readonly (typeof b)[]): readonly string[] => {
     const node = leaderOf(['a', 'b', 'c']);
     change(node, { kind: 'remove', node: a });
@@ -135,11 +135,11 @@ test('4.2.2, 3.10 a removed leader that hands over already asks nobody else to c
     assert.equal(node.raft.softState.role, 'follower');
     return sent.flatMap(({ kind, to }) => (kind === 'timeout-now' ? [to] : []));
   };
-  assert.deepEqual(asked(c, b), ['c'], 'it was asked before the removal was committed');
-  assert.deepEqual(asked(b, c), ['c'], 'it is asked when it is');
+  assert.deepEqual(asked(c, b), ['c'], 'sent before the removal was committed');
+  assert.deepEqual(asked(b, c), ['c'], 'sent when the removal is committed');
 });
 
-test('6.4 an answer to a round of an earlier leadership does not confirm one of the present', () => {
+test('6.4 a response from an earlier term does not confirm a read round', () => {
   const node = leaderOf(['a', 'b', 'c']);
   node.raft.readIndex(1);
   node.cluster.settle('a');

@@ -1,4 +1,4 @@
-// Elections, claim by claim (dissertation 3.4, 4.2, 9.6).
+// Elections (dissertation 3.4, 4.2, 9.6).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { term } from '#raft/types.ts';
@@ -22,14 +22,14 @@ const isGranted = (messages: readonly { readonly kind: string }[]): boolean | un
   return reply !== undefined && 'granted' in reply ? Boolean(reply.granted) : undefined;
 };
 
-test('3.3 a message of a later term makes a leader follow', () => {
+test('3.3 a leader steps down on a message with a later term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   node.receive(heartbeatTo(9, 0, c));
   assert.deepEqual(node.raft.softState, { role: 'follower', term: 9, leader: c });
 });
 
-test('3.3 messages of an earlier term change nothing and are told of the present one', () => {
+test('3.3 a message with a stale term is rejected with the current term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [5]));
   const [reply] = node.receive(appendTo({ term: 4, prev: [2, 4], commit: 2 }));
   assert.equal(reply?.kind, 'append-reply');
@@ -39,7 +39,7 @@ test('3.3 messages of an earlier term change nothing and are told of the present
   assert.equal(node.raft.softState.leader, undefined);
 });
 
-test('3.4 a vote is given once a term, to the first who asks', () => {
+test('3.4 a node votes once per term, for the first candidate', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   assert.equal(isGranted(node.receive(voteRequestTo({ term: 2, last: [1, 1] }))), true);
   assert.equal(isGranted(node.receive(voteRequestTo({ from: c, term: 2, last: [9, 1] }))), false);
@@ -50,14 +50,14 @@ test('3.4 a vote is given once a term, to the first who asks', () => {
   );
 });
 
-test('3.8 the vote is remembered over a restart', () => {
+test('3.8 a vote survives a restart', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(voteRequestTo({ term: 2, last: [1, 1] }));
   node.cluster.restart('a');
   assert.equal(isGranted(node.receive(voteRequestTo({ from: c, term: 2, last: [9, 1] }))), false);
 });
 
-test('3.8 a vote that is not yet on disk is not told', () => {
+test('3.8 a vote is not sent until it is durable', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   assert.deepEqual(node.receive(voteRequestTo({ term: 2, last: [1, 1] })), []);
@@ -65,7 +65,7 @@ test('3.8 a vote that is not yet on disk is not told', () => {
   assert.equal(isGranted(node.sent()), true);
 });
 
-test('3.8 a candidate asks for votes when its own is on disk, and counts it then', () => {
+test('3.8 a candidate requests votes and counts its own only once that is durable', () => {
   const node = createLoneNode(contentsWith(['a']));
   node.member.autoSync = false;
   node.raft.campaign();
@@ -75,7 +75,7 @@ test('3.8 a candidate asks for votes when its own is on disk, and counts it then
   assert.equal(node.raft.softState.role, 'leader');
 });
 
-test('3.8 votes that come before the own one is on disk do not make a leader', () => {
+test('3.8 a candidate cannot win before its own vote is durable', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.campaign();
   node.cluster.settle('a');
@@ -100,12 +100,12 @@ test('3.6.1 a vote needs a log that is at least as up to date: last term first, 
   assert.equal(asked([2, 4]), true, 'shorter, but of a later term');
 });
 
-test('4.1 votes are given to candidates that the own configuration does not know', () => {
+test('4.1 a node votes for a candidate outside its configuration', () => {
   const node = createLoneNode();
   assert.equal(isGranted(node.receive(voteRequestTo({ term: 1, last: [0, 0] }))), true);
 });
 
-test('4.1 votes of nodes that are no voters do not count', () => {
+test('4.1 votes of non-voters do not count', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [], ['d']));
   node.raft.campaign();
   node.cluster.settle('a');
@@ -129,7 +129,7 @@ test('9.6 a PreVote changes neither term nor vote, on either side', () => {
   assert.equal(node.member.node.disk.written.hardState.votedFor, undefined);
 });
 
-test('9.6 consent to an earlier PreVote does not count in a later one', () => {
+test('9.6 a grant from an earlier PreVote does not count in a later one', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.campaign();
   node.cluster.settle('a');
@@ -141,7 +141,7 @@ test('9.6 consent to an earlier PreVote does not count in a later one', () => {
   assert.equal(node.raft.softState.role, 'pre-candidate');
 });
 
-test('9.6 a node that was cut off comes back without deposing the leader', () => {
+test('9.6 a partitioned node rejoins without deposing the leader', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.isolate('c');
   cluster.tick('c', 200);
@@ -157,7 +157,7 @@ test('9.6 a node that was cut off comes back without deposing the leader', () =>
   });
 });
 
-test('4.2.3 who hears a leader gives no vote and no consent, and keeps its term', () => {
+test('4.2.3 a node with a live leader ignores vote and PreVote requests, and keeps its term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(heartbeatTo(2));
   for (const preVote of [true, false]) {
@@ -168,21 +168,21 @@ test('4.2.3 who hears a leader gives no vote and no consent, and keeps its term'
   assert.equal(isGranted(node.receive(voteRequestTo({ from: c, term: 9, last: [9, 8] }))), true);
 });
 
-test('4.2.3 who hears a leader votes all the same if the leader asked for the election (3.10)', () => {
+test('4.2.3 a node with a live leader votes in a leadership transfer (3.10)', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(heartbeatTo(2));
   const request = voteRequestTo({ from: c, term: 3, last: [9, 2], transfer: true });
   assert.equal(isGranted(node.receive(request)), true);
 });
 
-test('4.2.3 a leader does not give way to a vote request', () => {
+test('4.2.3 a leader does not step down for a vote request', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   assert.equal(isGranted(node.receive(voteRequestTo({ term: 9, last: [9, 8] }))), undefined);
   assert.equal(node.raft.softState.role, 'leader');
 });
 
-test('6.2 a leader that hears no quorum for an election time-out steps down', () => {
+test('6.2 a leader steps down after an election timeout without a quorum', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c', 'd', 'e']));
   node.lead();
   node.cluster.tick('a', 10);
@@ -190,7 +190,7 @@ test('6.2 a leader that hears no quorum for an election time-out steps down', ()
   assert.equal(node.raft.softState.role, 'follower');
 });
 
-test('6.2 answers of a quorum, and only those, keep a leader in leadership', () => {
+test('6.2 a leader remains leader only while a quorum responds', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c', 'd', 'e']));
   node.lead();
   const reply = { kind: 'heartbeat-reply', to: a, term: term(2), readContext: 0 } as const;
@@ -201,10 +201,10 @@ test('6.2 answers of a quorum, and only those, keep a leader in leadership', () 
   }
   node.receive({ ...reply, from: b });
   node.cluster.tick('a', 10);
-  assert.equal(node.raft.softState.role, 'follower', 'two of five are no quorum');
+  assert.equal(node.raft.softState.role, 'follower', 'two of five are not a quorum');
 });
 
-test('a learner and a stranger to the configuration never campaign', () => {
+test('learners and non-members never campaign', () => {
   for (const voters of [['b'], ['b', 'c']]) {
     const node = createLoneNode(contentsWith(voters, [], voters.length === 1 ? ['a'] : []));
     node.cluster.tick('a', 100);
@@ -225,7 +225,7 @@ test('4.2.2 a voter that an uncommitted configuration removes still campaigns, w
   assert.ok(node.sent().some((message) => message.kind === 'vote-request' && message.to === b));
 });
 
-test('4.2.2 a voter whose removal is committed campaigns no more', () => {
+test('4.2.2 a voter stops campaigning once its removal is committed', () => {
   const node = createLoneNode(contentsWith(['a', 'b']));
   const removal = configurationAt(2, 2, membershipOf(['b']));
   node.receive(appendTo({ term: 2, prev: [1, 1], entries: [removal], commit: 2 }));
@@ -233,7 +233,7 @@ test('4.2.2 a voter whose removal is committed campaigns no more', () => {
   assert.equal(node.raft.softState.role, 'follower');
 });
 
-test('3.4 a candidate follows the leader of its term, and heeds no second one', () => {
+test('3.4 a candidate follows the leader of its term and ignores a second one', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(heartbeatTo(2, 0, b));
   node.receive(heartbeatTo(2, 0, c));
@@ -241,7 +241,7 @@ test('3.4 a candidate follows the leader of its term, and heeds no second one', 
   assert.deepEqual(node.member.alarms, [{ kind: 'second-leader', node: c, term: term(2) }]);
 });
 
-test('3.4 time-outs are drawn again each time, from one to two election time-outs', () => {
+test('3.4 each timeout is random, between one and two election timeouts', () => {
   const drawn: number[] = [];
   const node = createLoneNode(contentsWith(['a', 'b', 'c']), { electionTicks: 7 });
   for (let count = 0; count < 30; count += 1) {
@@ -257,7 +257,7 @@ test('3.4 time-outs are drawn again each time, from one to two election time-out
   assert.equal(Math.max(...drawn), 13);
 });
 
-test('a leader that dies has a successor within two seconds, by the settings that nodes start with', () => {
+test('with default settings a failed leader is replaced within two seconds', () => {
   const [tickMs, electionMs, heartbeatMs] = [25, 600, 100];
   const electionTicks = electionMs / tickMs;
   const names = ['a', 'b', 'c'];
@@ -279,7 +279,7 @@ test('a leader that dies has a successor within two seconds, by the settings tha
     cluster.heal();
     while (cluster.member(dead).node.raft.softState.role === 'leader') pass(names);
   }
-  // Now and then both campaign at once, and again.
+  // Split votes occasionally need further rounds.
   assert.ok(tookMs.filter((ms) => ms < 2000).length > 95, tookMs.join(' '));
 });
 
@@ -290,14 +290,14 @@ test('6.4, 3.6.2 a new leader begins with a barrier of its term', () => {
   assert.deepEqual([last?.kind, last?.term, last?.data.length], ['barrier', 2, 0]);
 });
 
-test('an acknowledgement of an earlier leadership does not count in the present one', () => {
+test('an acknowledgement from an earlier term does not count', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   node.receive(acceptedBy(b, 1, 2));
   assert.equal(node.raft.commitIndex, 0);
 });
 
-test('3.3 a node that met no leader since its start skips the terms below its floor', () => {
+test('3.3 a node that has seen no leader since startup skips the terms below its floor', () => {
   const termWon = (floor: number, meets: boolean): number => {
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], [5]), { termFloor: term(floor) });
     if (meets) node.receive(heartbeatTo(5));

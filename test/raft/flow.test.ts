@@ -1,4 +1,4 @@
-// How much is sent, kept and taken: windows, probes, loads, back-pressure.
+// Flow control: windows, probes, entry loads and backpressure.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Append, Message } from '#raft/message.ts';
@@ -37,19 +37,19 @@ const propose = (node: LoneNode, ...texts: readonly string[]): readonly Message[
   return node.sent();
 };
 
-test('a follower that does not answer is sent as much as the window holds, by count', () => {
+test('appends to an unresponsive follower are limited by count', () => {
   const node = leaderOfThree({ inFlightMessagesMax: 3, appendBytesMax: 1 });
   const texts = ['1', '2', '3', '4', '5'];
   assert.equal(appendsTo('b', propose(node, ...texts)).length, 3);
   assert.equal(appendsTo('b', node.receive(acceptedBy(b, 2, 4))).length, 2);
 });
 
-test('a follower that does not answer is sent as much as the window holds, by bytes', () => {
+test('appends to an unresponsive follower are limited by bytes', () => {
   const node = leaderOfThree({ inFlightBytesMax: 300, appendBytesMax: 1 });
   assert.equal(appendsTo('b', propose(node, ...'1234567'.split(''))).length, 5, '5 * 65 >= 300');
 });
 
-test('one append holds as many entries as its bound allows, and one at least', () => {
+test('an append is filled up to its size limit and has at least one entry', () => {
   const node = leaderOfThree({ appendBytesMax: 200 });
   const sent = appendsTo('b', propose(node, 'x'.repeat(500), '1', '2', '3', '4'));
   assert.deepEqual(
@@ -58,7 +58,7 @@ test('one append holds as many entries as its bound allows, and one at least', (
   );
 });
 
-test('a follower where the logs do not meet yet is probed by one message at a time', () => {
+test('a follower with an unknown match point is probed one message at a time', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   node.sent();
@@ -69,7 +69,7 @@ test('a follower where the logs do not meet yet is probed by one message at a ti
   assert.ok(appendsTo('b', node.receive(acceptedBy(b, 2, 5))).length > 0);
 });
 
-test('appends that were lost are sent again after the next sign of life', () => {
+test('lost appends are resent after a heartbeat response', () => {
   const node = leaderOfThree();
   propose(node, 'x');
   const alive = { kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 } as const;
@@ -104,7 +104,7 @@ test('after a rejection the window opens one message at a time', () => {
   assert.equal(appendsTo('b', node.receive(acceptedBy(b, 2, 3))).length, 2);
 });
 
-test('a lost connection ends sending ahead', () => {
+test('a lost connection stops pipelining', () => {
   const node = leaderOfThree({ appendBytesMax: 1 });
   propose(node, '1', '2', '3');
   node.raft.reportUnreachable(b);
@@ -116,7 +116,7 @@ test('a lost connection ends sending ahead', () => {
   assert.equal(appendsTo('b', propose(node, '4')).length, 0);
 });
 
-test('uncommitted bytes are bounded; one proposal is always taken', () => {
+test('uncommitted bytes are limited, but one proposal is always accepted', () => {
   const node = leaderOfThree({ uncommittedBytesMax: 500 });
   assert.equal(node.raft.propose(new Uint8Array(2000)).kind, 'accepted');
   const refused = node.raft.propose(command('x'));
@@ -126,7 +126,7 @@ test('uncommitted bytes are bounded; one proposal is always taken', () => {
   assert.equal(node.raft.propose(command('x')).kind, 'accepted', 'committed bytes do not count');
 });
 
-test('without a leader, and on a follower, nothing is taken and nothing waits', () => {
+test('a non-leader refuses proposals without queueing them', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const nobody = { kind: 'not-leader', leader: undefined };
   assert.deepEqual(node.raft.propose(command('x')), { kind: 'refused', refusal: nobody });
@@ -187,7 +187,7 @@ test('loaded entries of a log that was replaced meanwhile are not sent', () => {
   );
 });
 
-test('a rejection that points below what was acknowledged leads no further back than that', () => {
+test('a rejection never backs off below the match index', () => {
   const node = leaderOfThree();
   node.raft.reportUnreachable(b);
   node.cluster.settle('a');
@@ -204,7 +204,7 @@ test('a rejection that points below what was acknowledged leads no further back 
   );
 });
 
-test('a late answer to something older does not end a probe', () => {
+test('a stale response does not end a probe', () => {
   const node = leaderOfThree({ appendBytesMax: 1 });
   propose(node, '1', '2', '3', '4', '5', '6');
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;

@@ -1,5 +1,5 @@
-// Peers are authenticated, not infallible. Whatever a message holds, the core must not stop, and
-// what no correct node sends must change nothing.
+// Authenticated peers can be faulty. No message may crash the core, and invalid messages must have
+// no effect.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
@@ -169,7 +169,7 @@ test('a driver that breaks its contract stops the node', () => {
   });
 });
 
-test('a log whose last write tore before its hard state starts in the term of its last entry', () => {
+test('after a torn write loses the hard state, a node starts in the term of its last entry', () => {
   const contents = contentsWith(['a', 'b', 'c'], [5]);
   const node = createLoneNode({ ...contents, hardState: { ...contents.hardState, term: term(4) } });
   assert.equal(node.raft.softState.term, 5);

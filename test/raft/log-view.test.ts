@@ -1,4 +1,4 @@
-// The log view against the plainest model of it: a list of entries, all in memory.
+// Compares the log view with a plain list of entries.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
@@ -53,7 +53,7 @@ const compare = (view: LogView, model: Model): void => {
   }
 };
 
-test('after any history the view has the terms and, in memory, the entries of a plain list', () => {
+test('terms and cached entries match the model after any sequence of operations', () => {
   for (let seed = 1; seed <= 150; seed += 1) {
     const random = createRandom(seed);
     const view = empty(random.pick([0, 200, 1000]));
@@ -88,7 +88,7 @@ test('after any history the view has the terms and, in memory, the entries of a 
   }
 });
 
-test('eviction keeps the bound, the newest entries, and everything behind the limit', () => {
+test('eviction respects the size limit and keeps the newest and the protected entries', () => {
   const view = empty(200);
   const entries = entriesOf(1, ...new Array<number>(10).fill(1));
   view.append(entries);
@@ -101,7 +101,7 @@ test('eviction keeps the bound, the newest entries, and everything behind the li
   assert.equal(view.slice(logIndex(10 - kept), logIndex(10), 10_000), undefined);
 });
 
-test('small entries are evicted by their number', () => {
+test('small entries are evicted by count', () => {
   const view = empty(2 ** 30);
   const last = logIndex(cachedEntriesMax + 5);
   view.append(entriesOf(1, ...new Array<number>(last).fill(1)));
@@ -122,7 +122,7 @@ test('a long log is held as a few ranges and a bounded window', () => {
   assert.equal(view.slice(logIndex(19_990), logIndex(20_000), 10_000)?.length, 11);
 });
 
-test('gaps, terms that go back and truncations outside the log stop the node', () => {
+test('gaps, decreasing terms and out-of-range truncations break an invariant', () => {
   for (const action of [
     (view: LogView) => view.append(entriesOf(3, 2)),
     (view: LogView) => view.append(entriesOf(2, 1)),

@@ -1,5 +1,4 @@
-// One node and nobody else: tests play the others by hand, message by message, and look at what the
-// node would send. For claims about a single rule.
+// A single node for testing one rule at a time. Tests script its peers and inspect its output.
 import type { Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft, RaftOptions } from '#raft/raft.ts';
@@ -8,14 +7,14 @@ import { type Cluster, createCluster, createdContents, type Member } from './clu
 import { jsonCodec, membershipOf } from './membership-codec.ts';
 import { type DiskContents, emptyContents } from './memory-disk.ts';
 
-/** The node 'a', with what it has sent since the last look. */
+/** The node 'a'. */
 export interface LoneNode {
   readonly cluster: Cluster;
   readonly member: Member;
   readonly raft: Raft;
-  /** Steps a message from another node and lets `a` do what it owes. */
+  /** Delivers a message, processes the resulting Readys and returns the messages sent. */
   receive(message: Message): readonly Message[];
-  /** What `a` has sent since the last look. */
+  /** Returns and clears the messages sent. */
   sent(): readonly Message[];
   /** Makes `a` leader of its next term with the votes of all others. */
   lead(): void;
@@ -25,9 +24,7 @@ export const a = nodeId('a');
 export const b = nodeId('b');
 export const c = nodeId('c');
 
-/**
- * Entries of these terms, from index `from`; the kind of all is `command` unless said otherwise.
- */
+/** Command entries with these terms, starting at index `from`. */
 export const entriesOf = (from: number, ...terms: readonly number[]): Entry[] =>
   terms.map((value, position) => entryAt(from + position, value));
 
@@ -38,7 +35,7 @@ export const entryAt = (
   data: Uint8Array = new Uint8Array([index, inTerm]),
 ): Entry => ({ index: logIndex(index), term: term(inTerm), kind, data });
 
-/** An entry that brings a configuration. */
+/** A configuration entry. */
 export const configurationAt = (index: number, inTerm: number, membership: Membership): Entry =>
   entryAt(
     index,

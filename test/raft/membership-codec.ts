@@ -1,4 +1,4 @@
-// The bytes of configuration entries in tests: JSON. The core never looks into them.
+// A JSON encoding of configuration entries, for tests.
 import { invariant } from '#invariant.ts';
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
@@ -8,7 +8,6 @@ interface Wire {
   readonly context: readonly number[];
 }
 
-/** A codec that any test may hand in. */
 export const jsonCodec: ConfigurationCodec = {
   encode: ({ membership, context }) =>
     new TextEncoder().encode(JSON.stringify({ membership, context: [...context] })),

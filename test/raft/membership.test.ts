@@ -1,4 +1,4 @@
-// Changes of configuration, claim by claim (dissertation 4).
+// Membership changes (dissertation 4).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { enterJoint, membershipProblem } from '#raft/configuration.ts';
@@ -54,14 +54,14 @@ const proposeOn = (node: LoneNode, ...changes: readonly MembershipChange[]): Pro
   return proposed;
 };
 
-test('4.1 a configuration is in force as soon as it is in the log', () => {
+test('4.1 a configuration takes effect when it is appended', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const entries = [configurationAt(2, 2, membershipOf(['a', 'b']))];
   node.receive(appendTo({ term: 2, prev: [1, 1], entries }));
   assert.equal(describeMembership(node.raft.membership), 'voters=(a b)');
 });
 
-test('4.1 a truncated configuration is in force no longer', () => {
+test('4.1 a truncated configuration is reverted', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const entries = [configurationAt(2, 2, membershipOf(['a', 'b']))];
   node.receive(appendTo({ term: 2, prev: [1, 1], entries }));
@@ -80,7 +80,7 @@ test('4.1 the configuration survives a restart, applied or not', () => {
   assert.equal(inForce(cluster, 'a'), 'voters=(a b c) learners=(d)');
 });
 
-test('4.1 one change at a time, and none before an entry of the own term is committed', () => {
+test('4.1 a change needs a commit in the current term and no other pending change', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   const refusal = (kind: string) => ({ kind: 'refused', refusal: { kind } });
@@ -101,7 +101,7 @@ test('a change that leaves no voter is refused with its reason', () => {
   });
 });
 
-test('a learner receives the log and counts for nothing', () => {
+test('a learner receives the log but does not count toward a quorum', () => {
   const node = leaderOf(['a', 'b'], ['d']);
   const d = nodeId('d');
   node.receive(acceptedBy(d, 2, 2));
@@ -123,12 +123,12 @@ test('4.2.1 a learner is promoted when it is caught up, and counts from then on'
   assert.equal(inForce(cluster, 'b'), 'voters=(a b)');
 });
 
-test('4.2.2 a leader that removes itself leads, uncounted, until that is committed', () => {
+test('4.2.2 a leader that removes itself leads until the commit, without counting itself', () => {
   const node = leaderOf(['a', 'b', 'c']);
   proposeOn(node, change('remove', 'a'));
   node.receive(acceptedBy(b, 2, 3));
   assert.equal(node.raft.softState.role, 'leader');
-  assert.equal(node.raft.commitIndex, 2, 'a and b are no majority of b and c');
+  assert.equal(node.raft.commitIndex, 2, 'b alone is not a majority of b and c');
   const sent = node.receive(acceptedBy(c, 2, 3));
   assert.equal(node.raft.softState.role, 'follower');
   assert.equal(node.raft.commitIndex, 3);
@@ -147,7 +147,7 @@ test('4.2.2 a leader that becomes a learner steps down too', () => {
   assert.equal(node.raft.softState.role, 'follower');
 });
 
-test('a removed follower is told of its removal and its commit, then forgotten', () => {
+test('a removed follower receives the commit of its removal before it is dropped', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   proposeIn(cluster, change('remove', 'c'));
   cluster.deliverAll();
@@ -159,7 +159,7 @@ test('a removed follower is told of its removal and its commit, then forgotten',
   assert.ok(cluster.wire.every((message) => message.to !== 'c'));
 });
 
-test('4.3 two voters change through a joint configuration, which is left by itself', () => {
+test('4.3 changing two voters uses a joint configuration that ends automatically', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   for (const name of ['d', 'e']) cluster.add(name);
   const changes = ['d', 'e'].map((name) => change('add-voter', name));
@@ -214,7 +214,7 @@ test('4.3 a new leader leaves a joint configuration that its predecessor entered
   assert.equal(inForce(cluster, 'b'), 'voters=(a b c d e)');
 });
 
-test('a joint configuration that is not left by itself is left when asked, and not otherwise', () => {
+test('a joint configuration without autoLeave ends only on request', () => {
   const contents = contentsWith(['a']);
   const joint = { ...membershipOf(['a']), votersOutgoing: [a], autoLeave: false };
   contents.entries.push(configurationAt(2, 1, joint));
@@ -239,7 +239,7 @@ test('an update changes no membership but carries its context', () => {
   assert.equal(describeMembership(node.raft.membership), 'voters=(a)');
 });
 
-test('a configuration that cannot be read or cannot be is dropped with an alarm', () => {
+test('a malformed or invalid configuration is dropped with an alarm', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const unreadable = { ...configurationAt(2, 2, membershipOf(['a'])), data: new Uint8Array([1]) };
   const impossible = configurationAt(2, 2, { ...membershipOf(['a']), learners: [a] });
@@ -249,10 +249,10 @@ test('a configuration that cannot be read or cannot be is dropped with an alarm'
   }
   assert.equal(node.member.alarms.length, 3);
   assert.equal(node.raft.lastIndex, 1);
-  assert.deepEqual(node.receive(heartbeatTo(2)).length, 1, 'and the node goes on');
+  assert.deepEqual(node.receive(heartbeatTo(2)).length, 1, 'the node keeps running');
 });
 
-test('6.2 a voter that was just added has an election time-out to be heard', () => {
+test('6.2 a new voter has one election timeout to respond', () => {
   const cluster = createLedCluster(['a']);
   cluster.add('b');
   cluster.tick('a', 9);
@@ -269,7 +269,7 @@ test('a joint configuration that would leave no voter is refused', () => {
   assert.deepEqual(enterJoint(membershipOf(['a', 'b']), changes, true), fault);
 });
 
-test('a membership that no change makes is told with its fault', () => {
+test('an invalid membership is reported with the reason', () => {
   const valid = membershipOf(['a', 'b'], ['d']);
   const problems: readonly (readonly [Partial<Membership>, string | undefined])[] = [
     [{}, undefined],
@@ -291,7 +291,7 @@ test('a membership that no change makes is told with its fault', () => {
   }
 });
 
-test('a leader tells how far each follower is; others tell nothing', () => {
+test('only a leader reports follower progress', () => {
   const node = leaderOf(['a', 'b', 'c']);
   const follower = { needsSnapshot: false, isActive: true, isStalled: false };
   assert.deepEqual(node.raft.followers, [

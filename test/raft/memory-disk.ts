@@ -1,6 +1,4 @@
-// A disk for a raft log that keeps only what was synced: batches are written in order, each becomes
-// durable with its own sync, and a crash drops the rest. What the log's driver does with real
-// files.
+// An in-memory Raft log. Batches become durable in order, and a crash drops unsynced ones.
 import { invariant } from '#invariant.ts';
 import type { TermRange } from '#raft/term-ranges.ts';
 import {
@@ -13,7 +11,7 @@ import {
   term,
 } from '#raft/types.ts';
 
-/** What one write holds, in the order in which it takes effect. */
+/** The changes of one write, in order. */
 export interface DiskBatch {
   readonly sequence: number;
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
@@ -22,7 +20,7 @@ export interface DiskBatch {
   readonly hardState: HardState | undefined;
 }
 
-/** A log on a disk: entries behind the compacted one, and the hard state. */
+/** The hard state and the entries after the compacted index. */
 export interface DiskContents {
   hardState: HardState;
   compactedIndex: LogIndex;
@@ -30,7 +28,6 @@ export interface DiskContents {
   entries: Entry[];
 }
 
-/** A disk with nothing on it. */
 export const emptyContents = (): DiskContents => ({
   hardState: { term: term(0), votedFor: undefined, commitIndex: logIndex(0) },
   compactedIndex: logIndex(0),
@@ -52,7 +49,7 @@ export const termOn = (contents: DiskContents, index: LogIndex): Term | undefine
     ? contents.compactedTerm
     : contents.entries[index - contents.compactedIndex - 1]?.term;
 
-/** Every term with the first index of it, as a start of the core wants it. */
+/** The first index of each term, for RaftStart. */
 export const termsOf = (contents: DiskContents): TermRange[] => {
   const ranges: TermRange[] = [];
   for (const entry of contents.entries) {
@@ -82,15 +79,15 @@ const applyTo = (contents: DiskContents, batch: DiskBatch): void => {
   }
 };
 
-/** The disk of one node, as its program sees it. */
+/** A node's interface to its disk. */
 export interface NodeDisk {
-  /** What would be found after a crash now. */
+  /** The contents that would survive a crash. */
   readonly durable: DiskContents;
   /** What was written, synced or not. */
   readonly written: DiskContents;
   readonly unsynced: readonly DiskBatch[];
   write(batch: DiskBatch): void;
-  /** Syncs the oldest `count` batches (one) that are not durable; tells the last's number. */
+  /** Syncs the oldest `count` pending batches (default 1) and returns the last sequence number. */
   syncNext(count?: number): number | undefined;
   compact(index: LogIndex): void;
   read(from: LogIndex, bytesMax: number): readonly Entry[];
@@ -98,7 +95,7 @@ export interface NodeDisk {
 
 /** A disk that can crash. */
 export interface MemoryDisk extends NodeDisk {
-  /** Loses what was not synced, but for the oldest `kept` batches. */
+  /** Discards unsynced batches, except for the oldest `kept`. */
   crash(kept: number): void;
 }
 

@@ -1,4 +1,4 @@
-// Numbers that look random and follow from a seed (mulberry32), so that a run can be repeated.
+// A seeded pseudorandom generator (mulberry32), for reproducible runs.
 
 /** A generator: `below(n)` is a non-negative integer from 0 to n - 1. */
 export interface Random {
@@ -7,7 +7,6 @@ export interface Random {
   readonly pick: <T>(items: readonly T[]) => T;
 }
 
-/** The generator of a seed. */
 export const createRandom = (seed: number): Random => {
   let state = seed >>> 0;
   const next = (): number => {

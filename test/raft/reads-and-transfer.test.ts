@@ -41,7 +41,7 @@ const read = (node: LoneNode, ...contexts: readonly number[]): readonly Message[
 const confirmed = (node: LoneNode): number[] =>
   node.member.readStates.map(({ context, refused }) => (refused ? -context : context));
 
-test('6.4 reads wait for the first commit of the own term', () => {
+test('6.4 reads require a commit in the current term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   assert.deepEqual(node.raft.readIndex(1), { kind: 'no-entry-of-own-term-committed' });
@@ -49,7 +49,7 @@ test('6.4 reads wait for the first commit of the own term', () => {
   assert.equal(node.raft.readIndex(1), undefined);
 });
 
-test('6.4 all reads of a turn share one round, asked of the voters only', () => {
+test('6.4 the reads of one turn share a round, sent only to voters', () => {
   const node = leader(['a', 'b', 'c'], ['d']);
   const sent = read(node, 1, 2, 3);
   assert.deepEqual(sent.map(({ kind, to }) => `${kind} ${to}`).sort(), [
@@ -60,7 +60,7 @@ test('6.4 all reads of a turn share one round, asked of the voters only', () => 
   assert.deepEqual(confirmed(node), [1, 2, 3]);
 });
 
-test('6.4 only answers to the round, or to a later one, confirm it', () => {
+test('6.4 only responses to the same or a later round confirm a read', () => {
   const node = leader();
   node.cluster.tick('a', 2);
   read(node, 1);
@@ -73,7 +73,7 @@ test('6.4 only answers to the round, or to a later one, confirm it', () => {
   assert.deepEqual(confirmed(node), [1, 2]);
 });
 
-test('6.4 a later answer confirms the earlier rounds', () => {
+test('6.4 confirming a round also confirms earlier ones', () => {
   const node = leader();
   read(node, 1);
   read(node, 2);
@@ -81,7 +81,7 @@ test('6.4 a later answer confirms the earlier rounds', () => {
   assert.deepEqual(confirmed(node), [1, 2]);
 });
 
-test('6.4 a round that nobody started, and learners, confirm nothing', () => {
+test('6.4 responses from learners or for unknown rounds confirm nothing', () => {
   const node = leader(['a', 'b', 'c'], ['d']);
   read(node, 1);
   node.receive(response(b, 99));
@@ -99,7 +99,7 @@ test('6.4 the index of a read is the commit index when its round begins', () => 
   assert.deepEqual(node.member.readStates, [{ context: 1, index: 2, refused: false }]);
 });
 
-test('6.4 a round ends when a change of configuration leaves a quorum that has answered', () => {
+test('6.4 a round completes when a membership change makes its responses a quorum', () => {
   const voters = ['a', 'b', 'c', 'd'];
   const node = createLoneNode(contentsWith(voters));
   node.lead();
@@ -112,7 +112,7 @@ test('6.4 a round ends when a change of configuration leaves a quorum that has a
   assert.deepEqual(confirmed(node), [1], 'two of three');
 });
 
-test('6.4 a leader that is left alone answers the reads that waited for others', () => {
+test('6.4 a leader that becomes the only voter confirms its pending reads', () => {
   const node = createLoneNode(contentsWith(['a', 'b']));
   node.lead();
   node.receive(acceptedBy(b, 2, 2));
@@ -122,7 +122,7 @@ test('6.4 a leader that is left alone answers the reads that waited for others',
   assert.deepEqual(confirmed(node), [1]);
 });
 
-test('6.4 lost rounds are asked again with the next heartbeat', () => {
+test('6.4 a lost round is retried with the next heartbeat', () => {
   const node = leader();
   read(node, 1);
   node.cluster.tick('a', 2);
@@ -130,7 +130,7 @@ test('6.4 lost rounds are asked again with the next heartbeat', () => {
   assert.ok(again?.kind === 'heartbeat' && again.readContext === 1);
 });
 
-test('6.4 when the leadership ends, reads that wait are refused', () => {
+test('6.4 pending reads are refused when leadership ends', () => {
   const node = leader();
   read(node, 1);
   node.raft.readIndex(2);
@@ -147,7 +147,7 @@ test('6.4 a single voter confirms its reads itself', () => {
   assert.deepEqual(confirmed(node), [1]);
 });
 
-test('rounds under way are bounded; what waits goes with the next', () => {
+test('rounds in flight are limited, and further reads join the next round', () => {
   const node = leader();
   for (let context = 1; context <= 9; context += 1) read(node, context);
   assert.deepEqual(read(node, 10), []);
@@ -158,7 +158,7 @@ test('rounds under way are bounded; what waits goes with the next', () => {
   assert.equal(confirmed(node).length, 10);
 });
 
-test('3.10 a transfer asks at once where the log is the same, else when it is', () => {
+test('3.10 TimeoutNow is sent as soon as the target has the whole log', () => {
   const node = leader();
   assert.equal(node.raft.transferLeadership(b), undefined);
   node.cluster.settle('a');
@@ -177,7 +177,7 @@ test('3.10 a transfer asks at once where the log is the same, else when it is', 
   assert.ok(other.receive(acceptedBy(b, 2, 3)).some(({ kind }) => kind === 'timeout-now'));
 });
 
-test('3.10 during a transfer nothing is taken; after an election time-out everything is again', () => {
+test('3.10 proposals are refused during a transfer, until it times out', () => {
   const node = leader();
   node.raft.transferLeadership(b);
   const refusal = { kind: 'transfer-in-progress' };
@@ -193,7 +193,7 @@ test('3.10 during a transfer nothing is taken; after an election time-out everyt
   assert.equal(node.raft.propose(command('x')).kind, 'accepted');
 });
 
-test('3.10 a voter whose database stands still is not asked to lead, also in the middle of a transfer', () => {
+test('3.10 a stalled voter is not sent TimeoutNow, even if it stalls during the transfer', () => {
   const node = leader();
   const asked = (): readonly string[] => {
     node.cluster.settle('a');
@@ -209,12 +209,12 @@ test('3.10 a voter whose database stands still is not asked to lead, also in the
   assert.equal(node.raft.transferLeadership(c), undefined);
   node.raft.reportStalled(c, true);
   node.receive(acceptedBy(c, 2, 3));
-  assert.deepEqual(asked(), [], 'its log is the leader’s, its database is not');
+  assert.deepEqual(asked(), [], 'its log is complete, but it is stalled');
   node.raft.reportStalled(c, false);
   assert.deepEqual(asked(), ['c']);
 });
 
-test('4.2.2 a leader that removed itself asks only a voter whose database keeps up', () => {
+test('4.2.2 a removed leader transfers leadership only to a voter that is not stalled', () => {
   const remove = (stalled: readonly (typeof b)[]): readonly string[] => {
     const node = leader();
     for (const name of stalled) node.raft.reportStalled(name, true);
@@ -230,7 +230,7 @@ test('4.2.2 a leader that removed itself asks only a voter whose database keeps 
   assert.deepEqual(remove([b, c]), []);
 });
 
-test('what is told of databases counts for followers of the present leadership only', () => {
+test('stall reports apply only to followers in the current term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.reportStalled(b, true);
   node.lead();
@@ -246,7 +246,7 @@ test('3.10 only another voter can be the target', () => {
   }
 });
 
-test('3.10 the target leads within one round trip although everybody hears the old leader', () => {
+test('3.10 the target is elected in one round trip although the old leader is alive', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.member('a').node.raft.transferLeadership(b);
   cluster.settle('a');
@@ -259,7 +259,7 @@ test('3.10 the target leads within one round trip although everybody hears the o
   });
 });
 
-test('reads that wait are bounded, those of rounds under way counted too', () => {
+test('pending reads are limited, including those in rounds in flight', () => {
   const node = leader();
   for (let context = 1; context <= readsWaitingMax; context += 1) {
     assert.equal(node.raft.readIndex(context), undefined);
@@ -269,5 +269,5 @@ test('reads that wait are bounded, those of rounds under way counted too', () =>
   assert.deepEqual(node.raft.readIndex(0), refusal);
   node.receive(response(b, 1));
   assert.equal(confirmed(node).length, 10);
-  assert.equal(node.raft.readIndex(0), undefined, 'ten are answered, there is room again');
+  assert.equal(node.raft.readIndex(0), undefined, 'ten completed reads free capacity');
 });

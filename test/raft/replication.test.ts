@@ -1,4 +1,4 @@
-// Replication and commit, claim by claim (dissertation 3.5, 3.6, 10.2.1).
+// Replication and commit (dissertation 3.5, 3.6, 10.2.1).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Append, Message } from '#raft/message.ts';
@@ -40,7 +40,7 @@ const propose = (node: LoneNode, ...texts: readonly string[]): readonly Message[
   return node.sent();
 };
 
-test('3.5 entries are refused where the entry before them is missing or another', () => {
+test('3.5 an append is rejected if its previous entry is missing or differs', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
   const entries = entriesOf(6, 4);
   const [missing] = node.receive(appendTo({ term: 4, prev: [5, 4], entries }));
@@ -50,7 +50,7 @@ test('3.5 entries are refused where the entry before them is missing or another'
   assert.deepEqual(termsOf(node), [1, 2, 2]);
 });
 
-// The figure with the logs a to f that a new leader of term 8 may find.
+// Figure 3.6: the follower logs a to f, for a new leader of term 8.
 for (const [name, terms] of [
   ['a: an entry is missing', [1, 1, 4, 4, 5, 5, 6, 6]],
   ['b: many are missing', [1, 1, 4]],
@@ -71,7 +71,7 @@ for (const [name, terms] of [
       responses += 1;
       assert.ok(reply?.kind === 'append-reply');
       if (reply.accepted) break;
-      // The leader's part of the back-off: the last entry of its own that the hint allows.
+      // Back off as the leader would, to its last entry that the hint allows.
       prev = Math.max(
         1,
         leaderTerms.findLastIndex((at, i) => i + 2 <= reply.hintIndex && at <= reply.hintTerm) + 2,
@@ -98,7 +98,7 @@ test('3.5 a follower commits no further than the entries that it shares with the
   assert.equal(node.raft.commitIndex, 2);
 });
 
-test('a heartbeat tells a follower of no commit beyond what it acknowledged', () => {
+test('the commit index in a heartbeat is capped at the match index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   node.receive(acceptedBy(b, 2, 2));
@@ -124,7 +124,7 @@ test('3.6.2, figure 3.7 an entry of an earlier term is not committed by counting
   assert.equal(node.raft.commitIndex, 3, 'with the barrier of term 3 it is committed');
 });
 
-test('10.2.1 the leader sends before its own disk is done, and counts itself only after', () => {
+test('10.2.1 the leader sends entries before its own sync, and counts itself only after it', () => {
   const node = leaderOfThree();
   node.member.autoSync = false;
   assert.equal(appendsTo('b', propose(node, 'x')).length, 1);
@@ -146,7 +146,7 @@ test('10.2.1 followers alone can commit, but the leader applies when its own dis
   assert.deepEqual(appliedBy(node.member), ['x']);
 });
 
-test('a batch that becomes durable says nothing about entries that replaced its own', () => {
+test('syncing a batch does not make the entries that replaced it durable', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   const { raft } = node;
@@ -168,7 +168,7 @@ test('a batch that becomes durable says nothing about entries that replaced its 
   assert.equal(raft.ready().commitIndex, 3);
 });
 
-test('an acknowledgement of entries that are truncated before they are written does not leave', () => {
+test('entries truncated before they are written are never acknowledged', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.step(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2) }));
   node.raft.step(appendTo({ term: 3, prev: [1, 1], entries: entriesOf(2, 3), from: c }));
@@ -182,18 +182,18 @@ test('an acknowledgement of entries that are truncated before they are written d
   );
 });
 
-test('messages that rest on a batch under way wait for it even without a batch of their own', () => {
+test('messages that depend on a pending batch wait for its sync', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   const append = appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) });
   node.receive(append);
   assert.deepEqual(node.receive(append), [], 'the repeated append is acknowledged later too');
-  assert.deepEqual(node.raft.ready().messagesAfterSync, [], 'even if a Ready is taken for nothing');
+  assert.deepEqual(node.raft.ready().messagesAfterSync, [], 'even after an empty Ready');
   node.cluster.sync('a');
   assert.equal(node.sent().length, 2);
 });
 
-test('a commit alone is applied but not written, so that a write costs one sync', () => {
+test('a new commit index alone is not persisted, so a write costs one sync', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
   node.member.autoSync = false;
@@ -202,24 +202,24 @@ test('a commit alone is applied but not written, so that a write costs one sync'
   assert.equal(node.member.node.database.appliedIndex, 2);
 });
 
-test('a rejection never takes back what was acknowledged', () => {
+test('a rejection never lowers the match index', () => {
   const node = leaderOfThree();
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const none = { hintIndex: logIndex(0), hintTerm: term(0), lastIndex: logIndex(0) };
   node.receive({ ...reply, rejectedIndex: logIndex(2), ...none });
   propose(node, 'x');
   node.receive(acceptedBy(b, 2, 3));
-  assert.equal(node.raft.commitIndex, 3, 'and it counts on');
+  assert.equal(node.raft.commitIndex, 3, 'later acknowledgements still count');
 });
 
-test('an acknowledgement of more than the leader has is dropped with an alarm', () => {
+test("an acknowledgement beyond the leader's log is dropped with an alarm", () => {
   const node = leaderOfThree();
   node.receive(acceptedBy(b, 2, 99));
   assert.equal(node.member.alarms[0]?.kind, 'malformed-message');
   assert.equal(node.raft.commitIndex, 2);
 });
 
-test('a disk that was put back to an older state is noticed at both ends, and not counted again', () => {
+test('both sides detect a rolled-back disk, and it no longer counts', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   const old = cluster.member('b').node.disk.durable;
   const before = { ...old, entries: [...old.entries] };
@@ -248,7 +248,7 @@ test('entries that contradict committed ones are refused with an alarm', () => {
   assert.equal(node.member.alarms[0]?.kind, 'committed-entry-contradicted');
 });
 
-test('when there is nothing to do there is no Ready', () => {
+test('an idle node has no Ready', () => {
   const node = leaderOfThree();
   assert.equal(node.raft.hasReady(), false);
   const { softState } = node.raft;
@@ -258,7 +258,7 @@ test('when there is nothing to do there is no Ready', () => {
   assert.equal(node.raft.describe().startsWith(`${nodeId('a')} leader term=2`), true);
 });
 
-test('two truncations in one turn remove from the lower of them', () => {
+test('two truncations in one turn use the lower index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
   node.raft.step(appendTo({ term: 3, prev: [3, 2], entries: entriesOf(4, 3) }));
   node.raft.step(appendTo({ term: 4, prev: [1, 1], entries: entriesOf(2, 4), from: c }));
@@ -267,7 +267,7 @@ test('two truncations in one turn remove from the lower of them', () => {
   assert.deepEqual(ready.entries, entriesOf(2, 4));
 });
 
-test('FRM-08 messages that are heard a second time, in any order, change neither log nor commit', () => {
+test('FRM-08 messages replayed in any order change neither the log nor the commit index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [1, 1]));
   const captured = [
     appendTo({ term: 2, prev: [2, 1], entries: entriesOf(3, 2) }),

@@ -8,7 +8,7 @@ import { type Cluster, command, createLedCluster } from './cluster.ts';
 import { appendTo, c, contentsWith, createLoneNode, entriesOf, snapshotTo } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 
-/** A leader `a` that has compacted what `c`, which was cut off, lacks; c is back. */
+/** Leader `a` has compacted entries that `c` missed during a partition, which has healed. */
 const compactedCluster = (): Cluster => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.isolate('c');
@@ -26,7 +26,7 @@ const compactedCluster = (): Cluster => {
   return cluster;
 };
 
-test('5 a follower behind the compacted log is given a snapshot, and the log goes on behind it', () => {
+test('5 a follower that needs compacted entries gets a snapshot, then the rest of the log', () => {
   const cluster = compactedCluster();
   const [request] = cluster.member('a').snapshotRequests;
   assert.ok(request);
@@ -41,7 +41,7 @@ test('5 a follower behind the compacted log is given a snapshot, and the log goe
   assert.equal(node.disk.durable.compactedIndex, 5);
 });
 
-test('5 while a snapshot is on its way nothing else is sent and no second is asked for', () => {
+test('5 a snapshot in flight blocks appends and further snapshots', () => {
   const cluster = compactedCluster();
   for (let count = 0; count < 6; count += 1) cluster.tick('a');
   cluster.member('a').node.raft.propose(command('w'));
@@ -50,7 +50,7 @@ test('5 while a snapshot is on its way nothing else is sent and no second is ask
   assert.equal(cluster.member('a').snapshotRequests.length, 1);
 });
 
-test('5 a snapshot that could not be sent is asked for again at the next sign of life', () => {
+test('5 a failed snapshot is requested again when the follower next responds', () => {
   const cluster = compactedCluster();
   cluster.member('a').node.raft.reportSnapshot(nodeId('c'), false);
   cluster.settle('a');
@@ -60,7 +60,7 @@ test('5 a snapshot that could not be sent is asked for again at the next sign of
   assert.equal(cluster.member('a').snapshotRequests.length, 2);
 });
 
-test('5 a snapshot is asked for only when the follower gives a sign of life', () => {
+test('5 a snapshot is requested only for an active follower', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   cluster.isolate('c');
   cluster.member('a').node.raft.propose(command('x'));
@@ -111,7 +111,7 @@ test('5 an acknowledgement of a snapshot waits for the disk', () => {
   assert.equal(node.member.node.database.appliedIndex, 9);
 });
 
-test('5 a snapshot of what the log holds anyway only commits it', () => {
+test('5 a snapshot already covered by the log only advances the commit index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
   const [reply] = node.receive(snapshotTo(2, 3, 2));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 3);
@@ -127,7 +127,7 @@ test('5 a snapshot of an entry that contradicts the log replaces the log', () =>
   assert.equal(node.member.node.disk.durable.compactedTerm, 4);
 });
 
-test('5 an old snapshot is answered with what is committed', () => {
+test('5 the response to an old snapshot carries the commit index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
   const [reply] = node.receive(snapshotTo(2, 2, 2));
@@ -135,17 +135,17 @@ test('5 an old snapshot is answered with what is committed', () => {
   assert.equal(node.raft.lastIndex, 3);
 });
 
-test('5 a snapshot whose transfer outlived its leader is adopted, and its sender told of the new term', () => {
+test('5 a snapshot from a deposed leader is adopted, and the response carries the new term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(appendTo({ from: c, term: 7, prev: [20, 6] }));
   node.member.node.receiveSnapshot(snapshot(9));
   const [reply] = node.receive(snapshotTo(3, 9, 3));
   assert.equal(reply?.term, 7);
   assert.equal(node.raft.lastIndex, 9);
-  assert.equal(node.raft.softState.leader, c, 'it follows whom it followed');
+  assert.equal(node.raft.softState.leader, c, 'the leader is unchanged');
 });
 
-test('5 entries in flight when the log is compacted past them do not hold up the snapshot', () => {
+test('5 compacted entries in flight do not delay the snapshot', () => {
   const cluster = createLedCluster(['a', 'b', 'c'], { inFlightMessagesMax: 1, appendBytesMax: 1 });
   cluster.cut('a', 'c');
   for (const text of ['x', 'y', 'z']) {
@@ -162,7 +162,7 @@ test('5 entries in flight when the log is compacted past them do not hold up the
   assert.equal(cluster.member('a').snapshotRequests.length, 1);
 });
 
-test('a compact that comes after a snapshot was adopted is ignored', () => {
+test('a stale compaction after adopting a snapshot is ignored', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   node.member.node.receiveSnapshot(snapshot(9));
@@ -180,7 +180,7 @@ test('5 a snapshot of a second leader of the term is not adopted', () => {
   assert.equal(node.member.alarms[0]?.kind, 'second-leader');
 });
 
-test('5 who leads or campaigns adopts no snapshot of an earlier term', () => {
+test('5 leaders and candidates adopt no snapshot from an earlier term', () => {
   const leader = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
   leader.lead();
   leader.sent();
@@ -198,7 +198,7 @@ test('a database that is being replaced may report what it applied before', () =
   assert.match(node.raft.describe(), / applied=9 /);
 });
 
-test('a leader of another history is found out also where the log is compacted', () => {
+test('a conflicting history is detected even in the compacted part of the log', () => {
   const responsesTo = (message: Message) => {
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 3, 3, 3]));
     node.receive(appendTo({ term: 3, prev: [6, 3], commit: 6 }));

@@ -1,6 +1,5 @@
-// A node in memory: the core, a disk that keeps what was synced, a database that keeps what was
-// applied, and a driver that fulfils the contract of ready.ts to the letter. Tests, transcripts and
-// the simulator differ only in when they call it.
+// An in-memory node: the core, a disk, a database and a driver that follows the contract in
+// ready.ts. Used by unit tests, transcripts and the simulator.
 import { invariant } from '#invariant.ts';
 import { noMembership } from '#raft/configuration.ts';
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
@@ -11,21 +10,20 @@ import { type Entry, indexAfter, type LogIndex, logIndex, type NodeId } from '#r
 import { jsonCodec } from './membership-codec.ts';
 import { type DiskContents, lastIndexOf, type NodeDisk, termsOf } from './memory-disk.ts';
 
-/** What a node's database holds: everything it applied, and the membership there. */
+/** The applied entries and the membership after them. */
 export interface Database {
   readonly appliedIndex: LogIndex;
   readonly membership: Membership;
   readonly applied: readonly Entry[];
 }
 
-/** A database in which nothing was applied. */
 export const emptyDatabase: Database = {
   appliedIndex: logIndex(0),
   membership: noMembership,
   applied: [],
 };
 
-/** What the outside does with what a node wants of it. */
+/** Callbacks for a node's output. */
 export interface TestNodeHooks {
   send(message: Message): void;
   onReady?(ready: Ready): void;
@@ -34,17 +32,17 @@ export interface TestNodeHooks {
   onSnapshotRequest?(request: SnapshotRequest): void;
   onAlarm?(alarm: Alarm): void;
   onSnapshotAdopted?(snapshot: Database): void;
-  /** Answers a request for entries; without it the disk answers at once. */
+  /** Handles a load request. By default it completes immediately. */
   onLoad?(request: LoadRequest): void;
 }
 
-/** How a node starts. */
+/** Options for starting a node. */
 export interface TestNodeStart {
   readonly id: NodeId;
   readonly disk: NodeDisk;
-  /** What the core is told at the start; without it what disk and database come to. */
+  /** The core's initial state. By default it is derived from the disk and the database. */
   readonly raftStart?: RaftStart;
-  /** Without it configurations are JSON. */
+  /** Defaults to JSON. */
   readonly codec?: ConfigurationCodec;
   readonly database: Database;
   readonly options: Partial<RaftOptions>;
@@ -58,17 +56,17 @@ export interface TestNode {
   readonly raft: Raft;
   readonly disk: NodeDisk;
   readonly database: Database;
-  /** Takes Readys until there is none; writes them, sends what may be sent, applies. */
+  /** Processes all Readys: writes, sends and applies. */
   turn(): void;
   /**
-   * The oldest writes (one) reach the disk; false when there is none. The caller then takes a turn.
+   * Syncs the oldest writes (default 1). Returns false if there are none. Take a turn afterwards.
    */
   syncNext(count?: number): boolean;
   /** A copy of what the database holds now. */
   takeSnapshot(): Database;
-  /** The snapshot that belongs to a snapshot message is on this node's disk. */
+  /** Stores the snapshot that accompanies a snapshot message. */
   receiveSnapshot(snapshot: Database): void;
-  /** Entries the log need not hold any more, all applied, are dropped from it. */
+  /** Removes applied entries from the log. */
   compact(index: LogIndex): void;
 }
 
@@ -99,7 +97,7 @@ interface Held {
   readonly snapshot: Database | undefined;
 }
 
-/** The newest entries that fit the cache, as a log hands them over when it is opened. */
+/** The newest entries that fit in the cache, as recovery returns them. */
 const recentOf = (contents: DiskContents, bytesMax: number): Entry[] => {
   let bytes = 0;
   const from = contents.entries.findLastIndex((entry) => {
@@ -120,7 +118,7 @@ const startRaft = (start: TestNodeStart): Raft => {
   return createRaft(options, start.raftStart ?? raftStartOf(start, options.cachedBytesMax));
 };
 
-/** What a log and a database of the test's own come to. */
+/** Derives the core's initial state from a log and a database. */
 const raftStartOf = ({ disk, database }: TestNodeStart, cachedBytesMax: number): RaftStart => {
   const contents = disk.durable;
   return {

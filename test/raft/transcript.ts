@@ -25,7 +25,7 @@ import type { Proposed, Ready, Refusal } from '#raft/ready.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
 import { type Cluster, command, createCluster, createdContents } from './cluster.ts';
 
-/** Runs a scenario; each call takes one command line and answers with what happened. */
+/** A scenario. Each call runs one command line and returns its output. */
 export interface Transcript {
   run(line: string): readonly string[];
 }
@@ -48,7 +48,7 @@ const changesFrom = (words: readonly string[]): MembershipChange[] =>
     return { kind, node: nodeId(node) };
   });
 
-/** Whether a message is one of those that `word` names: `A->B` or a kind. */
+/** Whether a message matches `word`, which is `A->B` or a message kind. */
 const matcher =
   (word: string | undefined) =>
   (message: Message): boolean =>
@@ -102,7 +102,7 @@ export const createTranscript = (): Transcript => {
     nodes().sendSnapshot(request);
   };
 
-  /** Commands whose effect is one call on a node's core; the node then does what it owes. */
+  /** Commands that make one call to a node's core and then process its Readys. */
   const onCore: Record<string, (name: string, words: readonly string[]) => string | undefined> = {
     campaign: (name) => {
       raftOf(name).campaign();

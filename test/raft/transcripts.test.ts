@@ -1,5 +1,4 @@
-// Scenarios with their whole outcome written down. After a change that is meant, run with
-// UPDATE_TRANSCRIPTS=1 and review the difference.
+// Golden tests. After an intended change, run with UPDATE_TRANSCRIPTS=1 and review the diff.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -8,7 +7,7 @@ import { createTranscript } from './transcript.ts';
 const directory = new URL('transcripts/', import.meta.url);
 const { UPDATE_TRANSCRIPTS: update } = process.env;
 
-/** Runs the blocks of a file and gives the file as it should be; comments stay where they are. */
+/** Runs a file's blocks and returns its regenerated text, with comments preserved. */
 const rerun = (text: string): string => {
   const transcript = createTranscript();
   const blocks = text.trimEnd().split('\n\n');
@@ -26,7 +25,7 @@ const rerun = (text: string): string => {
 };
 
 for (const name of readdirSync(directory)) {
-  test(`transcript ${name} comes out as it is written`, () => {
+  test(`transcript ${name} matches`, () => {
     const file = new URL(name, directory);
     const written = readFileSync(file, 'utf8');
     const outcome = rerun(written);

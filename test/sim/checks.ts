@@ -1,5 +1,5 @@
-// What must hold at every step of every run, judged from outside: the core is never asked whether
-// it is right, only what it has on disk, what it sent, what it committed and what it applied.
+// Safety properties, checked at every step. They rely only on what each node persisted, sent,
+// committed and applied.
 import { membersOf } from '#raft/configuration.ts';
 import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
@@ -29,7 +29,7 @@ const must = (condition: boolean, sentence: string | (() => string)): void => {
   throw new SimulationFailure(typeof sentence === 'string' ? sentence : sentence());
 };
 
-/** What a node said when it was last looked at in its present life. */
+/** A node's last observed state in its current incarnation. */
 interface Seen {
   commitIndex: LogIndex;
   term: Term;
@@ -42,21 +42,17 @@ export interface Checks {
   readonly leaders: ReadonlyMap<Term, NodeId>;
   readonly commitIndex: number;
   started(node: TestNode): void;
-  /** A Ready is about to be carried out. */
+  /** Called before a Ready is processed. */
   onReady(node: TestNode, ready: Ready): void;
   onSend(node: TestNode, message: Message): void;
   onApplied(node: TestNode, entry: Entry): void;
-  /** A node has done what it owed; before anything else happens. */
+  /** Called right after a node has processed its Readys. */
   afterTurn(node: TestNode, turn?: { readonly isCutShort: boolean }): void;
-  /** What is on a disk changed. */
+  /** Called when a disk's durable contents change. */
   onSynced(id: NodeId, before: HardState, contents: DiskContents): void;
 }
 
-/**
- * The checkers.
- *
- * @param diskOf what is durable on any node's disk, running or not
- */
+/** @param diskOf returns a node's durable state, whether or not it is running */
 export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): Checks => {
   const leaders = new Map<Term, NodeId>();
   const seen = new Map<TestNode, Seen>();
@@ -90,7 +86,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     }
   };
 
-  /** Leader append-only (3.6.2) and what a Ready must be. */
+  /** Leader append-only (3.6.2) and the Ready contract. */
   const checkReady = (node: TestNode, ready: Ready): void => {
     const { role } = ready.softState;
     if (role === 'leader') {
@@ -139,7 +135,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     });
   };
 
-  /** Leader completeness (3.6.3): whoever leads holds everything that was committed. */
+  /** Leader completeness (3.6.3): a leader has every committed entry. */
   const checkNewLeader = (node: TestNode): void => {
     const { term } = node.raft.softState;
     const other = leaders.get(term);
@@ -149,7 +145,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     );
     if (other !== undefined) return;
     leaders.set(term, node.id);
-    // A leader elected late, in a term that is over elsewhere, need not hold what came after it.
+    // A leader elected late in a superseded term need not have the entries of later terms.
     const last = logIndex(
       Math.max(
         0,
@@ -169,7 +165,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     if (raft.commitIndex > commitIndex) checkNewCommit(node, before);
     const { compactedIndex } = disk.written;
     if (raft.commitIndex === before.commitIndex || raft.commitIndex < compactedIndex) return;
-    // Before its turn is over a node may not have written what it just learnt to be committed.
+    // In mid-turn, a node may not yet have written entries that it knows are committed.
     if (isCutShort) return;
     must(
       termOn(disk.written, raft.commitIndex) === committed[raft.commitIndex],
@@ -177,7 +173,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     );
   };
 
-  /** What a message depends on is on its sender's disk when it leaves (3.8). */
+  /** The state that a message depends on must be durable before it is sent (3.8). */
   const checkDurable = (node: TestNode, message: Message): void => {
     const { durable } = node.disk;
     const { term, votedFor } = durable.hardState;
@@ -191,8 +187,8 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     if (isPromise || message.kind === 'append' || message.kind === 'heartbeat-reply') {
       needs(term >= message.term, 'its term');
     }
-    // A response of an earlier term may leave when its entry is being replaced already, or was
-    // replaced by the very write that it waited for: it was here when that term was heard.
+    // A response from an earlier term may acknowledge an entry that has since been replaced, even
+    // by the write that the response waited for.
     const isLate = node.raft.softState.term > message.term;
     if (message.kind === 'append-reply' && message.accepted && !isLate) {
       needs(lastIndexOf(durable) >= message.matchIndex, 'what it acknowledges');

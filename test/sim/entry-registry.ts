@@ -1,13 +1,12 @@
-// One object for every entry of a run. What is read back from a log is bytes of its own; the checks
-// compare entries as objects, which is quick, so whatever comes from a disk is looked up here.
-// Bytes that differ from what was written are never taken for the entry.
+// Interns log entries, so that checks can compare them by identity. An entry read from disk maps to
+// the original object only if its bytes are equal.
 import type { Entry } from '#raft/types.ts';
 
 /** The entries of a run by index and term. */
 export class EntryRegistry {
   readonly #entries = new Map<string, Entry>();
 
-  /** The entry as it was first seen; itself when it is new, or not what was seen before. */
+  /** Returns the interned entry, or the argument if it is new or differs. */
   canonical(entry: Entry): Entry {
     const key = `${entry.index}/${entry.term}`;
     const known = this.#entries.get(key);

@@ -1,5 +1,5 @@
-// What happens when: a heap of actions by simulated time. Actions of one moment run in the order in
-// which they were scheduled, so a run depends on its seed alone.
+// A heap of actions ordered by simulated time. Ties run in scheduling order, which keeps runs
+// deterministic.
 
 interface Event {
   readonly time: number;

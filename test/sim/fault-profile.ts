@@ -1,5 +1,5 @@
-// What a seed's world is like: how bad the network, the disks and the clocks are, and how often
-// something breaks. Each kind of trouble is absent in some seeds, so that none hides another.
+// The rates of network, disk and clock faults for a seed. Each kind of fault is absent in some
+// seeds, so that none masks another.
 import type { Random } from '#test/raft/random.ts';
 
 /** Chances are from 0 to 1; `...EveryMs` is a mean, Infinity for never. */
@@ -10,11 +10,11 @@ export interface FaultProfile {
   readonly longDelayChance: number;
   readonly syncMsMax: number;
   readonly slowSyncChance: number;
-  /** Chances of a sync: that the disk has no space for it, that it fails. */
+  /** Probabilities that a sync finds the disk full, or fails. */
   readonly diskFullChance: number;
   readonly syncFailsChance: number;
   readonly crashPerEffectChance: number;
-  /** How often a node takes more input before it takes a turn. */
+  /** Probability that a node handles more input before processing its Readys. */
   readonly batchChance: number;
   readonly tickSpread: number;
   readonly crashEveryMs: number;
@@ -24,13 +24,13 @@ export interface FaultProfile {
   readonly compactEveryMs: number;
   readonly pauseEveryMs: number;
   readonly clockJumpEveryMs: number;
-  /** How often a leader falls asleep, parted from the others; see sim-operator.ts. */
+  /** How often a leader is suspended and partitioned; see sim-operator.ts. */
   readonly leaderSleepsEveryMs: number;
   readonly diskLossEveryMs: number;
   readonly diskReplacementEveryMs: number;
   readonly backUpEveryMs: number;
   readonly rollBackEveryMs: number;
-  /** How often the operator looks after nodes whose disk is another or an older one. */
+  /** How often the operator repairs nodes with replaced or rolled-back disks. */
   readonly repairDisksEveryMs: number;
 }
 
@@ -67,7 +67,7 @@ export const drawFaultProfile = (random: Random): FaultProfile => {
   };
 };
 
-/** The profile in which a cluster has to recover. */
+/** The fault-free profile for the recovery phase. */
 export const noFaults: FaultProfile = {
   lossChance: 0,
   duplicateChance: 0,

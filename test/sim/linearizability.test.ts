@@ -6,7 +6,7 @@ import { type Input, modelFor } from './workload.ts';
 
 type History = readonly Operation<Input, string>[];
 
-/** `write 1 @ 1-4` took from 1 to 4; `@ 1-` never returned; `read 1 @ ...` was answered with 1. */
+/** `write 1 @ 1-4` ran from time 1 to 4, `@ 1-` never returned, and `read 1` returned 1. */
 const operationFrom = (line: string): Operation<Input, string> => {
   const [, kind, value = '', from, to] = /^(\w+) (\S*) ?@ (\d+)-(\d*)$/.exec(line) ?? [];
   assert.ok(kind === 'read' || kind === 'write' || kind === 'append', line);
@@ -24,12 +24,12 @@ test('an empty history is linearizable', () => {
   assert.ok(checkHistory());
 });
 
-test('operations one after the other must answer as one copy would', () => {
+test('sequential operations must behave like a single copy', () => {
   assert.ok(checkHistory('write 1 @ 1-2', 'read 1 @ 3-4', 'write 2 @ 5-6', 'read 2 @ 7-8'));
   assert.ok(!checkHistory('write 1 @ 1-2', 'write 2 @ 3-4', 'read 1 @ 5-6'));
 });
 
-test('a read beside a write may see it or not, but not both ways round', () => {
+test('a read may miss a concurrent write, unless an earlier read saw it', () => {
   assert.ok(checkHistory('write 1 @ 1-10', 'read 1 @ 2-3', 'read 1 @ 4-5'));
   assert.ok(checkHistory('write 1 @ 1-10', 'read  @ 2-3', 'read 1 @ 4-5'));
   assert.ok(!checkHistory('write 1 @ 1-10', 'read 1 @ 2-3', 'read  @ 4-5'), 'a stale read');
@@ -39,19 +39,19 @@ test('a write that never returned may take effect late, or never', () => {
   assert.ok(checkHistory('write 1 @ 1-', 'read  @ 2-3', 'read 1 @ 4-5'));
   assert.ok(checkHistory('write 1 @ 1-', 'read  @ 2-3', 'read  @ 4-5'));
   assert.ok(!checkHistory('write 1 @ 1-', 'read 1 @ 2-3', 'read  @ 4-5'));
-  assert.ok(!checkHistory('read 1 @ 1-2', 'write 1 @ 3-'), 'nobody reads what is not yet written');
+  assert.ok(!checkHistory('read 1 @ 1-2', 'write 1 @ 3-'), 'a read cannot see a future write');
 });
 
-test('an acknowledged write that is lost is found', () => {
+test('a lost acknowledged write is detected', () => {
   assert.ok(!checkHistory('write 1 @ 1-2', 'read  @ 3-4'));
   assert.ok(!checkHistory('append 1 @ 1-2', 'append 2 @ 3-4', 'read ,2 @ 5-6'));
 });
 
-test('a write that is applied twice is found', () => {
+test('a write applied twice is detected', () => {
   assert.ok(!checkHistory('append 1 @ 1-2', 'read ,1,1 @ 3-4'));
 });
 
-test('two reads must agree on the order of appends beside each other', () => {
+test('two reads must agree on the order of concurrent appends', () => {
   assert.ok(
     checkHistory('append 1 @ 1-9', 'append 2 @ 1-9', 'read ,2,1 @ 10-11', 'read ,2,1 @ 12-13'),
   );
@@ -60,11 +60,11 @@ test('two reads must agree on the order of appends beside each other', () => {
   );
 });
 
-test('appends one after the other keep their order', () => {
+test('sequential appends keep their order', () => {
   assert.ok(!checkHistory('append 1 @ 1-2', 'append 2 @ 3-4', 'read ,2,1 @ 5-6'));
 });
 
-test('a write whose client heard nothing, but which took effect by a time, is not later', () => {
+test('a write without a response cannot be ordered after its known completion time', () => {
   const lost = { input: { kind: 'write', value: '1' }, calledAt: 1 } as const;
   const read = operationFrom('read  @ 8-9');
   const by = (at: number): History => [{ ...lost, returned: { at, output: undefined } }, read];
@@ -72,7 +72,7 @@ test('a write whose client heard nothing, but which took effect by a time, is no
   assert.ok(!isLinearizable(modelFor(by(5)), by(5)));
 });
 
-test('a long history of appends beside each other is judged', () => {
+test('a long history of concurrent appends can be checked', () => {
   const appends = Array.from({ length: 30 }, (_, count) => `append ${count} @ ${count + 1}-90`);
   const order = appends.map((_, count) => `,${29 - count}`).join('');
   assert.ok(checkHistory(...appends, `read ${order} @ 91-92`));

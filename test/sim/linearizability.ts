@@ -1,29 +1,25 @@
-// Whether a history of operations on one object could have come from a single copy that does one
-// thing at a time (Herlihy and Wing). The search is Wing and Gong's with Lowe's memory of what was
-// tried: take any operation that may be next, and go back when the object could not have answered
-// so.
+// Checks a single object's history for linearizability (Herlihy and Wing), using Wing and Gong's
+// backtracking search with Lowe's memoization.
 
 /** An operation as its client saw it. Times are positions in one total order of all events. */
 export interface Operation<Input, Output> {
   readonly input: Input;
   readonly calledAt: number;
   /**
-   * Undefined: nobody knows what became of it; it may have taken effect, also later, or not.
-   * Without an output: it took effect by then, but its client never learnt the response.
+   * If undefined, the operation may take effect at any later time, or never. If set without an
+   * output, it took effect by then but the client got no response.
    */
   readonly returned: { readonly at: number; readonly output: Output | undefined } | undefined;
 }
 
-/** One object: what an input does to its state, and the response that it gives. */
+/** The sequential specification of an object. */
 export interface Model<State extends string, Input, Output> {
   readonly initial: State;
-  /** The state afterwards, or undefined when the object could not have answered so. */
+  /** Returns the next state, or undefined if this output is impossible. */
   step(state: State, input: Input, output: Output | undefined): State | undefined;
 }
 
-/**
- * States that one search may remember, about a gigabyte: beyond it the history is no use as a test.
- */
+/** Limit on memoized states, about 1 GB. */
 const attemptsMax = 4_000_000;
 
 interface Call {
@@ -41,11 +37,7 @@ const eventsOf = <I, O>(history: readonly Operation<I, O>[]): Call[] =>
     ])
     .sort((a, b) => a.at - b.at || a.operation - b.operation);
 
-/**
- * Searches for an order that explains the history.
- *
- * @returns true when there is one
- */
+/** Returns whether some sequential order explains the history. */
 export const isLinearizable = <State extends string, Input, Output>(
   model: Model<State, Input, Output>,
   history: readonly Operation<Input, Output>[],
@@ -91,7 +83,7 @@ export const isLinearizable = <State extends string, Input, Output>(
       continue;
     }
     if (event.kind === 'return') {
-      // It returned, so nothing that was called later can be before it: something placed is wrong.
+      // This operation returned without being placed, so backtrack.
       if (!backtrack()) return false;
       continue;
     }

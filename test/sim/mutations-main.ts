@@ -1,8 +1,7 @@
-// Tries the mutations: each in a copy of the sources, against the tests of the core and then
-// against the simulator, and writes the table MUTATIONS.md. Ends with 1 if a mutation is caught by
-// neither.
+// Applies each mutation to a copy of the sources, runs the unit tests and the simulator, and writes
+// MUTATIONS.md. Exits with 1 if a mutation survives.
 //
-//   node test/sim/mutations-main.ts [--only TEXT] [--seeds N]
+//  node test/sim/mutations-main.ts [--only TEXT] [--seeds N]
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -18,10 +17,10 @@ const { values } = parseArgs({
 const root = join(import.meta.dirname, '..', '..');
 const copied = ['package.json', 'src', 'certs-tool', 'test'];
 
-/** A run that takes longer than this is a run that never ends, which is a catch too. */
+/** A longer run counts as a hang, and so as catching the mutation. */
 const runMsMax = 180_000;
 
-/** Runs a program of the copy; a machine that cannot run it catches nothing and stops this one. */
+/** Runs a program in the copy. A failure to start it is fatal and does not count as a catch. */
 const run = (directory: string, parameters: readonly string[]) => {
   const result = spawnSync(
     process.execPath,
@@ -30,7 +29,7 @@ const run = (directory: string, parameters: readonly string[]) => {
       cwd: directory,
       encoding: 'utf8',
       timeout: runMsMax,
-      // The test runner has a handler for the usual signal, which never runs in a loop.
+      // The test runner's SIGTERM handler would never run during an infinite loop.
       killSignal: 'SIGKILL',
       env: { ...process.env, NODE_OPTIONS: '' },
     },
@@ -45,15 +44,15 @@ const run = (directory: string, parameters: readonly string[]) => {
   return { isPassed: result.status === 0, isEndless, output: result.stdout };
 };
 
-/** The tests of the transport that are about what is heard, and in which order. */
+/** The transport tests that cover message delivery and order. */
 const orderTests = ['calls', 'frame-link', 'hostile-peers', 'snapshots', 'links'].map(
   (name) => `test/transport/${name}.test.ts`,
 );
 
-/** The tests of the directory of src in which the fault is; for the core the golden data too. */
+/** The tests for the mutated directory. */
 const testsOf = (file: string): readonly string[] => {
   const [directory = ''] = file.split('/');
-  // Who is let in is not what is tried here.
+  // Authentication is not mutated.
   if (directory === 'transport') return orderTests;
   const golden = directory === 'raft' ? ['test/conformance/raft/*.test.ts'] : [];
   return [`test/${directory}/*.test.ts`, ...golden];
@@ -99,7 +98,7 @@ const mutate = (directory: string, mutation: Mutation): void => {
 
 const cell = (text: string | undefined): string => (text ?? '-').replaceAll('|', '\\|');
 
-/** Does something with a copy of the sources, then removes it. */
+/** Runs a callback on a temporary copy of the sources. */
 const withCopy = <T>(action: (directory: string) => T): T => {
   const directory = mkdtempSync(join(tmpdir(), 'mutation-'));
   try {
@@ -118,7 +117,7 @@ withCopy((directory) => {
   if (found !== undefined) throw new Error(`without a mutation: ${found}`);
 });
 
-/** The rows of the table by the fault that they begin with. */
+/** The table's rows by mutation name. */
 const table = join(import.meta.dirname, 'MUTATIONS.md');
 const rows = new Map<string, string>();
 for (const row of readFileSync(table, 'utf8').match(/^\| .* \| .*\.ts \| .*$/gm) ?? []) {

@@ -1,6 +1,5 @@
-// Clients of a simulation: each does one operation after the other on registers and lists, through
-// whichever node it believes to lead, and writes down what it saw. Everything that is not known to
-// have failed stays in the history.
+// Simulated clients. Each runs sequential operations on registers and lists through the presumed
+// leader. Every operation not known to have failed is recorded in the history.
 import type { Proposed } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { SimulationFailure } from './checks.ts';
@@ -11,14 +10,14 @@ import type { World } from './world.ts';
 
 const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 
-/** How long a client waits for a response before it goes on without one. */
+/** How long a client waits for a response. */
 const clientTimeoutMs = 150;
 const clientCount = 3;
 
 const staleRead = ({ node }: Incarnation, index: LogIndex, committed: number): string =>
   `${node.id} reads at ${index} although ${committed} was committed when the read began`;
 
-/** A command's name; the client's clock never shows the same time twice. */
+/** A unique command ID. The client's logical clock never repeats. */
 const idOf = (calledAt: number): string => `c${calledAt}`;
 
 interface Open {
@@ -26,9 +25,9 @@ interface Open {
   readonly input: Input;
   readonly calledAt: number;
   readonly incarnation: Incarnation;
-  /** What was committed anywhere when the client asked: a read must see all of it (6.4). */
+  /** The cluster's commit index when the operation began. A read must include it (6.4). */
   readonly committed: number;
-  /** Writes and barrier reads: the entry that stands for the operation. */
+  /** For writes and barrier reads, the proposed entry. */
   proposed: { readonly index: LogIndex; readonly term: number } | undefined;
   /** Reads by read index: the index to wait for, once it is known. */
   readAt: LogIndex | undefined;
@@ -42,16 +41,15 @@ export interface Workload {
   readonly listener: NodeListener;
   /** The number of operations that have succeeded. */
   readonly completed: number;
-  /** Whether no running node still owes a response. */
+  /** Whether no response from a running node is outstanding. */
   readonly idle: boolean;
   start(world: World): void;
-  /** No more operations begin. */
+  /** Stops starting operations. */
   stop(): void;
   /** Checks the history, once the cluster is at rest. @throws SimulationFailure */
   check(): void;
 }
 
-/** Clients that have done nothing yet. */
 export const createSimClients = (): Workload => {
   const histories = new Map<string, Operation<Input, string>[]>();
   const appliedAt = new Map<string, number>();
@@ -74,7 +72,7 @@ export const createSimClients = (): Workload => {
     one.isOver = true;
     open = open.filter((other) => other !== one);
     if (outcome === 'unknown') {
-      // A read that nobody heard of changed nothing and tells nothing.
+      // A read without a response does not constrain the history.
       if (one.input.kind !== 'read') record(one, undefined);
     } else if (outcome !== 'failed') {
       completed += 1;
@@ -168,7 +166,7 @@ export const createSimClients = (): Workload => {
         if (id !== undefined && !appliedAt.has(id)) appliedAt.set(id, clock);
         for (const one of open) {
           if (one.incarnation !== incarnation || one.proposed?.index !== entry.index) continue;
-          // Another entry in its place: what was proposed can never be committed.
+          // Another entry has this index, so the proposal can never commit.
           if (one.proposed.term !== entry.term) end(one, 'failed');
           else end(one, { output: outputOf(one) });
         }

@@ -1,6 +1,5 @@
-// The disk of a simulated node: the project's own log, with its recovery, over a simulated file
-// system that loses what was not synced. Beside it a list in memory says what the log must hold;
-// whatever a recovery comes to is compared with it, to the byte.
+// A simulated node's disk: the real log on a simulated file system. Every recovery is compared byte
+// for byte with an in-memory model.
 import { InvariantError } from '#invariant.ts';
 import type { Random as Bytes } from '#io/random.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
@@ -24,7 +23,7 @@ import type { Random } from '../raft/random.ts';
 import { SimulationFailure } from './checks.ts';
 import type { EntryRegistry } from './entry-registry.ts';
 
-/** What all disks of a run share. */
+/** Options shared by all disks of a run. */
 export interface DiskOptions {
   readonly segmentBytes: number;
   readonly recentBytesMax: number;
@@ -38,26 +37,26 @@ interface Pending {
   readonly records: readonly LogRecord[];
 }
 
-/** How a program ended. */
+/** Describes a crash. */
 export interface DiskCrash {
-  /** Writes that reach the disk although nobody was told. */
+  /** Writes that become durable without being acknowledged. */
   readonly kept: number;
-  /** The machine went down with it: what was only written may be gone in any part. */
+  /** The power failed too, so any unsynced data may be lost. */
   readonly isPowerCut: boolean;
 }
 
-/** What a crash came to. */
+/** The result of a crash. */
 export interface CrashedDisk {
   readonly next: SimDisk;
-  /** The power went, or the disk failed, in the middle of a write. */
+  /** The power or the disk failed during a write. */
   readonly isTorn: boolean;
-  /** Something that was written is gone. */
+  /** Some written data was lost. */
   readonly hasLost: boolean;
 }
 
 const directory = '/raft';
 
-/** Operations of the disk after which the power goes in the middle of a write, or of a start. */
+/** Upper bound on disk operations before a power failure during a write or recovery. */
 const operationsMax = 8;
 
 const bytesOf = ({ below }: Random): Bytes => ({
@@ -65,7 +64,7 @@ const bytesOf = ({ below }: Random): Bytes => ({
   bytes: (length) => Uint8Array.from({ length }, () => below(256)),
 });
 
-/** An open log and what it must hold; one for each life of a node's program. */
+/** An open log and its model, for one incarnation of a node. */
 export class SimDisk implements NodeDisk {
   readonly files: SimulatedDisk;
   readonly recovered: RecoveredLog;
@@ -74,7 +73,7 @@ export class SimDisk implements NodeDisk {
   readonly #state: LogState;
   readonly #model: MemoryDisk;
   #pending: Pending[] = [];
-  /** Batches of a write whose sync failed: nobody knows whether they are there. */
+  /** Batches whose sync failed. They may or may not be durable. */
   #doubtful = 0;
 
   /** Opens the log of a disk. */
@@ -121,7 +120,7 @@ export class SimDisk implements NodeDisk {
     this.#model.write(same);
   }
 
-  /** The oldest batches go to the disk as one. Errors are the disk's. */
+  /** Writes the oldest batches with one sync. Throws disk errors. */
   syncNext(count = 1): number | undefined {
     const some = this.#pending.slice(0, count);
     if (some.length === 0) return undefined;
@@ -130,7 +129,7 @@ export class SimDisk implements NodeDisk {
     return this.#settled(some.length);
   }
 
-  /** The disk had no space for what was to be synced: nothing of it is there. */
+  /** Records that a write was refused by a full disk and stored nothing. */
   onDiskFull(): void {
     this.#doubtful = 0;
   }
@@ -140,7 +139,7 @@ export class SimDisk implements NodeDisk {
     this.#model.compact(index);
   }
 
-  /** What the log does when it has nothing else to do. */
+  /** Runs the log's idle work. */
   idle(): void {
     this.#log.prepare();
   }
@@ -155,7 +154,7 @@ export class SimDisk implements NodeDisk {
     return entries.map((entry) => this.#checked(entry));
   }
 
-  /** The disk that the next start finds, with its log recovered. */
+  /** Crashes and returns the disk with its log recovered. */
   afterCrash({ kept, isPowerCut }: DiskCrash): CrashedDisk {
     const written = copyOf(this.written);
     const possible = this.#lastWrites(kept);
@@ -163,7 +162,7 @@ export class SimDisk implements NodeDisk {
     let files = isPowerCut ? this.files.cutPower(random) : this.files.crash();
     files.availableBytes = Number.POSITIVE_INFINITY;
     for (;;) {
-      // The power may go during the start too, but not forever.
+      // The power may also fail during recovery, a limited number of times.
       const { chance, below } = this.#options.random;
       files.operationsLeft = isPowerCut && chance(0.2) ? below(operationsMax) : undefined;
       try {
@@ -179,7 +178,7 @@ export class SimDisk implements NodeDisk {
     }
   }
 
-  /** Takes the last writes, one of them perhaps in part; what the log may hold afterwards. */
+  /** Performs the last writes, possibly tearing one, and returns the permitted log contents. */
   #lastWrites(kept: number): readonly DiskContents[] {
     if (this.#doubtful > 0) return this.#withAndWithout(this.#doubtful);
     this.syncNext(kept);
@@ -237,13 +236,13 @@ export class SimDisk implements NodeDisk {
   }
 }
 
-/** Any refusal to start is a failure: nothing that the disk does here may damage a log. */
+/** No simulated fault may damage the log, so recovery must succeed. */
 const failureOf = (error: unknown): unknown =>
   error instanceof SimulationFailure || error instanceof InvariantError
     ? error
     : new SimulationFailure(`the log does not open: ${String(error)}`);
 
-/** Compacts remove whole segments only, so more may be there in front. */
+/** Compaction removes only whole segments, so earlier entries may remain. */
 const isSame = (found: DiskContents, expected: DiskContents): boolean => {
   const { hardState } = found;
   return (

@@ -1,12 +1,10 @@
-// What befalls whole disks: one is lost for good, one is replaced by an empty one, one is rolled back
-// to an older state; and what the operator does about it: the node is removed and, when all members
-// heard of that, comes back with an empty disk of its own name.
+// Whole-disk faults: loss, replacement by an empty disk, and rollback. The operator repairs a node
+// by removing it and, once all members know, adding it again with an empty disk.
 //
-// Every disk has a store id. The cluster has one on record for each name and hears no other: an
-// empty disk under a known name has forgotten its votes. A disk that was rolled back carries the id
-// that is on record, so nobody can tell it from a sound one until it is told of a commit that it
-// acknowledged and does not have. That is not safe in general, and nothing could make it so; it is
-// done here where the rest of the cluster holds all that the disk forgets.
+// A replaced disk has forgotten its votes, and is rejected because its store ID differs. A
+// rolled-back disk keeps its ID, and is detected only when it lacks a commit that it acknowledged.
+// Rollback is inherently unsafe, so it is injected only if the other nodes hold everything that the
+// disk loses.
 import { membersOf } from '#raft/configuration.ts';
 import type { Membership } from '#raft/membership.ts';
 import { SimulatedDisk } from '../log/simulated-disk.ts';
@@ -16,11 +14,11 @@ import { SimDisk } from './sim-disk.ts';
 import { crash, diskOf, type Incarnation, isIntact, runIn, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
-/** The running leaders: more than one only while the older does not know. */
+/** The running leaders, including deposed ones that do not know it yet. */
 export const leadersOf = (world: World): SimNode[] =>
   world.nodes.filter(({ incarnation }) => incarnation?.node.raft.softState.role === 'leader');
 
-/** Whether voters with sound disks are a majority of each half. */
+/** Whether voters with intact disks are a majority of each half. */
 export const hasIntactQuorum = (world: World, membership: Membership): boolean =>
   [membership.voters, membership.votersOutgoing].every((voters) => {
     const intact = voters.filter((id) => {
@@ -33,7 +31,7 @@ export const hasIntactQuorum = (world: World, membership: Membership): boolean =
 const incarnationsOf = (world: World): readonly Incarnation[] =>
   world.nodes.flatMap(({ incarnation }) => (incarnation === undefined ? [] : [incarnation]));
 
-/** Every configuration that some node may still act on leaves a quorum. */
+/** Whether a quorum would remain in every configuration that a node may still use. */
 const wouldStayAvailable = (world: World, sim: SimNode): boolean => {
   const { diskState } = sim;
   sim.diskState = 'lost';
@@ -46,14 +44,14 @@ const wouldStayAvailable = (world: World, sim: SimNode): boolean => {
   return isAvailable && world.nodes.every((one) => one.incarnation !== undefined || !isIntact(one));
 };
 
-/** A node whose disk may go; before the first commit the cluster is on its creator's disk alone. */
+/** Picks a node whose disk may fail. Before the first commit, only one disk has the cluster. */
 const victimOf = (world: World): SimNode | undefined => {
   const sim = world.random.pick(world.nodes);
   const mayFail = world.checks.commitIndex > 0 && isIntact(sim);
   return mayFail && wouldStayAvailable(world, sim) ? sim : undefined;
 };
 
-/** A disk is gone and nothing comes in its place. */
+/** Loses a disk permanently. */
 export const loseDisk = (world: World): void => {
   const sim = victimOf(world);
   if (sim === undefined) return;
@@ -70,7 +68,7 @@ const putEmptyDisk = (world: World, sim: SimNode): void => {
   sim.storeId += 1;
 };
 
-/** A disk is gone and its node comes back with an empty one, as if nothing had happened. */
+/** Restarts a node with an empty disk under its old name. */
 export const replaceDisk = (world: World): void => {
   const sim = victimOf(world);
   if (sim === undefined) return;
@@ -82,7 +80,7 @@ export const replaceDisk = (world: World): void => {
   sim.diskState = 'replaced';
 };
 
-/** A copy of a disk, as of a backup of the whole machine. */
+/** Copies a disk, like a machine backup. */
 export const backUp = (world: World): void => {
   const sim = world.random.pick(world.nodes);
   if (sim.incarnation === undefined || !isIntact(sim)) return;
@@ -90,7 +88,7 @@ export const backUp = (world: World): void => {
   sim.backup = { files: disk.files.copy(), checkpoint, snapshots: new Map(sim.snapshots) };
 };
 
-/** Whether all that a follower ever acknowledged is held by a majority without it. */
+/** Whether a majority without this follower has everything that it acknowledged. */
 const isHeldByOthers = (world: World, sim: SimNode): boolean => {
   const index = lastIndexOf(sim.disk.durable);
   const term = termOn(sim.disk.durable, index);
@@ -107,7 +105,7 @@ const isHeldByOthers = (world: World, sim: SimNode): boolean => {
   );
 };
 
-/** A follower's disk is rolled back to its backup, of the same term and vote. */
+/** Restores a follower's disk from a backup with the same term and vote. */
 export const rollBackDisk = (world: World): void => {
   const sim = victimOf(world);
   const { backup, incarnation } = sim ?? {};
@@ -117,7 +115,7 @@ export const rollBackDisk = (world: World): void => {
   const before = sim.disk.durable;
   const disk = new SimDisk(backup.files.copy(), world.diskOptions);
   const { term, votedFor } = disk.durable.hardState;
-  // Else it could vote a second time, and then nothing holds.
+  // Otherwise it could vote twice, which Raft cannot tolerate.
   if (term !== before.hardState.term || votedFor !== before.hardState.votedFor) return;
   if (lastIndexOf(disk.durable) >= lastIndexOf(before)) return;
   world.counts.disksRolledBack += 1;
@@ -129,7 +127,7 @@ export const rollBackDisk = (world: World): void => {
   sim.diskState = 'rolled-back';
 };
 
-/** The operator removes a node with such a disk, and lets it join again when all heard of that. */
+/** Removes nodes with replaced or rolled-back disks, and readmits them once all members know. */
 export const repairDisks = (world: World): void => {
   for (const sim of world.nodes) {
     if (sim.diskState !== 'replaced' && sim.diskState !== 'rolled-back') continue;

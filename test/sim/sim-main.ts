@@ -1,8 +1,8 @@
-// Runs the simulator over many seeds and prints what happened in them.
+// Runs the simulator over many seeds and prints statistics.
 //
-//   node test/sim/sim-main.ts [--sequencer] [--seeds N] [--from S] [--steps N] [--trace]
+//  node test/sim/sim-main.ts [--sequencer] [--seeds N] [--from S] [--steps N] [--trace]
 //
-// A seed that fails is run again for its timeline; the command that replays it stands last.
+// For a failing seed, prints a trace and the command that reproduces it.
 import { parseArgs } from 'node:util';
 import { runSeed } from './simulation.ts';
 import { createCounts } from './world.ts';

@@ -1,11 +1,11 @@
-// The network of a simulation: delays that reorder, losses, duplicates, links cut one way or both.
+// A simulated network with delays, reordering, loss, duplication and asymmetric partitions.
 import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import type { NodeId } from '#raft/types.ts';
 import { hasRecordedStoreId, runIn, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
-/** A connection: between two disks, and over when one of them is not heard any more. */
+/** A connection between two store IDs. It ends when either is no longer accepted. */
 interface Link {
   isOpen(): boolean;
 }
@@ -30,7 +30,7 @@ const linkBetween = (world: World, { from, to }: Message): Link => {
 export interface SimNetwork {
   send(world: World, message: Message): void;
   isConnected(from: NodeId, to: NodeId): boolean;
-  /** Cuts links by chance: a node off, a split in two, or some links one way. */
+  /** Randomly isolates a node, splits the cluster or cuts some links one way. */
   injectFault(world: World): void;
   /** Cuts a node off from all others. */
   cutOff(world: World, one: SimNode): void;

@@ -1,6 +1,5 @@
-// A node's whole life: what its disk and its database keep, and the program that runs until the
-// next crash. A crash may come at every effect: before a message leaves, after a write, between two
-// applies.
+// A simulated node: its persistent state and its running process. The process may crash at any side
+// effect, such as a send, a write or an apply.
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
@@ -30,12 +29,12 @@ import { type DiskOptions, SimDisk } from './sim-disk.ts';
 import { applyCommand } from './workload.ts';
 import type { World } from './world.ts';
 
-/** The program stops in the middle of what it does. */
+/** Thrown to crash the process in mid-operation. */
 class Crash extends Error {
   override readonly name = 'Crash';
 }
 
-/** One life of a node's program. */
+/** One run of a node's process, from start to crash. */
 export interface Incarnation {
   readonly node: TestNode;
   /** The values by key, computed from what was applied. */
@@ -44,14 +43,14 @@ export interface Incarnation {
   turnScheduled: boolean;
 }
 
-/** What clients and operators want to know of a node. */
+/** Node events for clients and the operator. */
 export interface NodeListener {
   onApplied(incarnation: Incarnation, entry: Entry): void;
   onReadState(incarnation: Incarnation, readState: ReadState): void;
   afterTurn(incarnation: Incarnation): void;
 }
 
-/** What a backup of a whole machine holds. */
+/** A backup of a whole machine. */
 export interface Backup {
   readonly files: SimulatedDisk;
   readonly checkpoint: Database;
@@ -63,18 +62,18 @@ export interface SimNode {
   readonly id: NodeId;
   /** The running program, if any. */
   incarnation: Incarnation | undefined;
-  /** What became of its disk; see sim-disks.ts. */
+  /** See sim-disks.ts. */
   diskState: 'intact' | 'lost' | 'replaced' | 'rolled-back';
-  /** The id of its disk, and the one that the cluster has on record for its name. */
+  /** Its actual store ID, and the one in the cluster record. */
   storeId: number;
   storeOnRecord: number;
-  /** What a disk that was replaced had acknowledged: that stays counted. */
+  /** The contents of a replaced disk, whose acknowledgements still count. */
   acknowledged: DiskContents | undefined;
   backup: Backup | undefined;
   pausedUntil: number;
-  /** Until then its clock does not tick; a pause alone makes up for ticks when it is over. */
+  /** Ticks are dropped until then. A plain pause only delays them. */
   asleepUntil: number;
-  /** The log on its disk, open also while no program runs: nobody else touches it. */
+  /** The log, which stays open while the process is down. */
   disk: SimDisk;
   /** The database as a power cut would leave it: a prefix of what was applied (WAL, not synced). */
   checkpoint: Database;
@@ -82,7 +81,7 @@ export interface SimNode {
   readonly snapshots: Map<number, Database>;
 }
 
-/** A node with an empty disk, or, of the creator, with the first entry on it. */
+/** Creates a node with an empty disk, or with the initial entry for the bootstrap node. */
 export const createSimNode = (
   name: string,
   options: DiskOptions,
@@ -112,21 +111,20 @@ export const createSimNode = (
   };
 };
 
-/** What is durable of a node's log now, or was when it was counted. */
+/** A node's durable log, or that of its replaced disk if that still counts. */
 export const diskOf = (node: SimNode): DiskContents => node.acknowledged ?? node.disk.durable;
 
-/** Whether the node has the disk that it always had, or an empty one that it joined with. */
+/** Whether the node still has the disk that it joined with. */
 export const isIntact = ({ diskState }: SimNode): boolean => diskState === 'intact';
 
-/** Whether others hear a node: by the store id of its disk, never by its name alone. */
+/** Whether peers accept the node, which depends on its store ID. */
 export const hasRecordedStoreId = ({ storeOnRecord, storeId }: SimNode): boolean =>
   storeId === storeOnRecord;
 
 /**
- * Runs something in a node's program, if it runs; afterwards the program does what it owes. Of a
- * node that stalls it runs when the node goes on.
+ * Runs an action on a running node, then processes its Readys. Deferred while the node is paused.
  *
- * @param only the one life that it is meant for: another knows nothing of it
+ * @param only skip the action unless this incarnation is still running
  */
 export const runIn = (
   world: World,
@@ -143,7 +141,7 @@ export const runIn = (
   try {
     action(incarnation);
     if (world.random.chance(world.profile.batchChance)) {
-      // A busy program takes several messages before it does what it owes for them.
+      // A busy node handles several messages in one turn.
       if (!incarnation.turnScheduled)
         world.queue.schedule(world.random.below(3), () => takeTurn(world, sim, incarnation));
       incarnation.turnScheduled = true;
@@ -156,7 +154,7 @@ export const runIn = (
     scheduleSync(world, sim, incarnation);
   } catch (error) {
     if (!(error instanceof Crash)) throw error;
-    // What it committed before it stopped may already be on its way to others.
+    // Commits made before the crash may already have been sent to others.
     world.checks.afterTurn(incarnation.node, { isCutShort: true });
     crash(world, sim, error.message);
   }
@@ -186,7 +184,7 @@ const scheduleSync = (world: World, sim: SimNode, incarnation: Incarnation): voi
   const delayMs = isSlow ? random.below(300) : random.below(profile.syncMsMax * 10) / 10;
   const sync = (): void => {
     incarnation.syncScheduled = false;
-    // What came while the disk worked goes to it together; or a part of it, as its size demands.
+    // Sync some or all pending writes together, as batching would.
     syncSome(world, sim, incarnation, 1 + random.below(incarnation.node.disk.unsynced.length));
   };
   world.queue.schedule(delayMs, () => runIn(world, sim, sync, incarnation));
@@ -202,7 +200,7 @@ const syncSome = (world: World, sim: SimNode, { node }: Incarnation, count: numb
     node.syncNext(count);
   } catch (error) {
     if (error instanceof CodedError && error.code === 'disk_full') {
-      // The log waits and tries again, when somebody made space.
+      // The log retries once space is available.
       counts.disksFull += 1;
       world.trace(() => `${sim.id} has no room on its disk`);
       sim.disk.onDiskFull();
@@ -262,7 +260,7 @@ const hooksOf = (world: World, sim: SimNode, incarnationOf: () => Incarnation): 
     const { disk, raft } = incarnation.node;
     world.counts.loads += 1;
     if (from <= disk.written.compactedIndex) return;
-    // Read now, delivered later: what is delivered may no longer be in the log.
+    // Delivery is delayed, so the entries may have left the log by then.
     const entries = disk.read(from, bytesMax);
     world.queue.schedule(world.random.below(20), () =>
       runIn(world, sim, () => raft.loaded(entries), incarnation),
@@ -276,7 +274,7 @@ const valuesOf = (database: Database): Map<string, string> => {
   return values;
 };
 
-/** Sends a snapshot of the database as it is now, which may hold more than was asked for. */
+/** Sends a snapshot of the current database, which may be newer than requested. */
 const sendSnapshot = (
   world: World,
   sim: SimNode,
@@ -310,11 +308,11 @@ const sendSnapshot = (
   });
 };
 
-/** Starts a node's program from what is on its disk. */
+/** Starts a node from its disk. */
 export const start = (world: World, sim: SimNode): void => {
   if (sim.incarnation !== undefined || sim.diskState === 'lost') return;
   const { recovered } = sim.disk;
-  // A snapshot whose record is in the log is adopted to the end (it lay beside the database).
+  // Finish installing a snapshot whose record is in the log.
   if (recovered.compactedIndex > sim.checkpoint.appliedIndex) {
     const snapshot = sim.snapshots.get(recovered.compactedIndex);
     if (snapshot === undefined)
@@ -326,7 +324,7 @@ export const start = (world: World, sim: SimNode): void => {
   const plan = startPlanOf(recovered, { appliedIndex, appliedTerm, membership });
   if (plan.append !== undefined) world.fail(`${sim.id} has a database that is ahead of its log`);
   world.trace(() => `${sim.id} starts`);
-  // Not at every start: two candidates of one term must stay common.
+  // Only on some starts, so that competing candidates in one term stay common.
   const nowMs = Math.floor(world.queue.now);
   const termFloor = nowMs % 3 === 0 ? term(Math.floor(nowMs / 100)) : termZero;
   const incarnation: Incarnation = {
@@ -360,7 +358,7 @@ const scheduleTick = (world: World, sim: SimNode, incarnation: Incarnation): voi
   });
 };
 
-/** Stops a node's program; its disk keeps what was synced, and perhaps some of the rest. */
+/** Crashes a node. Some unsynced writes may survive. */
 export const crash = (world: World, sim: SimNode, why: string): void => {
   const { incarnation } = sim;
   if (incarnation === undefined) return;
@@ -368,7 +366,7 @@ export const crash = (world: World, sim: SimNode, why: string): void => {
   const kept = unsynced === 0 ? 0 : world.random.below(unsynced + 1);
   const isPowerCut = world.random.chance(0.5);
   const before = sim.disk.durable.hardState;
-  // The kernel still has what the database wrote when only its program ends.
+  // The page cache keeps the database's writes if only the process crashes.
   if (!isPowerCut) sim.checkpoint = incarnation.node.takeSnapshot();
   const { next, isTorn, hasLost } = sim.disk.afterCrash({ kept, isPowerCut });
   world.counts.crashes += 1;

@@ -1,5 +1,5 @@
-// The operator of a simulation, and what befalls the machines: changes of configuration, transfers,
-// crashes, pauses, partitions, clock jumps, lost disks. Each comes at random times of its own.
+// Schedules random operator actions and faults: membership changes, transfers, crashes, pauses,
+// partitions, clock jumps and disk failures.
 import { membersOf } from '#raft/configuration.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
 import type { FaultProfile } from './fault-profile.ts';
@@ -25,7 +25,7 @@ const drawChanges = (world: World): MembershipChange[] => {
   }));
 };
 
-/** Whether the operator would dare: enough voters, and a quorum of them with sound disks. */
+/** Whether a change leaves enough voters, with a quorum of intact disks. */
 const isReasonable = (
   world: World,
   changes: readonly MembershipChange[],
@@ -61,7 +61,7 @@ const transfer = (world: World): void => {
   for (const sim of leadersOf(world)) {
     runIn(world, sim, ({ node }) => {
       const members = membersOf(node.raft.membership);
-      // A leader that stalled gets this later: by then it may have lost its disk.
+      // A paused leader runs this later, when it may have lost its disk.
       if (members.length === 0) return;
       const to = world.random.pick(members);
       if (node.raft.transferLeadership(to) === undefined) world.counts.transfers += 1;
@@ -70,9 +70,8 @@ const transfer = (world: World): void => {
 };
 
 /**
- * A leader stalls as a stopped process does, parted from the others until they may have a
- * leader and commits of their own. Then it goes on, still parted: for a while it has no sign that
- * its leadership is over, and clients ask it for reads.
+ * Suspends and isolates a leader long enough for the others to elect a new one and commit. It then
+ * resumes, still isolated and unaware, while clients send it reads.
  */
 const leaderSleeps = (world: World, network: SimNetwork): void => {
   const [sim] = leadersOf(world);
@@ -86,7 +85,7 @@ const leaderSleeps = (world: World, network: SimNetwork): void => {
   world.queue.schedule(sleepMs + 10 + world.random.below(100), () => network.heal());
 };
 
-/** Starts everything that may befall the cluster; each goes on as long as the profile has it. */
+/** Schedules each kind of fault, for as long as the profile enables it. */
 export const startFaults = (world: World, network: SimNetwork): void => {
   const repeat = (meanMs: (profile: FaultProfile) => number, action: () => void): void => {
     const mean = meanMs(world.profile);
@@ -165,7 +164,7 @@ export const startFaults = (world: World, network: SimNetwork): void => {
   );
 };
 
-/** A supervisor: whatever stopped starts again after a while. */
+/** Restart crashed nodes after a delay, as a supervisor would. */
 export const restartLater = (world: World, sim: SimNode): void => {
   world.queue.schedule(10 + world.random.below(200), () => start(world, sim));
 };

@@ -1,14 +1,14 @@
-// Seeds of the simulated cluster that run with every test run.
+// A short simulator run.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import { runSeed } from './simulation.ts';
 import { type Counts, createCounts } from './world.ts';
 
-/** Seeds of this commit alone, so that every commit looks somewhere else. */
+/** Seeds derived from the commit hash, so that each commit explores new runs. */
 const commitSeedCount = 100;
 
-/** Seeds that run in every check; more with sim-main.ts. */
+/** Fixed seeds. Use sim-main.ts to run more. */
 const seedCount = 500;
 const steps = 3000;
 
@@ -20,7 +20,7 @@ const runWorkloads = (seed: number): Counts[] =>
     return counts;
   });
 
-test(`${seedCount} seeds of a cluster in trouble keep every property and recover`, () => {
+test(`the cluster stays safe and recovers for ${seedCount} fixed seeds`, () => {
   const totals = createCounts();
   const names = Object.keys(totals) as (keyof typeof totals)[];
   for (let seed = 1; seed <= seedCount; seed += 1) {
@@ -31,7 +31,7 @@ test(`${seedCount} seeds of a cluster in trouble keep every property and recover
   for (const name of names) assert.ok(totals[name] > 0, `some seed has ${name}`);
 });
 
-/** A seed range that the commit's hash chooses; outside a checkout a fixed one. */
+/** The first seed, derived from the commit hash. Fixed outside a checkout. */
 const commitSeed = (): number => {
   try {
     const hash = execFileSync('git', ['rev-parse', 'HEAD'], {
@@ -44,7 +44,7 @@ const commitSeed = (): number => {
   }
 };
 
-test(`${commitSeedCount} seeds of this commit keep every property and recover`, (t) => {
+test(`the cluster stays safe and recovers for ${commitSeedCount} seeds derived from the commit`, (t) => {
   const first = commitSeed();
   t.diagnostic(`seeds from ${first}`);
   for (let seed = first; seed < first + commitSeedCount; seed += 1) runWorkloads(seed);
@@ -61,7 +61,7 @@ test('the same seed gives the same run', () => {
   );
 });
 
-test('where a name alone is heard, an empty disk in the place of a lost one breaks the cluster', (t) => {
+test('without store ID checks, replacing a disk with an empty one breaks the cluster', (t) => {
   for (let seed = 1; seed <= seedCount; seed += 1) {
     const { failure } = runSeed({
       seed,

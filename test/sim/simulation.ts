@@ -1,5 +1,5 @@
-// One run: a cluster of real cores in a simulated world, everything following from one seed. First
-// trouble for a number of steps, then fair profile, in which the cluster has to recover.
+// One deterministic run of real Raft cores in a simulated environment. A phase with faults is
+// followed by one without, in which the cluster must recover.
 import { InvariantError } from '#invariant.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
@@ -16,31 +16,31 @@ import { restartLater, startFaults } from './sim-operator.ts';
 import { type Counts, createCounts, type World } from './world.ts';
 import { WritePathClients } from './write-path/clients.ts';
 
-/** How a run is made. */
+/** Options for one run. */
 export interface RunOptions {
   readonly seed: number;
   /** `raft` proposes directly, with many entries in flight; `sequencer` uses the write path. */
   readonly workload: 'raft' | 'sequencer';
-  /** Events in trouble; as many again, and no more, are allowed for the recovery. */
+  /** Number of events with faults. Recovery may take at most as many. */
   readonly steps: number;
-  /** Keep the last lines of what happened. */
+  /** Keep a trace of the most recent events. */
   readonly trace: boolean;
-  /** Nodes are heard by their names alone, whatever disk they have. */
+  /** Disables store ID checks. */
   readonly acceptsAnyStoreId?: boolean;
 }
 
-/** What came of a run. */
+/** The result of a run. */
 export interface RunResult {
   readonly failure: string | undefined;
   readonly counts: Counts;
   readonly timeline: readonly string[];
 }
 
-/** In every eighth seed, for it lets little else happen. */
+/** Used only in every eighth seed, because it crowds out other activity. */
 const leaderSleepsEveryMs = (seed: number): number =>
   seed % 8 === 0 ? 500 : Number.POSITIVE_INFINITY;
 
-/** Lines of a timeline that are kept. */
+/** Maximum length of a trace, in lines. */
 const timelineMax = 150;
 
 const namesFor = (count: number): string[] =>
@@ -83,7 +83,7 @@ export const runSeed = (options: RunOptions): RunResult => {
     options.workload === 'raft' ? createSimClients() : new WritePathClients(() => world);
   const cachedBytesMax = random.pick([0, 500, 100_000]);
   const diskOptions: DiskOptions = {
-    // The first page and a few frames, some dozens, or all of a run.
+    // A segment holds a few frames, dozens, or the whole run.
     segmentBytes: 4096 + random.pick([1500, 6000, 60_000]),
     recentBytesMax: cachedBytesMax,
     random,
@@ -143,7 +143,7 @@ export const runSeed = (options: RunOptions): RunResult => {
   return { failure, counts, timeline };
 };
 
-/** The profile clears, everything starts, and the cluster has to agree and to go on. */
+/** Stops the faults, starts all nodes, and requires the cluster to converge and make progress. */
 const recover = (
   world: World,
   network: ReturnType<typeof createSimNetwork>,

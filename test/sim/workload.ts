@@ -1,9 +1,9 @@
-// What the simulated clients do: registers that are written and read, lists that are appended to
-// and read. Commands name their client and number, so that each is told apart from every other.
+// The simulated workload: read/write registers and append-only lists. Each command carries a client
+// ID and a sequence number, which make it unique.
 import type { Entry } from '#raft/types.ts';
 import type { Model, Operation } from './linearizability.ts';
 
-/** What a client asks of one object. */
+/** An operation on one object. */
 export interface Input {
   readonly kind: 'write' | 'append' | 'read';
   readonly value: string;
@@ -38,7 +38,7 @@ const after = (value: string, input: Input): string => {
   return input.kind === 'append' ? `${value},${input.value}` : value;
 };
 
-/** What every replica computes: the values by key. */
+/** The replicated state: values by key. */
 export const applyCommand = (values: Map<string, string>, entry: Entry): void => {
   const command = commandOf(entry);
   if (command === undefined) return;
@@ -46,10 +46,10 @@ export const applyCommand = (values: Map<string, string>, entry: Entry): void =>
 };
 
 /**
- * One key as an object: a read answers with the value, everything else with nothing.
+ * The sequential model of one key.
  *
- * Lists only grow, so every value a list ever had begins like the longest that was read. Saying so
- * spares the search the permutations of appends whose order a later read shows.
+ * Lists only grow, so each state must be consistent with the longest value read. Checking this
+ * prunes orderings of appends that a later read rules out.
  */
 export const modelFor = (
   history: readonly Operation<Input, string>[],

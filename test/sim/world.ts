@@ -1,4 +1,4 @@
-// What the parts of a simulation share: time, chance, the network, the checkers and the counts.
+// State shared by the simulation: time, randomness, network, checkers and counters.
 import type { Message } from '#raft/message.ts';
 import type { RaftOptions } from '#raft/raft.ts';
 import type { NodeId } from '#raft/types.ts';
@@ -9,7 +9,7 @@ import type { FaultProfile } from './fault-profile.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import type { NodeListener, SimNode } from './sim-node.ts';
 
-/** How often what happened; printed at the end, so that nothing is silently never tried. */
+/** Event counters, printed at the end to show which cases were exercised. */
 export interface Counts {
   elections: number;
   crashes: number;
@@ -32,14 +32,14 @@ export interface Counts {
   disksLost: number;
   disksReplaced: number;
   disksRolledBack: number;
-  /** Nodes that joined again after that. */
+  /** Nodes readmitted after a disk fault. */
   disksAdmitted: number;
-  /** Alarms of acknowledged entries that a disk has no more. */
+  /** Alarms for lost acknowledged entries. */
   lostLogAlarms: number;
-  /** Dropped because their sender or receiver has another disk than is on record. */
+  /** Messages dropped because of a store ID mismatch. */
   messagesRefused: number;
   pauses: number;
-  /** Leaders that stalled, parted, while the others went on. */
+  /** Leaders that were suspended and isolated. */
   leadersAsleep: number;
   clockJumps: number;
   messages: number;
@@ -54,7 +54,6 @@ export interface Counts {
   writerCrashes: number;
 }
 
-/** Counts of a run in which nothing happened yet. */
 export const createCounts = (): Counts => ({
   elections: 0,
   crashes: 0,
@@ -105,9 +104,9 @@ export interface World {
   readonly diskOptions: DiskOptions;
   readonly listener: NodeListener;
   readonly nodes: readonly SimNode[];
-  /** The rule that store ids are for is off: an empty disk under a known name is heard. */
+  /** Disables store ID checks, so an empty disk is accepted under a known name. */
   readonly acceptsAnyStoreId: boolean;
-  /** Changes when the profile clears for the end of the run. */
+  /** Replaced when the recovery phase starts. */
   profile: FaultProfile;
   nodeOf(id: NodeId): SimNode | undefined;
   send(message: Message): void;

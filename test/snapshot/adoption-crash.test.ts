@@ -82,7 +82,7 @@ const adoptUntil = (words: readonly string[]): Promise<string> =>
     });
   });
 
-/** What a node's start does before it joins its peers. */
+/** Runs a node's startup recovery. */
 const startAndStop = async (directory: string) => {
   const { supervisor, writer } = await WriterSupervisor.open(
     { directory, cluster, foreignKeys: false, changeBytes: 0 },

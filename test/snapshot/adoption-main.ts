@@ -1,7 +1,7 @@
-// A program that takes a snapshot in and adopts it, with the product's own parts in the product's
-// order, and kills itself right before the given one of its changes to the disk:
+// Receives and installs a snapshot as a node does, and kills itself just before the given disk
+// operation.
 //
-//   node adoption-main.ts DIRECTORY SNAPSHOT OFFER KILL-BEFORE
+//  node adoption-main.ts DIRECTORY SNAPSHOT OFFER KILL-BEFORE
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

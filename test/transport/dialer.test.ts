@@ -29,5 +29,5 @@ test('backoff grows if a peer accepts connections and closes them at once', () =
   });
   assert.equal(waits.at(-1), redialMaxMs);
   wait.ended(redialMaxMs, false);
-  assert.equal(wait.next(1), 0, 'one that lasted counts as a good one');
+  assert.equal(wait.next(1), 0, 'a long-lived connection resets the backoff');
 });

@@ -93,7 +93,7 @@ test('a restarted peer reconnects and both sides report it', async () => {
     await before.transport.close();
     await until('it is down', () => !n1.transport.isUp(n2));
     assert.match(n1.links[1] ?? '', /^n2 down: /);
-    assert.ok(n1.transport.silentMs(n2) < 60_000, 'it was heard of');
+    assert.ok(n1.transport.silentMs(n2) < 60_000, 'the contact was recorded');
     const after = await openStill('n2');
     nodes.push(after);
     relay.target = after.transport.port;
@@ -114,7 +114,7 @@ test('an unreachable peer is retried and the reason is reported once', async () 
   try {
     n1.transport.setPeers(new Map([[n2, relay.address]]));
     await until('it was dialled again and again', () => relay.arrived >= 8);
-    assert.ok(n1.links.length > 0, 'a reason is told');
+    assert.ok(n1.links.length > 0, 'a reason is reported');
     assert.equal(new Set(n1.links).size, n1.links.length, 'each reason once');
     relay.target = other.transport.port;
     await until('it is up', () => n1.transport.isUp(n2));

@@ -76,7 +76,7 @@ test('TLS-07 rejected probes are distinguished from a concurrent unauthenticated
     assert.deepEqual(notRefused(probed), []);
     assert.equal(outsiders.length, 1, outsiders.join());
     assert.ok(outsiders[0]?.startsWith(from), 'with its address');
-    assert.equal(probes.isRefusalOf(from), false, 'nobody is excused afterwards');
+    assert.equal(probes.isRefusalOf(from), false, 'later clients are not mistaken for probes');
   } finally {
     await node.transport.close();
   }

@@ -97,7 +97,7 @@ for (const [what, material, reason] of badClients) {
     withNode(async (node) => {
       const peer = await dialAs('n2', node, {}, material);
       peer.sendHello();
-      assert.equal(await peer.reason(), undefined, 'nothing is told');
+      assert.equal(await peer.reason(), undefined, 'no data is sent');
       assert.deepEqual(peer.frames, []);
       await until('the refusal is told', () => node.refused.length > 0);
       assert.deepEqual(node.refused, [reason]);

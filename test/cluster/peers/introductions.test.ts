@@ -67,7 +67,7 @@ test('a node that was down learns of a new member from a known one', async () =>
     nowMs += 1000;
     caller.refresh();
     await until('n3 is introduced', () => isIntroduced('n3'));
-    assert.equal(requested, 2, 'two questions in one breath are one');
+    assert.equal(requested, 2, 'concurrent requests are coalesced');
     assert.equal(isIntroduced('n7'), false);
   } finally {
     await closeAll(nodes);

@@ -36,7 +36,7 @@ test('a dump of every kind of object loads into plain SQLite with the same conte
   assertSameContent(directory, loaded(t, text));
 });
 
-test("a dump has rqlite's shape: tables by name with their rows, then the rest as it was made", async (t) => {
+test("a dump has rqlite's order: tables and rows by name, then other objects in creation order", async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, [

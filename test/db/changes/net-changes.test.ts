@@ -44,7 +44,11 @@ const net = (texts: readonly string[]): readonly string[] => {
     const key = `${event.table} ${event.id}`;
     const known = rows.get(key);
     if (known !== undefined)
-      assert.equal(event.before, known.after, 'each goes on where one ended');
+      assert.equal(
+        event.before,
+        known.after,
+        'each change starts from the result of the previous one',
+      );
     rows.set(key, known === undefined ? event : { ...event, before: known.before });
   }
   return [...rows.values()]
@@ -63,7 +67,10 @@ const net = (texts: readonly string[]): readonly string[] => {
 
 /** Events per entry of a log, and how many entries differ from what they should be. */
 const compare = (parent: string, seed: number): number => {
-  const { foreignKeys, entries } = authorizeLog(`${parent}/authorized${seed}`, drawLog(drawFrom(seed)));
+  const { foreignKeys, entries } = authorizeLog(
+    `${parent}/authorized${seed}`,
+    drawLog(drawFrom(seed)),
+  );
   const directory = `${parent}/${seed}`;
   const writer = openWriter({
     dataDirectory: directory,

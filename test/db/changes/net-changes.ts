@@ -14,7 +14,7 @@ const tablesText = `SELECT l.name, s.sql, s.rootpage, (SELECT group_concat(
 
 const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
-/** A table: its rows as text, by rowid; by `id`, their primary key, where there is none. */
+/** A table's rows as text, keyed by rowid, or by the primary key `id` if it has no rowid. */
 export interface Table {
   readonly sql: string;
   readonly keyed: boolean;

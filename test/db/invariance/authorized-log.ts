@@ -66,7 +66,7 @@ const asRequest: Execute = (writer, index, texts, options) => {
   return result?.kind === 'executed' ? result : undefined;
 };
 
-/** A step for each text, with reads between them that the log does not have. */
+/** Runs one step per text, interleaved with reads that are not logged. */
 const asSteps: Execute = (writer, index, texts, options) => {
   writer.beginHeld({ ...interactiveOf(index), user: 'ada' });
   for (const text of texts.flatMap((one) => [

@@ -69,7 +69,7 @@ const executionOf = (data: Uint8Array): object => ({
   cpuMs: 0,
 });
 
-/** Executes the requests of some first entries. They must become the same entries again. */
+/** Re-executes the requests of a prefix of the entries, which must produce the same entries. */
 const lead = (writer: Writer, entries: readonly CommittedEntry[]): AppliedBatch => {
   const requests = entries.map(({ index, data, render }) => ({
     ...decodeProposal(data),

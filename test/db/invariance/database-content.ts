@@ -53,7 +53,7 @@ export const contentOn = (engine: Engine): string =>
     .map(([name, wr]) => line(name, rowsOf(engine, String(name), wr === 1)))
     .join('\n');
 
-/** The content of the current database of a directory. @throws when it is not sound */
+/** The content of a directory's current database. Throws if it is corrupt. */
 export const contentIn = (directory: string): string => {
   const engine = openEngine(currentDatabaseFiles(directory, systemFiles).database, {
     readonly: true,

@@ -1,16 +1,16 @@
 // A seeded random generator, so that a seed reproduces a whole log on any machine.
 
-/** A source of draws. */
+/** A random generator. */
 export interface Draw {
   /** An integer from 0 to `limit` - 1. */
   below(limit: number): number;
-  /** One of the list, which is not empty. */
+  /** An element of a non-empty list. */
   pick<Item>(list: readonly Item[]): Item;
-  /** True in `percent` of a hundred draws. */
+  /** True with a probability of `percent` percent. */
   chance(percent: number): boolean;
 }
 
-/** The source of a seed (the generator is Mulberry32). */
+/** Creates a Mulberry32 generator. */
 export const drawFrom = (seed: number): Draw => {
   let state = seed >>> 0;
   const below = (limit: number): number => {

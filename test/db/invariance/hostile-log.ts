@@ -46,7 +46,7 @@ const ends = ['9223372036854775807', '9223372032559808511', '-1', '0', '1', '2',
 
 const columns = ['u', 'a', 'b', 'r'];
 
-/** Of a unique column: small, so that it collides. */
+/** A value for a unique column, from a small range to cause conflicts. */
 const smallValue = (draw: Draw): string => (draw.chance(70) ? String(draw.below(8)) : value(draw));
 
 const assignments = (draw: Draw): string =>

@@ -1,9 +1,9 @@
-// Random schemas made of what depends on transaction boundaries, connection state or the order of
-// things in memory: conflict clauses, RAISE in all its forms, deferred keys, triggers that write,
-// full-text indexes, sequences, generated columns.
+// Random schemas with features that are sensitive to transaction boundaries, connection state or
+// memory order: conflict clauses, RAISE, deferred keys, triggers, full-text indexes, sequences and
+// generated columns.
 import type { Draw } from './draw.ts';
 
-/** Every table has these columns or most of them, so that statements fit by chance. */
+/** Tables share most of these columns, so that random statements are often valid. */
 export const tableNames = ['t0', 't1', 't2', 't3'] as const;
 
 const conflicts = ['', '', 'ROLLBACK', 'ABORT', 'FAIL', 'IGNORE', 'REPLACE'];
@@ -90,7 +90,7 @@ const index = (draw: Draw, name: string): string => {
   return `CREATE ${unique}INDEX ${name} ON ${draw.pick(tableNames)}(${columns})${where}`;
 };
 
-/** A statement that makes one more object, whatever is there. */
+/** A statement that creates another object, regardless of the current schema. */
 export const drawObject = (draw: Draw, name: string): string =>
   draw.pick([
     () => drawTrigger(draw, name),
@@ -100,7 +100,7 @@ export const drawObject = (draw: Draw, name: string): string =>
     () => `CREATE TABLE ${name} AS SELECT * FROM ${draw.pick(tableNames)} LIMIT 3`,
   ])();
 
-/** What a log has beside its four tables. */
+/** Schema objects in addition to the four tables. */
 export interface Features {
   readonly fullText: boolean;
   readonly spatial: boolean;

@@ -1,10 +1,10 @@
-// Applies many random logs in three variants each and prints how they went.
+// Applies many random logs in three variants each and prints statistics.
 //
-//   node test/db/invariance/invariance-main.ts [--seeds N] [--from S] [--kills PERCENT] [--naive]
-//     [--captured] [--wide] [--sessions]
+//  node test/db/invariance/invariance-main.ts [--seeds N] [--from S] [--kills PERCENT] [--naive]
+//    [--captured] [--wide] [--sessions]
 //
-// A seed that fails is named, with the first line that differs. SIGTERM ends the run behind the
-// log at hand, with the counts that it reached.
+// A failing seed is printed with the first differing line. SIGTERM stops the run after the current
+// log.
 import { parseArgs } from 'node:util';
 import { runSeed } from './invariance.ts';
 import { Victims } from './victims.ts';

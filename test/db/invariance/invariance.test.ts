@@ -13,7 +13,7 @@ import { runSeed } from './invariance.ts';
 import { Victims } from './victims.ts';
 
 const seeds = 20;
-/** Logs that ended differently, or stopped the writer, before the rules that keep them equal. */
+/** Regression seeds that once made replicas diverge or stopped the writer. */
 const found = [7, 31, 34, 128, 129, 137, 182, 200, 202, 230, 356, 427];
 
 test('the same log gives the same content, rowids and outcome chain in three variants; the naive loop does not', async (t) => {

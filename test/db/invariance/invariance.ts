@@ -1,5 +1,5 @@
-// One log in three variants: entry by entry on its leader; in random batches, as leader or
-// follower, with restarts, rollbacks and breaks; the same in processes that are killed.
+// Applies one log in three ways: entry by entry on its leader; in random batches with restarts,
+// rollbacks and interruptions; and likewise in processes that are killed.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,7 +24,7 @@ export interface SeedResult {
   readonly refused: number;
   /** What differed, or undefined. */
   readonly difference: string | undefined;
-  /** The naive loop gave different contents for two ways to cut the same log. */
+  /** The naive loop diverged between two batchings of this log. */
   readonly naiveDiffers: boolean;
 }
 
@@ -55,8 +55,7 @@ const outcomesDiffer = (
 ): string | undefined => {
   for (const [index, outcome] of found) {
     const expected = log.outcomes.get(index);
-    // Under a key the rows of reads are shown, which only a leader has. The stored ones are
-    // compared.
+    // Only the leader returns rows for keyed reads, so the stored results are compared instead.
     const entry = log.entries[index - 1];
     if (expected === undefined || (entry && decodeProposal(entry.data).execution?.kept)) continue;
     const difference = firstDifference(`outcome ${index}`, seen(expected), seen(outcome));
@@ -71,7 +70,7 @@ const naiveDiffers = (log: AuthorizedLog, draw: Draw): boolean => {
   return applyNaively(log, alone) !== applyNaively(log, cut);
 };
 
-/** One writer from beginning to end, its batches a single entry each. */
+/** Applies the log on one writer, one entry per batch. */
 const applyCaptured = (directory: string, { foreignKeys, entries }: AuthorizedLog): void => {
   const writer = openWriter({
     dataDirectory: directory,

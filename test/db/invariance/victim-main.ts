@@ -1,5 +1,4 @@
-// A writer in a process of its own, for a test that kills it: applies the logs it is sent, batch by
-// batch, and says when one is done.
+// A writer process for tests to kill. It applies the logs it receives and reports each completion.
 import { openWriter } from '#db/writer/open-writer.ts';
 import { capturing, effects } from '../support.ts';
 import { applyStops, type Stop } from './course.ts';

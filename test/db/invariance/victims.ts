@@ -55,7 +55,7 @@ export class Victims {
   /** How many were killed in the middle of a log, and how many had finished it first. */
   kills = 0;
   late = 0;
-  /** How long a log takes here, milliseconds: kills fall within it. */
+  /** The typical time to apply a log. Kills are scheduled within it. */
   #usualMs = 30;
   readonly #killPercent: number;
 
@@ -104,7 +104,8 @@ export class Victims {
         : setTimeout(() => victim.kill('SIGKILL'), share * this.#usualMs);
     const reported = await nextMessage(victim);
     clearTimeout(timer);
-    if (reported !== undefined && reported !== 'done') throw new Error(`a writer failed: ${reported}`);
+    if (reported !== undefined && reported !== 'done')
+      throw new Error(`a writer failed: ${reported}`);
     const done = reported === 'done';
     if (done) this.#usualMs += (performance.now() - startedMs - this.#usualMs) / 8;
     else if (share === undefined) throw new Error('a writer ended by itself');

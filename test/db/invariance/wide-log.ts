@@ -1,7 +1,6 @@
-// Logs of what the hostile ones lack: STRICT tables and collations, every pure function with odd
-// values, window functions, JSON, upserts with conditions, UPDATE ... FROM, DELETE ... ORDER BY
-// ... LIMIT, virtual tables that a statement reads while it writes them, ALTER TABLE in all forms.
-// Most of it is valid, so that it gets as far as the writer.
+// Logs that cover a wide range of mostly valid SQL: STRICT tables, collations, pure functions with
+// unusual values, window functions, JSON, conditional upserts, UPDATE FROM, DELETE with LIMIT,
+// virtual tables that are read while written, and every form of ALTER TABLE.
 import type { Draw } from './draw.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 

@@ -11,7 +11,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { executed, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, converted, fileOf, fileWith, stepsOf } from './support.ts';
 
-/** Writes the schema by hand, as no statement could. */
+/** Edits sqlite_schema directly. */
 const crafted = (make: string, changes: string) => (database: Database.Database) => {
   database.exec(make);
   database.pragma('writable_schema = ON');

@@ -1,7 +1,6 @@
-// A program that applies the last step of a load, with the product's own writer, and kills itself
-// right before the given one of its changes to the disk:
+// Applies the last step of a load, and kills itself just before the given disk operation.
 //
-//   node load-crash-main.ts DIRECTORY ENTRY KILL-BEFORE
+//  node load-crash-main.ts DIRECTORY ENTRY KILL-BEFORE
 import { readFileSync } from 'node:fs';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';

@@ -146,7 +146,7 @@ test('every kind of schema object passes snapshot validation', async (t) => {
 interface Corruption {
   readonly offer?: (offer: SnapshotOffer) => SnapshotOffer;
   readonly bytes?: (bytes: Buffer) => Buffer;
-  /** Changes the database file in the snapshot; digest and sizes follow. */
+  /** Modifies the snapshot's database file. The digest and sizes are updated to match. */
   readonly database?: (bytes: Buffer) => Buffer;
   /** The same with SQL. */
   readonly sql?: string;

@@ -6,7 +6,7 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-/** The two files that a power cut may leave in part. */
+/** The two files that a power failure may leave incomplete. */
 export interface Files {
   readonly database: Buffer;
   readonly writeAheadLog: Buffer;
@@ -66,7 +66,7 @@ export const survivor = (synced: Buffer, now: Buffer, draw: (below: number) => n
   return kept;
 };
 
-/** A directory in which a power cut has left these files. */
+/** Creates a data directory from these files. */
 export const directoryWith = (t: TestContext, files: Files): string => {
   const directory = temporaryDirectory(t);
   writerIn(t, directory).close();

@@ -122,7 +122,7 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
   let checkpoints = 0;
   const losses: number[] = [];
   const cut = (chain: string | undefined, now = filesOf(directory)): void => {
-    // Before the first sync the tables themselves may be gone: such a node begins again.
+    // Before the first sync even the tables may be lost, and the node starts empty.
     if (durable === 0) return;
     const left = { ...now, writeAheadLog: survivor(synced, now.writeAheadLog, draw) };
     losses.push(assertStarts(t, { disk, files: left, acknowledged, chain, seed: draw(2 ** 30) }));
@@ -158,7 +158,7 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
     }
   }
   assert.ok(compactions >= batches / 10 && checkpoints > 0);
-  assert.ok(new Set(losses).size > 5, 'the cuts lose something each time, and not the same');
+  assert.ok(new Set(losses).size > 5, 'the power failures lose varying amounts');
   t.diagnostic(
     `${batches} batches, ${losses.length} cuts, ${compactions} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
   );

@@ -85,7 +85,7 @@ test('after a power cut the database is a prefix that holds at least what durabl
     }
     if (draw(3) === 0 || durable === 0) durable = writer.durableIndex();
   }
-  assert.ok(new Set(losses).size > 10, 'the cuts lose something each time, and not the same');
+  assert.ok(new Set(losses).size > 10, 'the power failures lose varying amounts');
   t.diagnostic(`entries lost in the cuts: ${losses.join(' ')}`);
 });
 
@@ -115,7 +115,7 @@ test('a power failure during or after a checkpoint loses nothing durable', (t) =
   const after = filesOf(directory);
   insert(53);
   const reused = filesOf(directory);
-  assert.ok(after.database.length > before.database.length, 'it was written back');
+  assert.ok(after.database.length > before.database.length, 'it was checkpointed');
   assert.notDeepEqual(
     reused.writeAheadLog.subarray(0, headBytes),
     before.writeAheadLog.subarray(0, headBytes),

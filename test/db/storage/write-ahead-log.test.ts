@@ -52,7 +52,7 @@ test('a blocked checkpoint is retried when the reader ends, without another writ
   executed(writer, ['INSERT INTO t VALUES(zeroblob(8000000))']);
   writer.maintain();
   reader.exec('ROLLBACK');
-  assert.equal(writer.maintain(), false, 'not behind every batch');
+  assert.equal(writer.maintain(), false, 'not after every batch');
   assert.ok(statSync(databaseIn(directory)).size < 8_000_000);
   nowMs += 50;
   assert.equal(writer.maintain(), true);

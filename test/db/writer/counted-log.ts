@@ -31,7 +31,7 @@ export const inspectDatabase = (directory: string): Database.Database =>
 export const appliedIn = (database: Database.Database): number =>
   Number(database.prepare('SELECT applied_index FROM _stockade_meta').pluck().get() ?? 0);
 
-/** The database is sound, and holds each entry up to `through` exactly once and no other. */
+/** Asserts that the database is intact and has each entry up to `through` exactly once. */
 export const assertEachOnce = (database: Database.Database, through: number): void => {
   assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
   assert.equal(appliedIn(database), through);

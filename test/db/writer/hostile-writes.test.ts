@@ -170,7 +170,7 @@ test('OR IGNORE does not bypass the rowid limit of an R-tree', (t) => {
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
     'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT OR IGNORE INTO r VALUES(new.a, 1, 2); END',
   ]);
-  // For a moment an ordinary table has the name and the text of the guarded one.
+  // An ordinary table briefly has the same name and statement text as the R-tree.
   const ordinary = 'CREATE TABLE "r_rowid"(rowid INTEGER PRIMARY KEY,nodeno)';
   executed(writer, ['DROP TABLE r', ordinary, 'SELECT json(0, 0)'], { transaction: true });
   const last = '9223372036854775807';
@@ -184,7 +184,7 @@ test('OR IGNORE does not bypass the rowid limit of an R-tree', (t) => {
   assert.match(queried(reader, ['SELECT id FROM r']), /\[\[7\]\]/);
 });
 
-test('a DROP whose cascade leaves an R-tree open fails, and the writer goes on', (t) => {
+test('a DROP whose cascade leaves an R-tree open fails without stopping the writer', (t) => {
   const { writer } = opened(t);
   executed(writer, [
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',

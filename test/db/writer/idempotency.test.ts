@@ -65,7 +65,7 @@ test('a different request under a used key is refused', (context) => {
   execute(writer, insert, { key: 'k' });
   const other = execute(writer, [['INSERT INTO t(v) VALUES(?) RETURNING id', 'b']], { key: 'k' });
   assert.equal(other.kind, 'key-reused');
-  assert.match(twice(writer, insert, { user: 'bob' }), /UNIQUE/, 'bob has keys of his own');
+  assert.match(twice(writer, insert, { user: 'bob' }), /UNIQUE/, 'keys are scoped to their user');
 });
 
 test('a retry of a failed request fails, even if it would now succeed', (context) => {
@@ -126,7 +126,7 @@ test('a command authorized for another schema is not recorded', (context) => {
   const writer = opened(context);
   assert.equal(execute(writer, insert, { key: 'k', schemaIndex: 0 }).kind, 'schema-changed');
   assert.equal(execute(writer, insert, { key: 'k' }).kind, 'results');
-  // Known by now, so the schema does not matter any more.
+  // The key is now recorded, so the schema no longer matters.
   assert.equal(execute(writer, insert, { key: 'k', schemaIndex: 0 }).kind, 'repeated');
 });
 

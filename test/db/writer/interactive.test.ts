@@ -1,7 +1,7 @@
 // Interactive transactions hold the leader's writer and commit as one entry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { payloadBytesMax, keptMs } from '#limits.ts';
+import { keptMs, payloadBytesMax } from '#limits.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import { entryTimeMs, interactiveOf } from '../support.ts';
 import { pets, Replicas, rebuildOwner } from './support.ts';
@@ -105,7 +105,7 @@ test('a stale step is not run, and a transaction beyond one entry is rolled back
   assert.deepEqual(db.rows('SELECT a FROM t'), []);
 });
 
-test('a commit under an idempotency key that is taken changes nothing', (t) => {
+test('a commit with a used idempotency key changes nothing', (t) => {
   const db = new Replicas(t, table);
   const idempotency = { key: 'k', digest: Buffer.alloc(32), render: 1 };
   const outcomes = [1, 2].map((number) => {
@@ -117,7 +117,7 @@ test('a commit under an idempotency key that is taken changes nothing', (t) => {
   assert.deepEqual(db.rows('SELECT a FROM t'), [[1]]);
 });
 
-test('its user can ask for an hour whether a transaction has committed', (t) => {
+test('the commit status of a transaction is available to its user for an hour', (t) => {
   const db = new Replicas(t, table);
   const ask = (number: number, user = 'ada'): string =>
     db.send([], { interactive: interactiveOf(number), user, schemaIndex: 0 });

@@ -45,7 +45,7 @@ const hashOf = (directory: string) => {
 const withHoles = (t: TestContext): { readonly directory: string; readonly writer: Writer } => {
   const directory = temporaryDirectory(t);
   const writer = writerWithEverything(t, directory);
-  // No key and no index: SQLite's own VACUUM in place would number these rows again.
+  // Without a key or an index, an in-place VACUUM would renumber these rows.
   executed(writer, ['CREATE TABLE plain(a)']);
   executed(writer, ['INSERT INTO plain(rowid, a) VALUES(5, 1), (90, 2), (700, 3)']);
   executed(writer, ['CREATE TABLE gone AS SELECT zeroblob(900000) AS b']);
@@ -63,7 +63,7 @@ test('a vacuum shrinks the file, keeps content and rowids, and advances the posi
   const after = hashOf(directory);
   assert.equal(after.digest, before.digest, 'rowids are part of it');
   assert.equal(after.appliedIndex, before.appliedIndex + 1);
-  assert.equal(writer.state.schemaIndex, schemaIndex, 'authorizations stay good');
+  assert.equal(writer.state.schemaIndex, schemaIndex, 'authorizations stay valid');
   assert.deepEqual(writer.maintained(), { lastMs: { vacuum: timeMs }, vacuumsSkipped: 0 });
   executed(writer, ['INSERT INTO plain VALUES(4)']);
   const reader = openReader({ dataDirectory: directory, ...effects });
@@ -139,7 +139,7 @@ for (const [when, files] of disks) {
     small.writer.close();
     const full = writerIn(t, small.directory, { files });
     const both = [full, large.writer];
-    // Views and triggers before tables and indexes: a VACUUM alone would turn that round.
+    // Views and triggers come before tables and indexes. A plain VACUUM would reverse that.
     const more = ['CREATE TABLE late(a)', 'CREATE INDEX late_a ON late(a)', 'DROP VIEW seen'];
     for (const each of both) executed(each, more);
     const [kept, made] = both.map((each) => each.apply([entryOf(each, 'vacuum')]).replaced);
@@ -250,7 +250,7 @@ test('statistics exclude shadow tables', (t) => {
   assert.doesNotMatch(tables, /ft_/);
 });
 
-test('maintenance of a kind that is not known stops the writer and changes nothing', (t) => {
+test('an unknown kind of maintenance stops the writer and changes nothing', (t) => {
   const { directory, writer } = withHoles(t);
   const before = hashOf(directory);
   const command = Buffer.from(encodeMaintenance('vacuum'));

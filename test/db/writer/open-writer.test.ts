@@ -307,7 +307,7 @@ test('several statements in one text run in order to the first error; the last o
   );
 });
 
-test('rows beyond a bound are an error in the result; the write stands', (t) => {
+test('exceeding a result limit is an error, but the write is kept', (t) => {
   const writer = writerIn(t, temporaryDirectory(t), { rowsMax: 2 });
   executed(writer, ['CREATE TABLE t(a)']);
   assert.match(

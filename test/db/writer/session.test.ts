@@ -129,7 +129,7 @@ test('TEMP objects work within their request, and none is left for the next', (t
   assert.deepEqual(db.rows('SELECT seq FROM sqlite_sequence'), [[3]]);
 });
 
-test('the end of the rowids is guarded in TEMP tables, and after DDL was rolled back', (t) => {
+test('the rowid limit holds in TEMP tables and after DDL was rolled back', (t) => {
   const db = new Replicas(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a)');
   const cases = [
     ['CREATE TEMP TABLE s(a)', 's'],

@@ -1,7 +1,6 @@
-// Faults of the disk's promises, of votes, majorities and configurations; see mutations.ts.
+// Mutations of persistence, voting, quorums and configurations.
 import type { Mutation } from './mutation.ts';
 
-/** The faults. */
 export const electionMutations: readonly Mutation[] = [
   {
     name: 'a vote reply does not wait for the disk',

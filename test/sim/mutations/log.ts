@@ -1,7 +1,6 @@
-// Faults of the durable log: what is synced when, and what a recovery believes; see mutations.ts.
+// Mutations of the durable log's syncing and recovery.
 import type { Mutation } from './mutation.ts';
 
-/** The faults. */
 export const logMutations: readonly Mutation[] = [
   {
     name: 'log: a batch is acknowledged without a sync',

@@ -1,4 +1,4 @@
-// One deliberate fault of the core, the log or the transport; see mutations.ts.
+// The definition of a mutation; see ../mutations.ts.
 
 /** In `file` of src, `find` (which occurs exactly once) becomes `replace`. */
 export interface Mutation {

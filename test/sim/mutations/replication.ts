@@ -1,7 +1,6 @@
-// Faults of configurations, reads, logs, replication, snapshots and bounds; see mutations.ts.
+// Mutations of configurations, reads, replication, snapshots and limits.
 import type { Mutation } from './mutation.ts';
 
-/** The faults. */
 export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a removed leader leads on',

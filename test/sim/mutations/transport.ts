@@ -1,9 +1,7 @@
-// Faults of what keeps messages in order between two nodes: which connection carries what, what of
-// a former connection is still heard, whose answer ends a call; see mutations.ts. In the simulator
-// messages travel as objects, so these are for the tests of the transport alone.
+// Mutations of message ordering, connection replacement and reply matching. The simulator does not
+// use the transport, so its unit tests must catch these.
 import type { Mutation } from './mutation.ts';
 
-/** The faults. */
 export const transportMutations: readonly Mutation[] = [
   {
     name: 'transport: a former connection is heard beside the one that took its place',

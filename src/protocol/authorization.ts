@@ -26,7 +26,7 @@ export interface AuthorizeRequest extends AuthorizationOptions {
   readonly texts: readonly string[];
 }
 
-/** A text that may run. It says what the text reaches, not who may send it. */
+/** An allowed text and the objects that it accesses. User permissions are checked separately. */
 export interface Allowed {
   readonly kind: 'allowed';
   /** `read` changes nothing, `write` needs the writer, `schema` is DDL or maintenance. */

@@ -15,7 +15,7 @@ export interface WriteRequest {
   /** Empty for the node's own requests. */
   readonly user: string;
   readonly requestId: string;
-  /** An encoded command; the sequencer does not look into it. */
+  /** An encoded command, opaque to the sequencer. */
   readonly command: Uint8Array;
   /** `renderBits` of the outcome. */
   readonly render: number;
@@ -46,7 +46,7 @@ export type WriteReply =
 /** Receives a reply, exactly once. */
 export type Respond = (reply: WriteReply) => void;
 
-/** A refusal of something that is not in the log. */
+/** A refusal of a request that did not reach the log. */
 export const refused = (code: ErrorCode, message: string): WriteRefusal => ({
   kind: 'refused',
   code,

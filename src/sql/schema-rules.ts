@@ -20,7 +20,7 @@ const isCall = ({ text, tokens }: ParsedStatement, at: number): boolean => {
   );
 };
 
-/** A function that is called in the text and that no write may use. */
+/** Finds a call of a function that writes may not use. */
 const forbiddenFunction = (parsed: ParsedStatement): string | undefined => {
   for (const [at, token] of parsed.tokens.entries()) {
     if (!isCall(parsed, at)) continue;

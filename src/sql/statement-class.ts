@@ -19,7 +19,7 @@ export interface StatementClass {
   readonly access: StatementAccess;
   /** Verb in upper case (`INSERT`), that of the explained statement under EXPLAIN. */
   readonly verb: string;
-  /** EXPLAIN or EXPLAIN QUERY PLAN stands before it. */
+  /** The statement is prefixed with EXPLAIN or EXPLAIN QUERY PLAN. */
   readonly explained: boolean;
   readonly refusal: Refusal | undefined;
   /** Set for a well-formed PRAGMA. */
@@ -145,7 +145,7 @@ const beforeTables = new Set(['FROM', 'JOIN', 'INTO', 'UPDATE', 'TABLE']);
 const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefined => {
   for (const [at, token] of tokens.entries()) {
     const named = token.kind === 'word' || token.kind === 'name';
-    // SQLite takes a string for a name where only a name can stand.
+    // SQLite accepts a string wherever only a name is valid.
     const tableString =
       token.kind === 'string' && beforeTables.has(keywordOf(text, tokens[at - 1]));
     const name = named || tableString ? nameOf(text, token) : '';

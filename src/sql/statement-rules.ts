@@ -99,7 +99,7 @@ export const moduleRules: readonly Rule[] = [
   },
 ];
 
-/** Makes the lookup by name for a table of rules. */
+/** Indexes a table of rules by name. */
 export const lookupIn = <Row extends Rule>(
   rules: readonly Row[],
 ): ((name: string) => Row | undefined) => {

@@ -19,7 +19,7 @@ export type TokenKind =
   | 'operator'
   | 'illegal';
 
-/** One token: its place in the text, as UTF-16 offsets. */
+/** A token and its position in the text, as UTF-16 offsets. */
 export interface Token {
   readonly kind: TokenKind;
   readonly start: number;
@@ -113,7 +113,7 @@ const otherToken = (text: string, start: number): Token => {
   return { kind, start, end: start + 1 };
 };
 
-/** The offset of the next token at or after `from`: white space and comments are passed over. */
+/** The offset of the next token at or after `from`, skipping white space and comments. */
 const skipBlank = (text: string, from: number): number => {
   let at = from;
   for (;;) {

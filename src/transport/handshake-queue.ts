@@ -25,7 +25,7 @@ const busyUtilization = 0.75;
 export const priorityName = (secret: string): string =>
   `${hash('sha256', `stockade-priority ${secret}`).slice(0, 32)}.invalid`;
 
-/** A bounded set of sockets. When it is full, the address that has most loses its oldest. */
+/** A bounded set of sockets. When full, it evicts the oldest socket of the busiest address. */
 export class SocketPool {
   readonly #sizeMax: number;
   readonly #evict: (socket: Socket) => void;

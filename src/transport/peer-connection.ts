@@ -292,7 +292,7 @@ export class PeerConnection {
     );
   }
 
-  /** Returns whether to go on reading. */
+  /** Returns whether to continue reading. */
   #onFrame(kind: number, payload: Buffer): boolean {
     if (kind === frameKind.refusal) this.#onRefusal(payload);
     else if (this.#peer === undefined) this.#onHello(kind, payload);

@@ -1,22 +1,23 @@
-// A small language for scenarios, and what comes of them as text. Files under transcripts/ hold
-// blocks: command lines, `----`, everything that happened, an empty line.
+// A scripting language for Raft scenarios. Each block of a file in transcripts/ has command lines,
+// `----`, the expected output and an empty line.
 //
-//   options KEY=NUMBER ...           settings of the core, before the first node
-//   create A B ... [learner:C ...]   a cluster whose creator is A; all but A are empty
-//   led A B ... [learner:C ...]      the same, and A is elected; only the outcome is told
-//   add A                            an empty node that nobody knows
-//   campaign A | tick A N            as it says
+//   options KEY=NUMBER ...           core options; must precede the first node
+//   create A B ... [learner:C ...]   bootstrap a cluster on A; the other nodes are empty
+//   led A B ... [learner:C ...]      also elect A, and print only the result
+//   add A                            add an empty node that is not a member
+//   campaign A | tick A N
 //   propose A TEXT | barrier A | read A CONTEXT | transfer A B
-// change A CHANGE:NODE ...         CHANGE is add-voter, add-learner, remove or update; none: leave
-//   deliver [A->B|KIND] [N]          the N oldest messages on their way (that match); default 1
-//   drop [A->B|KIND]                 all messages on their way (that match) are lost
-//   stabilize                        deliver until nothing is on its way
-//   cut A B | isolate A | heal       links
+//   change A CHANGE:NODE ...         add-voter, add-learner, remove or update; none: leave joint
+//   deliver [A->B|KIND] [N]          deliver the N oldest matching messages (default 1)
+//   drop [A->B|KIND]                 drop all matching messages
+//   stabilize                        deliver until no message is in flight
+//   cut A B | isolate A | heal       cut or restore links
 //   disk A slow|fast                 slow: writes wait for `sync A`
-//   sync A                           the oldest write reaches the disk
-//   restart A [N]                    crash; of the unsynced writes the N oldest are kept
-//   compact A INDEX | snapshot A           A's log; A sends the snapshot that was asked of it last
-//   status                           one line a node
+//   sync A                           sync the oldest pending write
+//   restart A [N]                    crash, keeping the N oldest unsynced writes
+//   compact A INDEX                  compact A's log
+//   snapshot A                       send the snapshot that A last requested
+//   status                           print one line per node
 import { invariant } from '#invariant.ts';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
 import type { MembershipChange } from '#raft/membership.ts';

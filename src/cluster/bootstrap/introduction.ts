@@ -28,8 +28,8 @@ export interface InitialMember {
 }
 
 /**
- * `bootstrapping`: bootstrapping. `joining`: running, but without a cluster record yet. `member`: has a
- * cluster record.
+ * `bootstrapping`: forming a cluster. `joining`: running, but without a cluster record yet.
+ * `member`: has a cluster record.
  */
 export type Stage = 'forming' | 'joining' | 'member';
 

@@ -1,5 +1,5 @@
 // A node that was down asks the voters it knows which nodes have joined, been promoted or moved in
-// the meantime. A certificate alone makes no peer a voter while there is a voter to ask.
+// the meantime. A certificate alone does not prove that a peer is a voter.
 
 import type { Members } from '#cluster/membership/members.ts';
 import { CodedError } from '#errors.ts';

@@ -195,7 +195,7 @@ const descriptionFrom = (payload: Buffer): NodeDescription => {
   try {
     if (payload.length <= descriptionBytesMax) fields = JSON.parse(payload.toString('utf8'));
   } catch {
-    // A malformed reply describes nothing; it must not stop this node.
+    // A malformed reply is ignored and must not crash this node.
   }
   const text = (key: string): string => {
     const value: unknown =

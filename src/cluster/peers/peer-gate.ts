@@ -26,7 +26,7 @@ import type { Engines } from './sqlite-versions.ts';
 /** Several redial intervals, so that a restart or a dropped connection is not isolation. */
 export const isolatedAfterMs = 10_000;
 
-/** How long the alarm `impossible_term` stands after the last such message. */
+/** How long the alarm `impossible_term` stays active after the last such message. */
 const termAlarmMs = 10 * 60_000;
 
 const callNames = new Map<number, string>(

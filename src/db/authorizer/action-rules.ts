@@ -46,7 +46,7 @@ const schemaTable = /^sqlite_(?:temp_)?(?:schema|master)$/;
 /** Table-valued pragmas whose rows depend only on replicated state. */
 const replicatedPragma = /^pragma_(?:index_x?info|foreign_key_list|user_version|application_id)$/;
 
-/** What one statement reaches. */
+/** The objects that one statement accesses. */
 export class Reach {
   readonly reads = new Set<string>();
   /** Read without a column: tables, or subqueries that SQLite reports by their alias. */

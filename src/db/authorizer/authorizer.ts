@@ -38,7 +38,7 @@ export class Authorizer {
   readonly #schemaDb: SchemaDb;
   readonly #origin: Origin;
   readonly #foreignKeys: boolean;
-  /** Of the request that is being authorized. */
+  /** State of the request being authorized. */
   #state = initialState(false, false);
   #describe = false;
 
@@ -249,7 +249,7 @@ const nothing: Allowed = {
   ofRequest: false,
 };
 
-/** The result for a text, from those for its statements. */
+/** Combines the results of a text's statements. */
 const combined = (all: readonly Allowed[]): Allowed => {
   if (all.length < 2) return all[0] ?? nothing;
   const accesses = new Set(all.map(({ access }) => access));

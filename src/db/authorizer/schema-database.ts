@@ -107,7 +107,7 @@ export class SchemaDb {
     return error;
   }
 
-  /** As `apply`, for a throwaway database: `moveTo` does not learn of it. */
+  /** Like `apply`, but not tracked by `moveTo`. For throwaway databases. */
   execute(text: string): string | undefined {
     this.#computed = undefined;
     if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#forgetSchema();

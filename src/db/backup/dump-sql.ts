@@ -223,7 +223,7 @@ const chunkBytes = 64 * 1024;
 const chunkCharacters = 64 * 1024;
 
 const realLiteral = (value: number): string => {
-  // Beyond the largest double SQLite reads an infinity.
+  // SQLite parses an out-of-range literal as infinity.
   if (value === Number.POSITIVE_INFINITY) return '9.0e+999';
   if (value === Number.NEGATIVE_INFINITY) return '-9.0e+999';
   if (Object.is(value, -0)) return '-0.0';

@@ -82,7 +82,7 @@ export class Capture {
     this.#versions.advance();
   }
 
-  /** The last entry that is captured, and how many gaps there were. */
+  /** The last captured entry and the number of gaps. */
   get metrics(): { readonly storedIndex: number; readonly gaps: number } {
     return { storedIndex: this.#index, gaps: this.#gaps };
   }

@@ -12,7 +12,7 @@ export interface ChangeEvent {
   readonly table: string;
   /** Members of the object without braces: op, table, rowids where there are any. */
   readonly head: string;
-  /** Members `before` and `after`, each with a comma in front. */
+  /** The JSON members `before` and `after`, each with a leading comma. */
   readonly images: string;
 }
 

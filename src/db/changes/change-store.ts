@@ -27,7 +27,7 @@ export interface EntryEvents {
 
 /** How far capture has progressed in the log and in the WAL. */
 export interface StoredPosition extends WalPosition {
-  /** Every change up to this entry is stored, or a gap in its place. */
+  /** Every change up to this entry is stored or covered by a gap. */
   readonly index: number;
   /** The generation of the database that was read; '' before the first. */
   readonly generation: string;
@@ -197,7 +197,7 @@ export class ChangeStore {
       .run({ anonymous: [index] });
   }
 
-  /** Bytes of events that are kept. */
+  /** The size of the retained events. */
   get bytes(): number {
     return this.#bytes;
   }

@@ -18,7 +18,7 @@ export const eventOverheadBytes = 64;
 export const keptEventBytesDefault = 256 * mib;
 export const keptEventBytesMin = 16 * mib;
 
-/** Events are dropped in portions, so that not every entry ends in a search for the oldest. */
+/** Events are evicted in batches, to avoid an eviction after every entry. */
 export const droppedPortion = 1 / 16;
 
 /**

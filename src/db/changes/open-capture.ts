@@ -6,7 +6,7 @@ import { Capture } from './capture.ts';
 import { ChangeStore } from './change-store.ts';
 
 export interface CaptureSettings {
-  /** Bytes of events that are kept. */
+  /** The size limit for retained events. */
   readonly keptBytes: number;
   /** Reports a failure that leaves a gap in the stream. */
   readonly onProblem: (error: unknown) => void;
@@ -14,7 +14,7 @@ export interface CaptureSettings {
 
 /** Metrics of change capture. */
 export interface CaptureMetrics {
-  /** Every change up to this entry is stored, or a gap in its place. */
+  /** Every change up to this entry is stored or covered by a gap. */
   readonly storedIndex: number;
   /** The size of the retained events. */
   readonly keptBytes: number;

@@ -26,7 +26,7 @@ export interface RowChange {
 
 type Cells = Map<Cell['id'], Cell>;
 
-/** What a row costs in memory skip its payload. */
+/** The memory overhead of a row, excluding its payload. */
 const cellBytes = 200;
 
 /** The rows of one tree in the pages that changed. */

@@ -25,9 +25,9 @@ export interface TableShape {
   readonly sql: string;
   /** Undefined if the definition cannot be parsed. Rows are then reported without values. */
   readonly columns: readonly ShapeColumn[] | undefined;
-  /** Place in the record of the INTEGER PRIMARY KEY, which holds the rowid; -1 for none. */
+  /** Record position of the INTEGER PRIMARY KEY, which aliases the rowid; -1 for none. */
   readonly rowidAt: number;
-  /** WITHOUT ROWID: how many values of the record, from the first, are the primary key; else 0. */
+  /** The number of leading primary key values in a WITHOUT ROWID record; otherwise 0. */
   readonly keyValues: number;
 }
 
@@ -90,7 +90,7 @@ const keyedText = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
   JOIN temp.pragma_index_list(t.name) AS l JOIN temp.pragma_index_xinfo(l.name) AS x
   WHERE t.schema = 'main' AND t.wr = 1 AND l.origin = 'pk' ORDER BY x.seqno`;
 
-/** What a column added later holds in older rows; SQLite allows only constants there. */
+/** The value of an added column in older rows. SQLite requires it to be constant. */
 const fallbackOf = (engine: Engine, type: string, text: SqlValue): SqlValue => {
   if (typeof text !== 'string') return null;
   try {
@@ -153,7 +153,7 @@ export const shapesOf = (reader: PageReader, known?: Shapes): Shapes => {
   if (text === known?.text) return known;
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   try {
-    // Each table is made and dropped without those that it refers to.
+    // Each table is created and dropped without the tables that it references.
     engine.execute('PRAGMA foreign_keys = OFF');
     const tables = new Map<string, TableShape>();
     for (const row of tablesAmong(rows)) {

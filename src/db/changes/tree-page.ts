@@ -57,7 +57,7 @@ const varintAt = (bytes: Buffer, at: number): readonly [value: bigint, end: numb
   return [BigInt.asIntN(64, (value << 8n) | BigInt(bytes[at + 8] ?? 0)), at + 9];
 };
 
-/** The payload that begins at `from`, as far as it is in the page. */
+/** The local part of the payload that starts at `from`. */
 const payloadAt = (
   page: Buffer,
   from: number,

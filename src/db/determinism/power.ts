@@ -177,7 +177,7 @@ const powerToInfinity = (x: number, y: number): number =>
 
 const finitePower = (x: number, y: number): number => {
   const product = multiply(logarithm(x), [y, 0]);
-  // Beyond these e^product is no finite double, or rounds to zero; the products stay exact enough.
+  // Outside this range e^product overflows or rounds to zero.
   if (!(product[0] < 709.8)) return Number.POSITIVE_INFINITY;
   if (!(product[0] > -745.2)) return 0;
   return exponential(product);

@@ -50,7 +50,7 @@ const withTime = (
   if (time === undefined || isText(time, 'now')) {
     return [...before, entryTimeText(clock), ...modifiers];
   }
-  // 'subsec' in the place of the time is 'now' with fractions; as a modifier it may stand anywhere.
+  // As a time value, 'subsec' means 'now' with fractions. As a modifier it may appear anywhere.
   if (isText(time, 'subsec', 'subsecond')) {
     return [...before, entryTimeText(clock), ...modifiers, 'subsec'];
   }

@@ -18,7 +18,7 @@ import { syncedAsWritten } from '#io/large-file.ts';
 import { checkFile } from './check-file.ts';
 import { type LoadEnd, LoadStore } from './load-store.ts';
 
-/** The name of the generation that the load at this entry makes. */
+/** The name of the generation created by the load at this index. */
 export const loadGeneration = ({ index, term }: Position): string => `l${index}t${term}`;
 
 export interface BuildOptions {

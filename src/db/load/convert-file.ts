@@ -20,7 +20,7 @@ import { createCounters, declareVirtualTables } from './run-script.ts';
 const headerBytes = 100;
 const pageBytes = 4096;
 
-/** Read and hashed at a time. */
+/** The chunk size for reading and hashing. */
 const hashedBytes = 1024 * 1024;
 
 /** A file to replicate. */
@@ -173,7 +173,8 @@ const internalTablesSql = `SELECT type, name FROM sqlite_schema WHERE type IN ('
 export const dropInternalTables = (path: string, keepStatistics: boolean): void => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
-    // Their pages are overwritten and stay: VACUUM without INTO would change rowids.
+    // Their pages are overwritten but not reclaimed, because an in-place VACUUM would change
+    // rowids.
     engine.execute(`PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF;
       PRAGMA foreign_keys = OFF; PRAGMA secure_delete = ON`);
     const anonymous = [Number(keepStatistics)];

@@ -1,6 +1,5 @@
-// The replicated state of the load in progress: its chunks and its write lock. Both live in the
-// database, so restarts and snapshots keep them. Expiry goes by the log's time, so every replica
-// decides alike.
+// The replicated state of the load in progress: its chunks and its write lock. Both are stored in
+// the database, so they survive restarts and snapshots. Expiry uses log time and is deterministic.
 import { createHash } from 'node:crypto';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import type { PositionStore } from '#db/storage/position.ts';
@@ -14,7 +13,7 @@ interface ActiveLoad {
   readonly bytes: number;
   /** Log time of its last step. */
   readonly timeMs: number;
-  /** The index since which it has held the write lock without a break; 0 if it holds none. */
+  /** The index since which it has continuously held the write lock; 0 if it holds none. */
   readonly lockIndex: number;
 }
 

@@ -167,7 +167,7 @@ class RequestText {
   }
 
   finish(isDump: boolean): string | undefined {
-    // The authorizer refuses to turn foreign keys off for nothing, as an empty dump does.
+    // The authorizer refuses foreign_keys=OFF without a following statement, as in an empty dump.
     if (this.#parts?.length === 3 && this.#parts.every(({ text }) => dumpFrame.test(text)))
       return '';
     return this.#parts

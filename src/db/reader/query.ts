@@ -90,7 +90,7 @@ export class QueryRunner {
     return this.#texts.preparations;
   }
 
-  /** After a change of the schema. */
+  /** Call after a schema change. */
   forgetPrepared(): void {
     this.#texts.forgetPrepared();
   }
@@ -210,7 +210,7 @@ export class QueryRunner {
     return rows;
   }
 
-  /** Reads with plain numbers where they suffice, and again with exact ones where they did not. */
+  /** Reads integers as numbers first, and retries with bigints if precision was lost. */
   #rowsOf(ready: Ready, render: number, bounds: ResultBounds): RowsText {
     const { shape } = ready;
     const needsExact = shape.needsExact || (render & renderBits.hrana) !== 0;

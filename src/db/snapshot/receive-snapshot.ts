@@ -53,7 +53,7 @@ export class SnapshotIntake {
     this.#file = file;
   }
 
-  /** Begins; leftovers of earlier snapshots are removed. @throws CodedError `disk_full` */
+  /** Removes the leftovers of earlier snapshots. @throws CodedError `disk_full` */
   static open(options: ReceiveSnapshotOptions): SnapshotIntake {
     const { dataDirectory, offer, files } = options;
     const directory = incomingDirectory(dataDirectory);

@@ -14,7 +14,7 @@ export const chunkBytes = 1 * mib;
 /** Level 1 takes a third of the time of level 3, for output that is a few percent larger. */
 export const compressionLevel = 1;
 
-/** Memory that decompression may take for its window (2^24 bytes); level 1 needs a 32nd of it. */
+/** Limits the decompression window to 16 MiB. Level 1 needs 512 KiB. */
 export const windowLogMax = 24;
 
 /** A copy must leave a tenth of the disk free, up to 1 GiB, for the Raft log and the WAL. */

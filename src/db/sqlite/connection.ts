@@ -25,7 +25,7 @@ export interface EngineColumn {
   readonly type: string | null;
 }
 
-/** What a statement without rows did. */
+/** The result of a statement that returns no rows. */
 export interface RunResult {
   /** Rows inserted, changed or deleted by the statement itself; 0 when it changed none. */
   readonly changes: number;
@@ -59,7 +59,7 @@ export interface Engine {
   execute(text: string): void;
   /** As `execute`, with SQLITE_DBCONFIG_DEFENSIVE off, so that shadow tables can be changed. */
   executeUndefended(text: string): void;
-  /** Forgets the schema and the statistics in memory and reads them again. */
+  /** Reloads the schema and the statistics. */
   readSchemaAgain(): void;
   /** Runs a trusted query and returns the first column of its first row. */
   value(text: string): SqlValue;
@@ -154,7 +154,7 @@ const statementOf = (prepared: Prepared): EngineStatement => {
     returnsRows: prepared.reader,
     readonly: prepared.readonly,
     run: (bindings) => {
-      // The binding's own type does not say so, but with exact integers on the id is a bigint.
+      // In exact mode the id is a bigint, although the binding's types do not reflect that.
       const { changes, lastInsertRowid } = prepared.run(...bound(bindings));
       return { changes, lastInsertRowid: BigInt(lastInsertRowid) };
     },

@@ -46,7 +46,7 @@ export class NeedsExact extends Error {
   override readonly name = 'NeedsExact';
 }
 
-/** From here on a double does not hold every integer. */
+/** Doubles cannot represent every integer above this value. */
 const inexactFrom = 2 ** 53;
 
 /** How a column's values are written. */
@@ -181,7 +181,7 @@ export class RowsText {
   }
 
   /**
-   * @throws ResultError when a bound is passed
+   * @throws ResultError if a limit is exceeded
    * @throws NeedsExact
    */
   add(row: readonly SqlValue[]): void {

@@ -37,7 +37,7 @@ export interface CachedText extends StatementText {
 const textsMax = 1024;
 /** Limits the cache to about 30 MB. */
 const charactersMax = 512 * 1024;
-/** Longer texts are one-off loads with literals; keeping them would only push others out. */
+/** Longer texts are usually one-off loads, which would only evict useful entries. */
 const cachedTextLengthMax = 16_384;
 
 /**

@@ -5,10 +5,10 @@ import { CodedError } from '#errors.ts';
 import type { ClusterSettings } from './cluster-settings.ts';
 import { keptBytes } from './write-ahead-log.ts';
 
-/** A PRAGMA, the value it gets, and what reading it back gives. */
+/** A pragma, the value to set, and the value expected when it is read back. */
 type Setting = readonly [name: string, value: string, readBack: number | string];
 
-/** SQLite before this one can corrupt a database when the WAL is reset (fixed in 3.51.3). */
+/** Earlier versions can corrupt a database when the WAL is reset (fixed in 3.51.3). */
 const oldestSqlite = [3, 51, 3] as const;
 
 /** @throws CodedError `storage_failed` for an SQLite that is too old */

@@ -7,10 +7,10 @@ import { runInternal, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { quoted } from '#sql/names.ts';
 
-/** Half of what SQLite allows; an index that merges its segments has some dozens. */
+/** Half of SQLite's limit. An index that merges normally has a few dozen segments. */
 const segmentsMax = 1000;
 
-/** Older versions added an empty one with each `optimize`. SQLite calls 2,001 corrupt. */
+/** Older versions added an empty level with each `optimize`. SQLite treats 2,001 as corruption. */
 const levelsMax = 1900;
 
 /** The rowid of the structure record in `_data`, and the marker of its second format. */

@@ -22,7 +22,7 @@ export interface OutcomeMark {
 const digestBytes = 32;
 const headBytes = digestBytes + 8;
 
-// Asking for a buffer allocates memory outside the pool, at three times the cost.
+// Requesting the digest as a Buffer allocates outside the pool, at three times the cost.
 const sha256 = (bytes: Buffer): Buffer => Buffer.from(hash('sha256', bytes, 'binary'), 'binary');
 
 const viewOf = (bytes: Buffer): DataView =>

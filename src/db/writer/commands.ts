@@ -1,5 +1,5 @@
-// Executes the command of one entry within the writer's transaction: detects a repeated request,
-// runs the statements in a session, and stores what a later repetition will be told.
+// Executes one entry's command within the writer's transaction: detects a repeated request, runs
+// the statements in a session, and stores the outcome for retries.
 
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
@@ -25,7 +25,7 @@ export interface Job {
   foreignKeys: boolean;
   /** The command has been executed before, here or on the leader. */
   isReplay: boolean;
-  /** What is stored under the idempotency key, if reads went into it. */
+  /** The results to store under the idempotency key, if they include reads. */
   kept: KeptOutcome | undefined;
 }
 
@@ -47,7 +47,7 @@ export class Commands {
     this.#parts = parts;
   }
 
-  /** @throws CodedError `bad_request` for bytes that are no command */
+  /** @throws CodedError `bad_request` for a malformed command */
   jobOf(proposal: Proposal, command = decodeCommand(proposal.command)): Job {
     const { runner } = this.#parts;
     const { execution } = proposal;

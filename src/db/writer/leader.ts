@@ -38,7 +38,7 @@ import type {
 const batchMsMax = 20;
 const batchBytesMax = 4 * 1024 * 1024;
 
-/** The largest command, with room for its header and recorded failures. */
+/** The largest command, leaving space for its header and recorded failures. */
 const entryBytesMax = payloadBytesMax + 256 * 1024;
 
 /** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
@@ -112,7 +112,7 @@ export class Leader {
     return results;
   }
 
-  /** Hands over the entries of the batch, for `StateMachine.apply` to commit. */
+  /** Returns the batch's entries, for `StateMachine.apply` to commit. */
   takeEntries(): readonly CommittedEntry[] {
     invariant(this.#held === undefined, 'an interactive transaction is finished before its commit');
     if (this.#machine.options.oneByOne && this.#entries.length > 1) this.#machine.rollback();
@@ -301,7 +301,7 @@ export class Leader {
     }
   }
 
-  /** Makes the entry of the job that has just finished. */
+  /** Builds the entry for the job that has just finished. */
   #entryOf(job: Job, place: EntryPlace, outcome: Outcome, startedCpuMs: number): Executed {
     const execution: Execution = {
       digest: this.#machine.txState.chain.digest(),
@@ -326,7 +326,7 @@ export class Leader {
   #refuse(thrown: unknown, index: number): Refused {
     const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);
     if (error?.code === 'SQLITE_CORRUPT' || error?.code === 'SQLITE_NOTADB') {
-      // The check is not on the request's clock.
+      // The check does not count against the request's time limit.
       this.#marker.write(0);
       this.#machine.txState.transactions.rollback();
       if (!this.#hasIntactPages()) throw machineFault('the database cannot be written', error);

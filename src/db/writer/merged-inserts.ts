@@ -61,7 +61,7 @@ export class MergedInserts {
     this.#failed = false;
   }
 
-  /** After a change of the schema. */
+  /** Call after a schema change. */
   forgetSchema(): void {
     this.#plans.clear();
   }

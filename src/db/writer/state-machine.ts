@@ -196,7 +196,7 @@ export class StateMachine {
     this.#mismatches = this.#mismatches.filter((index) => index <= last);
   }
 
-  /** Log time never goes back, whatever a leader's clock does. */
+  /** Log time never decreases, even if a leader's clock does. */
   inTime(proposal: Proposal): Proposal {
     const { timeMs } = this.txState.position;
     return proposal.timeMs < timeMs ? { ...proposal, timeMs } : proposal;

@@ -1,5 +1,5 @@
-// Runs single statements on the writer's connection, and keeps the connection's caches and guards
-// in step with the schema. The caller has opened a transaction and decides what an error undoes.
+// Runs single statements on the writer's connection, and keeps its caches and check triggers
+// consistent with the schema. The caller opens the transaction and decides what an error undoes.
 
 import { AddedObjects } from '#db/authorizer/added-objects.ts';
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
@@ -54,7 +54,7 @@ import { editSchema } from './schema-edit.ts';
 import type { Transactions } from './transaction-state.ts';
 import { writesLast } from './writes-last.ts';
 
-/** What a statement did. */
+/** The outcome of a statement. */
 export interface StatementOutcome {
   /** Result code by name; '' for success. */
   readonly code: string;
@@ -221,7 +221,7 @@ export class StatementRunner {
     this.#seesCounters = schemaSeesCounters(engine) || engine.value(temporaryObjects) !== null;
   }
 
-  /** Whether these could see what ran before them; see leftover-counters.ts. */
+  /** Whether these could observe the counters of earlier commands; see connection-counters.ts. */
   seesCounters(units: readonly Unit[]): boolean {
     return this.#seesCounters || units.some(({ cached }) => cached.seesCounters);
   }
@@ -364,10 +364,10 @@ export class StatementRunner {
   #schemaTouched({ verb }: ParsedStatement, mark: number | undefined): void {
     if (verb === 'ANALYZE') forgetShadowStatistics(this.#engine);
     const temporary = this.#engine.value(temporaryObjects);
-    // ALTER TABLE reloads the schema, and SQLite then skips the guards of shadow tables.
+    // ALTER TABLE reloads the schema, and SQLite then skips the check triggers of shadow tables.
     if (verb === 'ALTER' && this.#virtual) this.#engine.readSchemaAgain();
     if (temporary === 1) {
-      // TEMP triggers fire in an order that depends on when each guard was created.
+      // The firing order of TEMP triggers depends on when each check trigger was created.
       dropCheckTriggers(this.#engine);
       this.#engine.readSchemaAgain();
     }
@@ -444,7 +444,7 @@ export class StatementRunner {
     }
     const effect = parsed.access === 'write' ? this.#effect(parsed) : noEffect;
     const seconds = this.#secondsSince(started);
-    // The write stands; only its rows cannot be shown.
+    // The write is kept, although its rows cannot be returned.
     if (tooMuch !== undefined) {
       return { code: '', ...effect, text: errorText(render, tooMuch.message, true, tooMuch.code) };
     }

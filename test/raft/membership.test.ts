@@ -135,7 +135,7 @@ test('4.2.2 a leader that removes itself leads until the commit, without countin
   assert.ok(sent.some((message) => message.kind === 'append' && message.commitIndex === 3));
   assert.ok(
     sent.some((message) => message.kind === 'timeout-now'),
-    'somebody is asked to lead',
+    'a voter is sent TimeoutNow',
   );
 });
 

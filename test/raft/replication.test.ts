@@ -78,7 +78,7 @@ for (const [name, terms] of [
       );
     }
     assert.deepEqual(termsOf(node), [1, ...leaderTerms]);
-    assert.ok(responses <= 4, `${responses} answers`);
+    assert.ok(responses <= 4, `${responses} responses`);
   });
 }
 

@@ -93,7 +93,7 @@ export const isLinearizable = <State extends string, Input, Output>(
       position += 1;
       continue;
     }
-    if (tried.size >= attemptsMax) throw new RangeError('the history is too hard to judge');
+    if (tried.size >= attemptsMax) throw new RangeError('the history is too complex to check');
     tried.add(key);
     place(event.operation, next);
   }

@@ -5,7 +5,7 @@ import { FrameLink, frameOf } from '#transport/frame-link.ts';
 
 /** A link with scripted input and recorded output. */
 const linkWith = (frameBytesMax: number) => {
-  let receive: (chunk: Buffer) => void = () => assert.fail('nobody listens');
+  let receive: (chunk: Buffer) => void = () => assert.fail('no listener is registered');
   const written: Buffer[] = [];
   const events: string[] = [];
   const link = new FrameLink(

@@ -131,7 +131,7 @@ test('a peer with no known address gets responses on its incoming connection', a
     n1.transport.setPeers(new Map([[n2, other.address]]));
     await until('both are up', () => n1.transport.isUp(n2) && other.transport.isUp(n1.name));
     other.transport.send([heartbeat('n2', 'n1')]);
-    await until('the answer', () => n1.messages.length === 1);
+    await until('the response', () => n1.messages.length === 1);
     const reply = await callTo(other, n1.name, Buffer.from('ab'));
     assert.deepEqual(reply, { kind: 'reply', payload: Buffer.from('ba') });
   } finally {

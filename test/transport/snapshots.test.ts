@@ -170,7 +170,7 @@ test('a snapshot to an unknown or unreachable node fails', async (t) => {
   await connectAll([sender, receiver.node]);
   await receiver.node.transport.close();
   const gone = send(sender, Buffer.alloc(10));
-  await until('nobody listens', () => gone.ends.length > 0);
+  await until('the transfer fails', () => gone.ends.length > 0);
   assert.equal(gone.ends[0]?.kind, 'failed');
 });
 

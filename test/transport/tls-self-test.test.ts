@@ -72,7 +72,7 @@ test('TLS-07 rejected probes are distinguished from a concurrent unauthenticated
     outsider.write('GET / HTTP/1.1\r\n\r\n');
     const probed = await prove(port, patientMs, probes);
     await probes.drain();
-    await until('the stranger is told', () => outsiders.length > 0);
+    await until('the unauthenticated client is reported', () => outsiders.length > 0);
     assert.deepEqual(notRefused(probed), []);
     assert.equal(outsiders.length, 1, outsiders.join());
     assert.ok(outsiders[0]?.startsWith(from), 'with its address');

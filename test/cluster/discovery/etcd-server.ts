@@ -72,7 +72,7 @@ export class EtcdServer {
     ];
     const child = spawn(program, words, { stdio: 'ignore', env: { PATH: '/usr/bin:/bin' } });
     const etcd = new EtcdServer(directory, url, ca, child);
-    await eventually('etcd answers', () => etcd.#responds());
+    await eventually('etcd responds', () => etcd.#responds());
     return etcd;
   }
 

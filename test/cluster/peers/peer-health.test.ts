@@ -172,7 +172,7 @@ test('a follower neither polls nor raises the clock alarm', () => {
   assert.equal(state.alarm, '');
   assert.ok(
     raft.followers.some(({ isStalled }) => isStalled),
-    'nobody was asked',
+    'no peer was polled',
   );
 });
 

@@ -160,10 +160,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     'CREATE TABLE t(a); INSERT INTO t(rowid, a) VALUES (9223372036854775807, 1)',
     /rowids of its table t/,
   ],
-  'rowids that nobody can look at': [
-    'CREATE TABLE t(rowid, _rowid_, oid)',
-    /rowids of its table t/,
-  ],
+  'rowids hidden by column names': ['CREATE TABLE t(rowid, _rowid_, oid)', /rowids of its table t/],
   'a counter that is no number': [
     "CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t VALUES (1); UPDATE sqlite_sequence SET seq = 'x'",
     /counter/,

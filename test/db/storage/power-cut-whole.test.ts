@@ -65,7 +65,7 @@ const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }
   const { appliedIndex } = writer.state;
   assert.ok(
     appliedIndex >= compactedIndex,
-    `trimmed to ${compactedIndex}, the database has ${appliedIndex}`,
+    `compacted to ${compactedIndex}, the database has ${appliedIndex}`,
   );
   assert.ok(
     appliedIndex <= lastIndex,

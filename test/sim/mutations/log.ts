@@ -9,7 +9,7 @@ export const logMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'log: a frame that only the kernel has is not made durable at a start',
+    name: 'log: recovery does not persist a frame that is only in the page cache',
     file: 'log/segmented-log.ts',
     find: '      file.write([header, frame.payload], frame.position);\n      file.syncData();\n',
     replace: '      invariant(header.length > 0, "there is a header");\n',
@@ -34,7 +34,7 @@ export const logMutations: readonly Mutation[] = [
       '      hardState: { ...hardState, votedFor: undefined },\n      previousIndex: terms.lastIndex,\n',
   },
   {
-    name: 'log: after a failed sync the next is tried',
+    name: 'log: writing continues after a failed sync',
     file: 'log/segmented-log.ts',
     find: "      if (!(error instanceof CodedError && error.code === 'disk_full')) this.#failed = true;\n",
     replace: '',
@@ -46,7 +46,7 @@ export const logMutations: readonly Mutation[] = [
     replace: '      this.#segments.removeOldest();\n',
   },
   {
-    name: 'log: frames of an earlier life of the file count',
+    name: 'log: stale frames in a reused file are accepted',
     file: 'log/frame.ts',
     find: '=> crc32(salt);',
     replace: '=> crc32(salt.subarray(0, 0));',
@@ -94,7 +94,7 @@ export const logMutations: readonly Mutation[] = [
     replace: '    for (const { sequence } of [...batch, ...this.#sent]) this.#events',
   },
   {
-    name: 'log: a read forgets what waits for the disk',
+    name: 'log: a read ignores pending appends',
     file: 'log/log-client.ts',
     find: 'const appends = [...this.#sent, ...this.#waiting].map',
     replace: 'const appends = [...this.#sent].map',

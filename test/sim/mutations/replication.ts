@@ -3,7 +3,7 @@ import type { Mutation } from './mutation.ts';
 
 export const replicationMutations: readonly Mutation[] = [
   {
-    name: 'a removed leader leads on',
+    name: 'a removed leader does not step down',
     file: 'raft/commit.ts',
     find: 'if (!isVoter(membership, state.self)) stepDownRemoved(state, role);',
     replace: '',
@@ -15,7 +15,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: 'for (const node of draft.learnersNext) draft.voters.add(node);',
   },
   {
-    name: 'a read is answered without the round',
+    name: 'a read completes without a confirmation round',
     file: 'raft/read-index.ts',
     find:
       'const confirmed = quorumReached(membershipOf(state), (node) =>\n' +
@@ -23,7 +23,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: 'const confirmed = reads.lastRound;',
   },
   {
-    name: 'a round that waits is not looked at when the quorum changes',
+    name: 'a pending round is not rechecked when the quorum changes',
     file: 'raft/take-ready.ts',
     find: '  finishReadRounds(state, role);\n  replicate',
     replace: '  if (role.reads.waiting.length > 0) finishReadRounds(state, role);\n  replicate',
@@ -35,7 +35,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: "['snapshot', 'append-reply'].includes(message.kind);",
   },
   {
-    name: 'an answer to a heartbeat of an earlier term counts',
+    name: 'a heartbeat reply from an earlier term counts',
     file: 'raft/step.ts',
     find: 'if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);',
     replace:
@@ -44,13 +44,13 @@ export const replicationMutations: readonly Mutation[] = [
       '  else if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);',
   },
   {
-    name: 'a read is answered before an entry of the own term is committed',
+    name: 'a read completes before a commit in the current term',
     file: 'raft/read-index.ts',
     find: "if (state.commitIndex < role.barrierIndex) return { kind: 'no-entry-of-own-term-committed' };",
     replace: '',
   },
   {
-    name: 'answers to any heartbeat confirm a read',
+    name: 'any heartbeat reply confirms a read',
     file: 'raft/handlers/heartbeat-reply.ts',
     find: '  progress.readRound = message.readContext;',
     replace: '  progress.readRound = lastRound;',
@@ -68,7 +68,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'a truncation is not told to the disk',
+    name: 'a truncation is not persisted',
     file: 'raft/persistence.ts',
     find: 'if (truncateFrom === undefined || index < truncateFrom) truncateFrom = index;',
     replace: '',
@@ -80,7 +80,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'a follower commits what lies behind the entries of the leader',
+    name: 'a follower commits beyond the entries that match the leader',
     file: 'raft/handlers/append.ts',
     find: 'earlierOf(message.commitIndex, matchIndex);',
     replace: 'earlierOf(message.commitIndex, state.log.lastIndex);',
@@ -98,7 +98,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: 'const position = entries.findIndex((entry) => entry.index > state.commitIndex);',
   },
   {
-    name: 'heartbeats tell of commits beyond what the follower acknowledged',
+    name: 'the commit index in heartbeats is not capped at the match index',
     file: 'raft/replication.ts',
     find: 'commitIndex: earlierOf(match, state.commitIndex),',
     replace: 'commitIndex: match < 0 ? match : state.commitIndex,',
@@ -111,7 +111,7 @@ export const replicationMutations: readonly Mutation[] = [
       'progress.next = earlierOf(indexAfter(meetAt), rejected); progress.match = earlierOf(progress.match, meetAt);',
   },
   {
-    name: 'lost appends are not asked after',
+    name: 'lost appends are not detected',
     file: 'raft/handlers/heartbeat-reply.ts',
     find: '    progress.emptyAppendDue = true;',
     replace: '',
@@ -129,7 +129,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'any late answer ends a probe',
+    name: 'a stale response ends a probe',
     file: 'raft/handlers/append-reply.ts',
     find: 'matchIndex >= progress.probeEnd;',
     replace: 'matchIndex === progress.match;',
@@ -159,19 +159,19 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'a leadership transfer begins to a voter whose database stands still',
+    name: 'a leadership transfer to a stalled voter is accepted',
     file: 'raft/transfer.ts',
     find: "  if (role.progress.get(to)?.isStalled === true) return { kind: 'target-stalled' };\n",
     replace: '',
   },
   {
-    name: 'a database that stands still since the transfer began makes no difference',
+    name: 'a stall during a transfer is ignored',
     file: 'raft/transfer.ts',
     find: ' && !progress.isStalled;',
     replace: ';',
   },
   {
-    name: 'a removed leader that hands over already asks a second voter',
+    name: 'a leader removed during a transfer sends TimeoutNow to a second voter',
     file: 'raft/transfer.ts',
     find: '  if (transfer?.timeoutNowSent === true) return;\n',
     replace: '',
@@ -219,7 +219,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '  if (leader === state.self) {',
   },
   {
-    name: 'a compacted window is never asked after',
+    name: 'lost appends are not detected after compaction',
     file: 'raft/replication.ts',
     find: '  if (progress.emptyAppendDue && isCompacted(state, progress)) becomeProbe(progress);\n',
     replace: '  if (progress.emptyAppendDue && isCompacted(state, progress)) return;\n',

@@ -4,13 +4,13 @@ import type { Mutation } from './mutation.ts';
 
 export const transportMutations: readonly Mutation[] = [
   {
-    name: 'transport: a former connection is heard beside the one that took its place',
+    name: 'transport: a replaced connection still delivers messages',
     file: 'transport/peer-transport.ts',
     find: "    if (older.boot === connection.boot) older.close('replaced by a newer connection');\n    else older",
     replace: '    if (older.boot !== connection.boot) older',
   },
   {
-    name: 'transport: an earlier run of a node is heard beside the present one',
+    name: 'transport: a replaced process still delivers messages',
     file: 'transport/peer-transport.ts',
     find: "    else older.refuse('replaced by another process of this node');\n",
     replace: '',
@@ -26,7 +26,7 @@ export const transportMutations: readonly Mutation[] = [
       '    if (all.length > 1) return all[this.#ready.turns++ % all.length];\n',
   },
   {
-    name: 'transport: a connection that was closed in the middle of a chunk is heard to its end',
+    name: 'transport: a closed connection delivers the rest of its chunk',
     file: 'transport/peer-connection.ts',
     find: 'if (this.#arrived.length === 0 || this.#closed) return;',
     replace: 'if (this.#arrived.length === 0) return;',
@@ -38,26 +38,26 @@ export const transportMutations: readonly Mutation[] = [
     replace: "  append: 'heartbeat',",
   },
   {
-    name: 'transport: a snapshot message is heard without its snapshot',
+    name: 'transport: a snapshot message is accepted without its snapshot',
     file: 'transport/frame-kind.ts',
     find: "  snapshot: 'snapshot',",
     replace: "  snapshot: 'bulk',",
   },
   {
-    name: 'transport: frames of one turn leave the last one first',
+    name: 'transport: the frames of one turn are sent in reverse order',
     file: 'transport/frame-link.ts',
     find: 'for (const { kind, payload } of this.#queued) at',
     replace: 'for (const { kind, payload } of this.#queued.reverse()) at',
   },
   {
-    name: 'transport: a reply ends the call that waits longest',
+    name: 'transport: a reply completes the oldest call',
     file: 'transport/calls.ts',
     find: '    const call = this.#calls.get(reply.id);\n    if (call === undefined) return;\n    this.#calls.delete(reply.id);',
     replace:
       '    const [oldest] = this.#calls;\n    if (oldest === undefined) return;\n    const [id, call] = oldest;\n    this.#calls.delete(id);',
   },
   {
-    name: 'transport: calls outlive the connection that they were asked on',
+    name: 'transport: calls outlive their connection',
     file: 'transport/peer-connection.ts',
     find: '    this.calls.failAll(reason, this.#link.flushes);\n',
     replace: '',

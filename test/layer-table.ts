@@ -1,5 +1,5 @@
-// The import rules that layers.test.ts enforces: the order of layers, and where each external module
-// may be used. A layer is a directory or root file of src, or certs-tool.
+// The import rules that layers.test.ts enforces: the order of layers, and where each external
+// module may be used. A layer is a directory or root file of src, or certs-tool.
 
 /** Files of src that every layer may import. */
 export const common: readonly string[] = [

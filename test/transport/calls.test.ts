@@ -10,8 +10,8 @@ type Reply = (payload: Uint8Array) => void;
 const moving: Partial<TransportOptions> = { monotonicMs: () => performance.now() };
 
 /**
- * Two connected nodes. Calls to the second wait in `requested` until the test responds. The clock is
- * frozen by default.
+ * Two connected nodes. Calls to the second wait in `requested` until the test responds. The clock
+ * is frozen by default.
  */
 const withPair = async (
   use: (n1: TestNode, n2: TestNode, requested: Reply[]) => Promise<void>,

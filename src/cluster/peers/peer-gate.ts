@@ -39,7 +39,7 @@ export interface PeerGateOptions {
   readonly raft: Pick<Raft, 'softState' | 'lastTerm'>;
   readonly members: Members;
   readonly engines: Engines;
-  /** `insecure.trustedVoters`: the peers that may lead this node while it reaches no known voter. */
+  /** `insecure.trustedVoters`: peers that may lead this node while no known voter is reachable. */
   readonly trustedVoters: readonly NodeName[];
   readonly introductions: Pick<Introductions, 'refresh'>;
   /** Undefined until the peer port is open. */

@@ -27,7 +27,7 @@ const pemBytesMax = 65_536;
 
 const pemFrom = (path: string, files: FileSystem): string | undefined => {
   if (path === '') return undefined;
-  const file = files.open(path, 'read');
+  const file = files.open(path, 'read-through-link');
   try {
     const content = Buffer.alloc(Math.min(file.status().bytes, pemBytesMax));
     return content.toString('utf8', 0, file.read(content, 0));

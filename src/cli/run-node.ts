@@ -1,6 +1,6 @@
 // Reads the configuration, starts a node, notifies systemd and handles signals.
 
-import { addressText, configFrom } from '#config/config.ts';
+import { addressText, configFrom, unknownVariables } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
@@ -26,6 +26,8 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     node: config.node.name,
     part: 'node',
   });
+  const variables = unknownVariables(processEnvironment());
+  if (variables.length > 0) log.warn({ variables }, 'ignoring variables that are not settings');
   if (!forbidCoreFiles()) {
     log.warn('cannot disable core dumps: a crash may write keys to disk');
   }

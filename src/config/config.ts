@@ -8,6 +8,7 @@ import { isPermission, type Permission, permissionNames } from '#auth/principal.
 import { settingsIn } from '#db/storage/cluster-settings.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
+import { type UserField, userFields } from '#identity/certificate-uri.ts';
 import { isLoopbackAddress } from '#identity/loopback.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { unreachable } from '#invariant.ts';
@@ -45,6 +46,8 @@ export interface NodeConfig {
     readonly certificate: string;
     readonly key: string;
     readonly clientCa: string | undefined;
+    readonly verifyClient: boolean;
+    readonly certificateUser: UserField | undefined;
     readonly bodyBytesMax: number;
     readonly allowOrigins: readonly string[];
     readonly allowHosts: readonly string[];
@@ -148,6 +151,14 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
     join: text('join.listen') === '' ? nextPort(address('peer.listen')) : address('join.listen'),
   };
   requireDistinctAddresses(own);
+  const verifyClient = text('http.verifyClient') === 'true';
+  const certificateUser = userFields.find((field) => field === text('http.certificateUser'));
+  if ((verifyClient || certificateUser !== undefined) && text('http.clientCa') === '') {
+    throw invalid(
+      `http.${verifyClient ? 'verifyClient' : 'certificateUser'} is set, but http.clientCa is not`,
+      'Set http.clientCa to the CA that issues client certificates.',
+    );
+  }
   return {
     node: {
       name: text('node.name'),
@@ -162,6 +173,8 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       certificate: text('http.certificate'),
       key: text('http.key'),
       clientCa: optional('http.clientCa'),
+      verifyClient,
+      certificateUser,
       bodyBytesMax: whole('http.limits.bodyBytes'),
       allowOrigins: originsFrom('http.allowOrigins', text('http.allowOrigins')),
       allowHosts: hostsFrom('http.allowHosts', text('http.allowHosts')),
@@ -287,24 +300,37 @@ const flattened = (prefix: string, value: unknown, path: string): [string, strin
   throw invalid(`${prefix} in ${path} must be a string or a number`, 'Give it one plain value.');
 };
 
-const environmentValues = (
-  environment: Readonly<Record<string, string | undefined>>,
-): [string, string][] => {
-  const names = new Map(settings.map(({ key }) => [environmentNameOf(key), key]));
-  const found: [string, string][] = [];
-  for (const [name, value] of Object.entries(environment)) {
-    if (!name.startsWith('STOCKADE_') || value === undefined) continue;
-    const key = names.get(name);
-    if (key === undefined) {
-      const nearest = nearestOf(name, [...names.keys()]);
-      throw invalid(
-        `the environment variable ${name} does not match any setting`,
-        `Did you mean ${nearest}?`,
-      );
-    }
-    found.push([key, value]);
+type Environment = ConfigSources['environment'];
+
+const keysByVariable = new Map(settings.map(({ key }) => [environmentNameOf(key), key]));
+
+/** Kubernetes sets these for every Service whose name starts with `stockade`. */
+const isServiceLink = (name: string, value: string): boolean =>
+  /_SERVICE_(?:HOST$|PORT)|_PORT_\d+_(?:TCP|UDP|SCTP)/.test(name) ||
+  (name.endsWith('_PORT') && /^(?:tcp|udp|sctp):\/\//.test(value));
+
+/** The `STOCKADE_` variables that are neither settings nor set by Kubernetes. */
+export const unknownVariables = (environment: Environment): readonly string[] =>
+  Object.entries(environment)
+    .filter(([name, value]) => value !== undefined && !isServiceLink(name, value))
+    .map(([name]) => name)
+    .filter((name) => name.startsWith('STOCKADE_') && !keysByVariable.has(name));
+
+const environmentValues = (environment: Environment): [string, string][] => {
+  const known = [...keysByVariable.keys()];
+  // An unknown name inside a section is a misspelt setting. Others may belong to other programs.
+  const sections = new Set(known.map((name) => name.split('_')[1]));
+  const misspelt = unknownVariables(environment).find((name) => sections.has(name.split('_')[1]));
+  if (misspelt !== undefined) {
+    throw invalid(
+      `the environment variable ${misspelt} does not match any setting`,
+      `Did you mean ${nearestOf(misspelt, known)}?`,
+    );
   }
-  return found;
+  return [...keysByVariable].flatMap(([name, key]): [string, string][] => {
+    const value = environment[name];
+    return value === undefined ? [] : [[key, value]];
+  });
 };
 
 const checked = (setting: Setting, text: string, base: string): string => {

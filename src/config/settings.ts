@@ -1,6 +1,7 @@
 // The table of settings. Configuration keys, flags, environment variables, the help text and
 // docs/reference/configuration.md are all derived from it.
 
+import { userFields } from '#identity/certificate-uri.ts';
 import {
   bodyBytesMax as defaultBodyBytesMax,
   statementDeadlineMs as defaultStatementDeadlineMs,
@@ -132,6 +133,15 @@ export const settings: readonly Setting[] = [
   path('http.certificate', 'Certificate (PEM, with chain) of the HTTPS API.'),
   path('http.key', 'Key of the HTTPS API (mode 0600).'),
   path('http.clientCa', 'CA for client certificates. If empty, none are requested.', ''),
+  flag('http.verifyClient', false, 'Refuse connections without a certificate from http.clientCa.'),
+  {
+    key: 'http.certificateUser',
+    kind: 'choice',
+    standard: 'off',
+    choices: ['off', ...userFields],
+    meaning:
+      'Log a client in as the common name, first DNS name or first email address of its certificate.',
+  },
   whole(
     'http.limits.bodyBytes',
     defaultBodyBytesMax,

@@ -4,7 +4,7 @@
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
-import { openNoLink, readPrivateFile, requirePrivate } from '#io/private-path.ts';
+import { readPrivateFile, requirePrivate } from '#io/private-path.ts';
 import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { MemberRecord } from '#protocol/member.ts';
@@ -50,7 +50,7 @@ const withFileErrors = <T>(path: string, read: () => T): T => {
 /** Reads a file that may be world-readable, such as a certificate. */
 export const readPublicText = (path: string, files: FileSystem): string =>
   withFileErrors(path, () => {
-    const file = openNoLink(path, files);
+    const file = files.open(path, 'read-through-link');
     try {
       const content = Buffer.alloc(Math.min(file.status().bytes, fileBytesMax));
       return content.subarray(0, file.read(content, 0)).toString('utf8');

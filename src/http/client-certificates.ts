@@ -3,18 +3,19 @@
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 
-/** `refused` means that a certificate was presented but is not acceptable. */
+interface ValidCertificate {
+  /** End of validity, milliseconds since 1970. */
+  readonly notAfterMs: number;
+  /** The serial number and issuer, in the format of the deny list. */
+  readonly serial: string;
+  readonly issuer: string;
+}
+
+/** An `unnamed` certificate is valid but names no user. A `refused` one is not acceptable. */
 export type ClientIdentity =
   | { readonly kind: 'none' }
-  | {
-      readonly kind: 'user';
-      readonly name: string;
-      /** End of validity, milliseconds since 1970. */
-      readonly notAfterMs: number;
-      /** The serial number and issuer, in the format of the deny list. */
-      readonly serial: string;
-      readonly issuer: string;
-    }
+  | (ValidCertificate & { readonly kind: 'user'; readonly name: string })
+  | (ValidCertificate & { readonly kind: 'unnamed' })
   | { readonly kind: 'refused'; readonly reason: string };
 
 export interface ClientCertificateOptions {
@@ -30,7 +31,7 @@ export interface ClientCertificateOptions {
 export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
   readonly #identities = new WeakMap<Socket, ClientIdentity>();
-  /** Open connections whose certificate identified a user. */
+  /** Open connections with a valid certificate. */
   readonly #identified = new Set<Socket>();
 
   constructor(options: ClientCertificateOptions) {
@@ -46,7 +47,7 @@ export class ClientCertificates {
 
   #validate(socket: Socket): ClientIdentity {
     const identity = this.#identities.get(socket) ?? this.#read(socket);
-    if (identity.kind !== 'user') return identity;
+    if (identity.kind === 'none' || identity.kind === 'refused') return identity;
     if (this.#options.wallMs() >= identity.notAfterMs)
       return { kind: 'refused', reason: 'expired' };
     if (this.#options.denied?.(identity) === true) return { kind: 'refused', reason: 'denied' };
@@ -64,7 +65,7 @@ export class ClientCertificates {
     const identity: ClientIdentity =
       socket instanceof TLSSocket ? this.#options.identify(socket) : { kind: 'none' };
     this.#identities.set(socket, identity);
-    if (identity.kind === 'user') {
+    if (identity.kind === 'user' || identity.kind === 'unnamed') {
       this.#identified.add(socket);
       socket.once('close', () => this.#identified.delete(socket));
     }

@@ -30,3 +30,7 @@ export const identityFromUri = (uri: string): CertificateIdentity | undefined =>
   if (kind === 'node') return isNodeName(name) ? { kind, cluster: id, name } : undefined;
   return isUserName(name) ? { kind: 'user', cluster: id, name } : undefined;
 };
+
+/** The fields that can name the user in a certificate without such a URI (`http.certificateUser`). */
+export const userFields = ['cn', 'dns', 'email'] as const;
+export type UserField = (typeof userFields)[number];

@@ -2,28 +2,7 @@
 //
 // Symbolic links in the last path component are not followed, and modes ignore the umask. Errors
 // are Node's; read their code with `systemErrorCode`.
-import {
-  chmodSync,
-  closeSync,
-  constants,
-  fchmodSync,
-  fdatasyncSync,
-  fstatSync,
-  fsyncSync,
-  ftruncateSync,
-  linkSync,
-  lstatSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readSync,
-  renameSync,
-  rmdirSync,
-  type Stats,
-  statfsSync,
-  unlinkSync,
-  writevSync,
-} from 'node:fs';
+import { chmodSync, closeSync, constants, fchmodSync, fdatasyncSync, fstatSync, fsyncSync, ftruncateSync, linkSync, lstatSync, mkdirSync, openSync, readdirSync, readSync, renameSync, rmdirSync, type Stats, statfsSync, unlinkSync, writevSync } from 'node:fs';
 import { constants as systemConstants } from 'node:os';
 import { join } from 'node:path';
 
@@ -40,6 +19,8 @@ export interface FileStatus {
   readonly mode: number;
   /** User id of the owner. */
   readonly owner: number;
+  /** Group id, where that is known. */
+  readonly group?: number;
   /** Detects a replaced file. Not available on every file system. */
   readonly inode?: number;
   /** The number of hard links, if known. */
@@ -71,8 +52,8 @@ export interface OpenFile {
 
 /** Files and directories of one machine. */
 export interface FileSystem {
-  /** Opens a file that exists. ELOOP for a symbolic link. */
-  open(path: string, access: 'read' | 'write'): OpenFile;
+  /** Opens a file that exists. ELOOP for a symbolic link, except with `read-through-link`. */
+  open(path: string, access: 'read' | 'read-through-link' | 'write'): OpenFile;
   /** Creates a file and opens it for reading and writing. EEXIST if the path exists. */
   create(path: string, mode?: number): OpenFile;
   /** Creates a directory, but not its parents. EEXIST if the path exists. */
@@ -130,6 +111,7 @@ const statusFrom = (stats: Stats): FileStatus => ({
   bytes: stats.size,
   mode: stats.mode & 0o7777,
   owner: stats.uid,
+  group: stats.gid,
   inode: stats.ino,
   links: stats.nlink,
 });
@@ -191,6 +173,10 @@ const openFileOf = (descriptor: number): OpenFile => ({
 /** The real file system. */
 export const systemFiles: FileSystem = {
   open: (path, access) => {
+    if (access === 'read-through-link') {
+      // Opening a named pipe must not block.
+      return openFileOf(openSync(path, constants.O_RDONLY | constants.O_NONBLOCK));
+    }
     const flags = access === 'read' ? constants.O_RDONLY : constants.O_RDWR;
     return openFileOf(openSync(path, flags | noFollow));
   },

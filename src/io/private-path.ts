@@ -1,14 +1,15 @@
 // Ownership and permission checks for secret files (threats T19, T45).
 import { CodedError } from '#errors.ts';
-import { type FileStatus, type FileSystem, type OpenFile, systemErrorCode } from './file-system.ts';
+import type { FileStatus, FileSystem } from './file-system.ts';
 
-const othersBits = 0o077;
+const groupBits = 0o070;
+const worldBits = 0o007;
 const root = 0;
 
 /**
- * Refuses a file or directory that belongs to somebody else or that group or others can touch:
- * CodedError `file_permissions`, with the command that fixes it. Windows has no such bits: no
- * check.
+ * Refuses a file or directory that belongs to another user, or is open to everyone or to a group
+ * that this process is not in: CodedError `file_permissions`, with the command that fixes it.
+ * The process's own groups are allowed because Kubernetes grants access to volumes that way.
  *
  * @param self the user id of this process
  */
@@ -31,7 +32,9 @@ export const requirePrivate = (
       },
     );
   }
-  if ((status.mode & othersBits) !== 0) {
+  const isOwnGroup = process.getgroups?.().some((group) => group === status.group) === true;
+  const othersBits = groupBits | worldBits;
+  if ((status.mode & (isOwnGroup ? worldBits : othersBits)) !== 0) {
     const mode = status.mode.toString(8).padStart(4, '0');
     const wanted = (status.mode & ~othersBits).toString(8).padStart(4, '0');
     throw new CodedError(
@@ -44,20 +47,13 @@ export const requirePrivate = (
   }
 };
 
-/**
- * Opens a file for reading. Throws CodedError `file_permissions` for a symbolic link, whose target
- * might be writable by an attacker.
- */
-export const openNoLink = (path: string, files: FileSystem): OpenFile => {
+/** Whether the group has any access to the file or directory that `path` leads to. */
+export const isOpenToGroup = (path: string, files: FileSystem): boolean => {
+  const file = files.open(path, 'read-through-link');
   try {
-    return files.open(path, 'read');
-  } catch (error) {
-    // A link loop in a parent directory also gives ELOOP.
-    if (systemErrorCode(error) !== 'ELOOP' || files.status(path)?.kind !== 'other') throw error;
-    throw new CodedError('file_permissions', `${path} is a symbolic link, which is not followed.`, {
-      hint: `Use the path of the target (readlink -f ${path}), or replace the link with the file.`,
-      cause: error,
-    });
+    return (file.status().mode & groupBits) !== 0;
+  } finally {
+    file.close();
   }
 };
 
@@ -68,7 +64,7 @@ export const openNoLink = (path: string, files: FileSystem): OpenFile => {
  * errors.
  */
 export const readPrivateFile = (path: string, bytesMax: number, files: FileSystem): Buffer => {
-  const file = openNoLink(path, files);
+  const file = files.open(path, 'read-through-link');
   try {
     const status = file.status();
     if (status.kind !== 'file') {

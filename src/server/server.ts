@@ -39,7 +39,7 @@ import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { NodeUsers } from './node-users.ts';
 import { openRaftNode } from './open-raft-node.ts';
 import type { RaftNode } from './raft-node.ts';
-import { refuseAuthorityKeys, verifyPeerPort } from './startup-checks.ts';
+import { refuseAuthorityKeys, verifyPeerPort, warnOfGroupAccess } from './startup-checks.ts';
 
 /** How long the writer may take to close the database. */
 const writerStopMs = 10_000;
@@ -122,6 +122,7 @@ export class Server {
       onBatchEnd: () => node.driver.drain(),
     });
     onFailure.defer(() => apiServers.stop(0));
+    warnOfGroupAccess(config, effects.files, log);
     // Starting the audit thread earlier would delay the API servers.
     audit.begin();
     users.attach(apiServers);
@@ -315,6 +316,8 @@ const apiServerStartOf = (
   certificate: config.http.certificate,
   key: config.http.key,
   clientCa: config.http.clientCa,
+  verifyClient: config.http.verifyClient,
+  certificateUser: config.http.certificateUser,
   plaintextPasswords: config.compat.plaintextPasswords,
   auditRefuses: config.audit.refuses,
   anonymousPermissions: [...anonymousPermissionsDefault, ...config.insecure.anonymous],

@@ -8,6 +8,7 @@ import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
+import { isOpenToGroup } from '#io/private-path.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { certificateBlocksIn } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
@@ -63,13 +64,20 @@ export const refuseAuthorityKeys = (
   for (const directory of directories) {
     for (const name of namesIn(directory, files).filter((file) => file.endsWith('.key'))) {
       const path = join(directory, name);
-      if (files.status(path)?.kind !== 'file') continue;
       if (!isKeyOf(textIn(path, files), authorities)) continue;
       throw new CodedError('file_permissions', `${path} is the key of a CA`, {
         hint: 'It does not belong on a server: move it to where certificates are signed.',
       });
     }
   }
+};
+
+/** Logs the secrets that a group can access. Call it after they have been read successfully. */
+export const warnOfGroupAccess = (config: NodeConfig, files: FileSystem, log: Logger): void => {
+  const paths = [config.node.data, config.peer.key, config.http.key, config.auth.file].filter(
+    (path) => isOpenToGroup(path, files),
+  );
+  if (paths.length > 0) log.warn({ paths }, 'every member of their group can access these files');
 };
 
 const described: Readonly<Record<Probe, string>> = {

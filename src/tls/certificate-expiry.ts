@@ -7,7 +7,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import { certificateBlocksIn } from './certificate.ts';
 import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
 
-/** The certificate in a file that expires first. */
+/** The certificate whose expiry makes a file unusable. */
 export interface CertificateExpiry {
   /** `peer`, `peer-ca`, `https` or `client-ca`. */
   readonly name: string;
@@ -74,28 +74,36 @@ export const expirySamples = (
     value: Math.round((expiry.notAfterMs - nowMs) / 1000),
   }));
 
-const earliestExpiry = (name: string, pem: string): CertificateExpiry => {
-  const certificates = certificateBlocksIn(pem).map((block) => new X509Certificate(block));
-  const notAfterMs = Math.min(...certificates.map((one) => one.validToDate.getTime()));
-  const first = certificates.find((one) => one.validToDate.getTime() === notAfterMs);
-  return { name, notAfterMs, notBeforeMs: first?.validFromDate.getTime() ?? 0 };
+const certificatesIn = (pem: string): readonly X509Certificate[] =>
+  certificateBlocksIn(pem).map((block) => new X509Certificate(block));
+
+/** A chain ends with its first certificate to expire (`Math.min`), a bundle with its last. */
+const expiryOf = (
+  name: string,
+  certificates: readonly X509Certificate[],
+  pick: (...times: number[]) => number,
+): CertificateExpiry => {
+  const notAfterMs = pick(...certificates.map((one) => one.validToDate.getTime()));
+  const picked = certificates.find((one) => one.validToDate.getTime() === notAfterMs);
+  return { name, notAfterMs, notBeforeMs: picked?.validFromDate.getTime() ?? 0 };
 };
 
-/** The earliest expiry in each file of the peer port. The material must have been validated. */
-export const peerExpiries = ({ certificate, ca }: PeerMaterial): readonly CertificateExpiry[] => [
-  earliestExpiry('peer', certificate),
-  earliestExpiry('peer-ca', ca),
-];
+/** The expiry of the peer certificate and of its CA. The material must have been validated. */
+export const peerExpiries = ({ certificate, ca }: PeerMaterial): readonly CertificateExpiry[] => {
+  const chain = certificatesIn(certificate);
+  const issuers = certificatesIn(ca).filter((authority) => chain.at(-1)?.checkIssued(authority));
+  return [expiryOf('peer', chain, Math.min), expiryOf('peer-ca', issuers, Math.max)];
+};
 
 /** Cached because `/readyz` is unauthenticated and parsing certificates is expensive. */
 const expiryCache = new WeakMap<HttpsMaterial, readonly CertificateExpiry[]>();
 
-/** The earliest expiry in each file of the API. The material must have been validated. */
+/** The expiry of each file of the API. The material must have been validated. */
 export const httpsExpiries = (material: HttpsMaterial): readonly CertificateExpiry[] => {
   const { certificate, clientCa } = material;
   const expiries = expiryCache.get(material) ?? [
-    earliestExpiry('https', certificate),
-    ...(clientCa === undefined ? [] : [earliestExpiry('client-ca', clientCa)]),
+    expiryOf('https', certificatesIn(certificate), Math.min),
+    ...(clientCa === undefined ? [] : [expiryOf('client-ca', certificatesIn(clientCa), Math.max)]),
   ];
   expiryCache.set(material, expiries);
   return expiries;

@@ -78,14 +78,13 @@ const mayOnlySign = (certificate: X509Certificate): boolean => {
 };
 
 /**
- * Returns the identity in a leaf certificate. The certificate must allow all `purposes`, must not
- * be a CA, and needs a signing key, a positive serial number (for the deny-list) and exactly one
- * Stockade URI.
+ * Checks a leaf certificate. It must list all `purposes`, must not be a CA, and needs a signing key
+ * and a positive serial number (for the deny-list).
  */
-export const certificateIdentityOf = (
+export const leafRefusal = (
   certificate: X509Certificate,
   purposes: readonly string[],
-): CertificateIdentity | Refused => {
+): Refused | undefined => {
   if (certificate.ca || hasCaConstraint(certificate)) return refusedFor('certificate_authority');
   // Node's `keyUsage` holds the *extended* key usages; undefined when there are none.
   const usages: readonly string[] = certificate.keyUsage ?? [];
@@ -94,6 +93,16 @@ export const certificateIdentityOf = (
   if (!/^[0-9A-F]+$/.test(certificate.serialNumber) || /^0+$/.test(certificate.serialNumber)) {
     return refusedFor('bad_serial');
   }
+  return undefined;
+};
+
+/** Returns the identity in a certificate that passes `leafRefusal` and has one Stockade URI. */
+export const certificateIdentityOf = (
+  certificate: X509Certificate,
+  purposes: readonly string[],
+): CertificateIdentity | Refused => {
+  const refusal = leafRefusal(certificate, purposes);
+  if (refusal !== undefined) return refusal;
   const names = certificate.subjectAltName ?? '';
   // Node quotes names that contain commas, quotes or control characters. Valid names have none.
   if (/["\\]/.test(names)) return refusedFor('names_unreadable');

@@ -69,8 +69,8 @@ export interface ExpectedNode {
 
 /** Generous: stockade-certs issues leaves directly from the root. */
 const chainLengthMax = 5;
-/** A CA rotation needs two. The rest is margin. */
-const authoritiesMax = 8;
+/** Several times the size of an operating system's bundle. */
+const authoritiesMax = 500;
 const rsaBitsMin = 2048;
 const curves: readonly string[] = ['prime256v1', 'secp384r1', 'secp521r1'];
 
@@ -124,16 +124,22 @@ const requireDates = (certificate: X509Certificate, what: string, nowMs: number)
   }
 };
 
+const isRoot = (certificate: X509Certificate): boolean =>
+  certificate.ca && certificate.checkIssued(certificate);
+
 const requireStrength = (certificate: X509Certificate, what: string): void => {
   const { asymmetricKeyType: type, asymmetricKeyDetails: details } = certificate.publicKey;
   const strong =
     (type === 'ec' && curves.includes(details?.namedCurve ?? '')) ||
-    (type === 'rsa' && (details?.modulusLength ?? 0) >= rsaBitsMin);
-  const oldHash = /md5|sha1/i.test(certificate.signatureAlgorithm ?? '');
+    type === 'ed25519' ||
+    type === 'ed448' ||
+    ((type === 'rsa' || type === 'rsa-pss') && (details?.modulusLength ?? 0) >= rsaBitsMin);
+  // Nothing relies on the signature of a root.
+  const oldHash = !isRoot(certificate) && /md5|sha1/i.test(certificate.signatureAlgorithm ?? '');
   if (strong && !oldHash) return;
   throw invalid(
     `${what} has a weak key or signature (${type}, ${certificate.signatureAlgorithm})`,
-    `Use ECDSA on P-256, P-384 or P-521, or RSA from ${rsaBitsMin} bits, signed with SHA-256 or better.`,
+    `Use Ed25519, ECDSA on P-256, P-384 or P-521, or RSA from ${rsaBitsMin} bits, signed with SHA-256 or better.`,
   );
 };
 
@@ -147,6 +153,12 @@ const requireChain = (
     return above !== undefined && !isIssuedBy(certificate, above);
   });
   const last = chain.at(-1);
+  if (!authorities.some(isRoot)) {
+    throw invalid(
+      `the CA file for ${what} has no valid root certificate`,
+      'Add the self-signed root. An intermediate CA alone is not a trust anchor.',
+    );
+  }
   if (broken === -1 && last && authorities.some((authority) => isIssuedBy(last, authority))) return;
   throw invalid(
     `${what} does not chain to a trusted CA`,
@@ -176,23 +188,35 @@ const checkedChain = (
   return [leaf, ...rest];
 };
 
+/**
+ * Returns the usable CAs of a bundle, which must have at least one. The others are harmless,
+ * because OpenSSL accepts no chain through an expired or weak CA.
+ */
 const checkedAuthorities = (
   pem: string,
   what: string,
   nowMs: number,
 ): readonly X509Certificate[] => {
   const authorities = certificatesIn(pem, what, authoritiesMax);
-  for (const authority of authorities) {
-    requireDates(authority, what, nowMs);
-    requireStrength(authority, what);
-    if (!authority.ca) {
-      throw invalid(
-        `${what} contains a certificate that is not a CA`,
-        'Configure the path of the CA certificate instead.',
-      );
-    }
+  if (authorities.some(({ ca }) => !ca)) {
+    throw invalid(
+      `${what} contains a certificate that is not a CA`,
+      'Configure the path of the CA certificate instead.',
+    );
   }
-  return authorities;
+  const errors: unknown[] = [];
+  const usable = authorities.filter((authority) => {
+    try {
+      requireDates(authority, what, nowMs);
+      requireStrength(authority, what);
+      return true;
+    } catch (error) {
+      errors.push(error);
+      return false;
+    }
+  });
+  if (usable.length === 0) throw errors[0];
+  return usable;
 };
 
 /**
@@ -230,17 +254,12 @@ export const checkPeerMaterial = (
 export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void => {
   const what = 'the HTTPS certificate';
   const [leaf] = checkedChain(material.certificate, material.key, what, nowMs);
-  const usages: readonly string[] = leaf.keyUsage ?? [];
-  if (leaf.ca || !usages.includes(purpose.serverAuth)) {
+  // Without the extension, a certificate is valid for every purpose (RFC 5280, 4.2.1.12).
+  const usages: readonly string[] = leaf.keyUsage ?? [purpose.serverAuth];
+  if (!usages.includes(purpose.serverAuth)) {
     throw invalid(
       'the HTTPS certificate is not a server certificate',
       'Make one with `stockade-certs node`, or ask your authority for one with serverAuth.',
-    );
-  }
-  if (leaf.subjectAltName === undefined) {
-    throw invalid(
-      'the HTTPS certificate has no host names',
-      'Clients compare the host with its subject alternative names: make it with `--host`.',
     );
   }
   if (material.clientCa !== undefined) {

@@ -4,10 +4,12 @@
 
 import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import type { ClusterId, NodeName, UserName } from '#identity/names.ts';
+import type { UserField } from '#identity/certificate-uri.ts';
+import { type ClusterId, isUserName, type NodeName, type UserName } from '#identity/names.ts';
 import {
   certificateIdentityOf,
   keyPinOf,
+  leafRefusal,
   notAfterMsOf,
   purpose,
   type Refused,
@@ -133,9 +135,45 @@ export interface CertificateUser extends CertificateId {
   readonly notAfterMs: number;
 }
 
-export interface NoCertificate {
-  readonly kind: 'none';
+/** A valid certificate from the client CA that names no user. Other credentials must follow. */
+interface UnnamedCertificate extends CertificateId {
+  readonly kind: 'unnamed';
+  readonly notAfterMs: number;
 }
+
+export type ClientCertificate =
+  | CertificateUser
+  | UnnamedCertificate
+  | { readonly kind: 'none' }
+  | Refused;
+
+/** A certificate that claims a Stockade identity is judged by that claim alone. */
+const stockadeUri = /URI:"?spiffe:\/\/[0-9a-f]{32}\//i;
+
+const fieldOf = (certificate: X509Certificate, field: UserField): string => {
+  if (field === 'cn') {
+    // Several common names arrive as an array, and name nobody.
+    const name: unknown = certificate.toLegacyObject().subject?.CN;
+    return typeof name === 'string' ? name : '';
+  }
+  const prefix = field === 'dns' ? 'DNS:' : 'email:';
+  // Node escapes commas inside a name, so one name cannot pose as two.
+  const names = (certificate.subjectAltName ?? '').split(', ');
+  return names.find((name) => name.startsWith(prefix))?.slice(prefix.length) ?? '';
+};
+
+const externalIdentityOf = (
+  certificate: X509Certificate,
+  field: UserField | undefined,
+): ClientCertificate => {
+  // Without the extension, a certificate is valid for every purpose (RFC 5280, 4.2.1.12).
+  const purposes = certificate.keyUsage === undefined ? [] : [purpose.clientAuth];
+  const refusal = leafRefusal(certificate, purposes);
+  if (refusal !== undefined) return refusal;
+  const name = field === undefined ? '' : fieldOf(certificate, field);
+  const validity = { ...marksOf(certificate), notAfterMs: notAfterMsOf(certificate) };
+  return isUserName(name) ? { kind: 'user', name, ...validity } : { kind: 'unnamed', ...validity };
+};
 
 /**
  * Returns the user that a client certificate identifies. A missing certificate is not an error,
@@ -146,10 +184,14 @@ export const userIdentityOf = (
   certificate: X509Certificate | undefined,
   facts: { readonly authorized: boolean; readonly sessionReused: boolean },
   cluster: ClusterId,
-): CertificateUser | NoCertificate | Refused => {
+  field?: UserField,
+): ClientCertificate => {
   if (facts.sessionReused) return refusedFor('session_reused');
   if (certificate === undefined) return { kind: 'none' };
   if (!facts.authorized) return refusedFor('not_authorized');
+  if (!stockadeUri.test(certificate.subjectAltName ?? '')) {
+    return externalIdentityOf(certificate, field);
+  }
   const identity = certificateIdentityOf(certificate, [purpose.clientAuth]);
   if (identity.kind === 'refused') return identity;
   if (identity.cluster !== cluster) return refusedFor('other_cluster');
@@ -166,9 +208,11 @@ export const userIdentityOf = (
 export const identifyUser = (
   socket: TLSSocket,
   cluster: ClusterId,
-): CertificateUser | NoCertificate | Refused =>
+  field?: UserField,
+): ClientCertificate =>
   userIdentityOf(
     socket.getPeerX509Certificate(),
     { authorized: socket.authorized, sessionReused: socket.isSessionReused() },
     cluster,
+    field,
   );

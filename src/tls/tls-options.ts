@@ -130,10 +130,10 @@ export const introductionDialOptions = (material: PeerMaterial): ConnectionOptio
 });
 
 /**
- * Server options of the API. Client certificates are optional, and an invalid one does not fail the
- * handshake: `identifyUser` reports it.
+ * Server options of the API. Without `verifyClient`, client certificates are optional, and an
+ * invalid one does not fail the handshake: `identifyUser` reports it.
  */
-export const httpsServerOptions = (material: HttpsMaterial): TlsOptions => ({
+export const httpsServerOptions = (material: HttpsMaterial, verifyClient = false): TlsOptions => ({
   ...base,
   minVersion: 'TLSv1.2',
   // TLS 1.2 requires the certificate's curve in this list, and public CAs also issue P-384.
@@ -144,6 +144,6 @@ export const httpsServerOptions = (material: HttpsMaterial): TlsOptions => ({
   key: material.key,
   handshakeTimeout: handshakeTimeoutMs,
   requestCert: material.clientCa !== undefined,
-  rejectUnauthorized: false,
+  rejectUnauthorized: verifyClient,
   ...(material.clientCa === undefined ? {} : { ca: material.clientCa }),
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { addressText, type ConfigSources, configFrom } from '#config/config.ts';
+import { addressText, type ConfigSources, configFrom, unknownVariables } from '#config/config.ts';
 import { settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
 import { version } from '#version.ts';
@@ -213,4 +213,24 @@ test('contradictory discovery settings are refused with a hint', () => {
   assert.match(wrong(nowhere), /cannot reach this node at 0\.0\.0\.0/);
   const { cluster } = configFrom(sources({ flags: new Map([dns, named, expect]) }));
   assert.deepEqual([cluster.bootstrapExpect, cluster.discovery?.name], [3, 'peers.example']);
+});
+
+test('the variables of Kubernetes Services and other programs do not stop a node', () => {
+  const environment = {
+    STOCKADE_PORT: 'tcp://10.96.0.7:4001',
+    STOCKADE_SERVICE_HOST: '10.96.0.7',
+    STOCKADE_SERVICE_PORT_HTTPS: '4001',
+    STOCKADE_PORT_4001_TCP_ADDR: '10.96.0.7',
+    STOCKADE_DB_PORT: 'tcp://10.96.0.8:4001',
+    STOCKADE_DB_SERVICE_PORT: '4001',
+    STOCKADE_VERSION: '1',
+  };
+  configFrom({ flags: new Map(), environment, file: { path: '/x/node.yaml', text: complete } });
+  assert.deepEqual(unknownVariables(environment), ['STOCKADE_VERSION']);
+  assert.match(refusal({ environment: { STOCKADE_HTTP_PORT: '4001' } }).message, /any setting/);
+});
+
+test('mandatory client certificates need a client CA', () => {
+  const flags = new Map(Object.entries({ 'http.verifyClient': 'true', 'http.clientCa': '' }));
+  assert.match(refusal({ flags }).message, /http\.clientCa is not/);
 });

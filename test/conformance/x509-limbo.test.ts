@@ -116,6 +116,7 @@ const atApi = async (one: LimboCase): Promise<Stop> => {
   server.on('secureConnection', (socket: TLSSocket) => {
     const identity = identifyUser(socket, cluster);
     if (identity.kind === 'user') stop = 'nothing';
+    else if (identity.kind === 'unnamed') stop = 'name';
     else if (identity.kind === 'none') stop = 'not shown';
     else stop = identity.reason === 'not_authorized' ? 'chain' : stopOf(identity.reason);
   });

@@ -11,12 +11,12 @@ import { readPrivateFile, requirePrivate } from '#io/private-path.ts';
 const isExposed = (pattern: RegExp) => (error: unknown) =>
   error instanceof CodedError && error.code === 'file_permissions' && pattern.test(error.message);
 
-test('PERM-01 a secret that group or others can touch is refused with its mode and the remedy', (context) => {
+test('PERM-01 a secret that others can touch is refused with its mode and the remedy', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const path = join(directory, 'key');
   writeFileSync(path, 'secret');
-  for (const mode of [0o644, 0o640, 0o620, 0o601]) {
+  for (const mode of [0o644, 0o604, 0o602, 0o601]) {
     chmodSync(path, mode);
     assert.throws(
       () => readPrivateFile(path, 100, systemFiles),
@@ -26,10 +26,19 @@ test('PERM-01 a secret that group or others can touch is refused with its mode a
         error.details.hint === `chmod 0600 ${path}`,
     );
   }
-  for (const mode of [0o600, 0o400]) {
+  for (const mode of [0o600, 0o400, 0o440, 0o660]) {
     chmodSync(path, mode);
     assert.equal(readPrivateFile(path, 100, systemFiles).toString(), 'secret');
   }
+});
+
+test('PERM-01 a secret that is open to a group of other users is refused', () => {
+  const group = Math.max(...(process.getgroups?.() ?? [])) + 1;
+  const status = { kind: 'file', bytes: 1, owner: 0, group } as const;
+  for (const mode of [0o640, 0o620]) {
+    assert.throws(() => requirePrivate('/key', { ...status, mode }), isExposed(/has mode/));
+  }
+  requirePrivate('/key', { ...status, mode: 0o600 });
 });
 
 test('PERM-02 a secret that belongs to another user is refused, one of root is not', () => {
@@ -57,15 +66,17 @@ test('root is not told to take over what belongs to the user of the node', () =>
   assert.equal(hintFor(1000), 'Run as the owner, or: chown 1000 /auth.json');
 });
 
-test('PERM-03 a secret behind a symbolic link, a directory and a file that is too large are refused', (context) => {
+test('PERM-03 a link to an exposed secret, a directory and a file that is too large are refused', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const path = join(directory, 'key');
   writeFileSync(path, 'secret', { mode: 0o600 });
-  symlinkSync(path, join(directory, 'link'));
+  writeFileSync(`${path}.open`, 'secret');
+  chmodSync(`${path}.open`, 0o666);
+  symlinkSync(`${path}.open`, join(directory, 'link'));
   assert.throws(
     () => readPrivateFile(join(directory, 'link'), 100, systemFiles),
-    isExposed(/link is a symbolic link, which is not followed/),
+    isExposed(/link has mode 0666/),
   );
   assert.throws(
     () => readPrivateFile(directory, 100, systemFiles),

@@ -200,7 +200,7 @@ test('PERM-07 the log directory is 0700 and its files 0600; a directory open to 
   for (const name of systemFiles.list(directory)) {
     assert.equal(statSync(join(directory, name)).mode & 0o777, 0o600, name);
   }
-  chmodSync(directory, 0o750);
+  chmodSync(directory, 0o755);
   await rejectsWith(context, directory, 'file_permissions');
 });
 

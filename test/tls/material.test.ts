@@ -7,6 +7,7 @@ import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
+import { ageOf, httpsExpiries, peerExpiries } from '#tls/certificate-expiry.ts';
 import {
   checkHttpsMaterial,
   checkPeerMaterial,
@@ -114,8 +115,8 @@ test('malformed PEM and too many certificates are refused', () => {
   assert.match(peerRefusal({ ...materialOf(), certificate: '' }), /holds 0 certificates/);
   const garbled = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n';
   assert.match(peerRefusal({ ...materialOf(), certificate: garbled }), /cannot be read/);
-  const many = peerCa.certificate.repeat(9);
-  assert.match(peerRefusal({ ...materialOf(), ca: many }), /holds 9 certificates/);
+  const many = peerCa.certificate.repeat(501);
+  assert.match(peerRefusal({ ...materialOf(), ca: many }), /holds 501 certificates/);
 });
 
 test('TLS-23 RSA of 1024 bits is refused, of 2048 accepted', () => {
@@ -123,7 +124,7 @@ test('TLS-23 RSA of 1024 bits is refused, of 2048 accepted', () => {
   checkPeerMaterial(materialOf({ rsaBits: 2048 }), n2, Date.now());
 });
 
-test('the HTTPS certificate needs a host name and serverAuth, and must not be a CA', () => {
+test('the HTTPS certificate may be any that is not restricted to other purposes', () => {
   const material = (changes: Changes): HttpsMaterial => ({
     ...issueHostile({ purposes: [oidServerAuth], ...changes }),
     clientCa: undefined,
@@ -131,9 +132,10 @@ test('the HTTPS certificate needs a host name and serverAuth, and must not be a 
   const reasonOf = (changes: Changes): string =>
     refusal(() => checkHttpsMaterial(material(changes), Date.now()));
   checkHttpsMaterial(material({}), Date.now());
-  assert.match(reasonOf({ names: undefined }), /has no host names/);
+  for (const changes of [{ names: undefined }, { purposes: [] }, { isAuthority: true }]) {
+    checkHttpsMaterial(material(changes), Date.now());
+  }
   assert.match(reasonOf({ purposes: [oidClientAuth] }), /not a server certificate/);
-  assert.match(reasonOf({ isAuthority: true }), /not a server certificate/);
   const mixed = { ...material({}), clientCa: issueHostile().certificate };
   assert.match(
     refusal(() => checkHttpsMaterial(mixed, Date.now())),
@@ -159,4 +161,20 @@ test('loading reads and validates the configured files', () => {
   assert.throws(() => loadHttpsMaterial({ ...https, clientCa: 'c' }, readFile, Date.now()), {
     code: 'certificate_invalid',
   });
+});
+
+test('an expired CA in a bundle neither stops a node nor makes it unready', () => {
+  const { certificate: expired } = issueHostile({
+    isAuthority: true,
+    keyUsage: authorityKeyUsage(),
+    notBefore: daysFromNow(-9),
+    notAfter: daysFromNow(-1),
+  });
+  const peer = { ...materialOf(), ca: expired + peerCa.certificate };
+  const https = { ...issueHostile(), clientCa: clientCa.certificate + expired };
+  checkPeerMaterial(peer, n2, Date.now());
+  checkHttpsMaterial(https, Date.now());
+  for (const expiry of [...peerExpiries(peer), ...httpsExpiries(https)]) {
+    assert.equal(ageOf(expiry, Date.now()), 'good', expiry.name);
+  }
 });

@@ -159,7 +159,7 @@ const parseCredentials = (file: StoreFile): S3Credentials | undefined => {
 
 const readCaFile = (path: string, files: FileSystem): string =>
   readText(path, () => {
-    const file = files.open(path, 'read');
+    const file = files.open(path, 'read-through-link');
     try {
       const content = Buffer.alloc(Math.min(file.status().bytes, caFileBytesMax));
       return content.subarray(0, file.read(content, 0));

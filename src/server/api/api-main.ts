@@ -115,7 +115,7 @@ const openApiServer = async (
   const ends = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
-    tls: httpsServerOptions(material.current()),
+    tls: httpsServerOptions(material.current(), start.verifyClient),
     auth,
     backend,
     version: start.version,
@@ -133,7 +133,8 @@ const openApiServer = async (
     },
     bodyBytesMax: start.bodyBytesMax,
     certificates: {
-      identify: (socket) => identifyUser(socket, clusterIdFrom(start.cluster)),
+      identify: (socket) =>
+        identifyUser(socket, clusterIdFrom(start.cluster), start.certificateUser),
       denied: (shown) => denialOf(denied, shown) !== undefined,
       wallMs: () => systemClock.wallMs(),
     },
@@ -170,7 +171,7 @@ const openApiServer = async (
     what: 'https',
     log,
     onReloaded: (before, now) => {
-      apiServer.server.setSecureContext(httpsServerOptions(now));
+      apiServer.server.setSecureContext(httpsServerOptions(now, start.verifyClient));
       // The client CA changed: clients must present their certificates again.
       if (before.clientCa !== now.clientCa) apiServer.sweepCertificates(true);
     },

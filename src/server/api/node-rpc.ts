@@ -1,4 +1,5 @@
 // The IPC messages between a node and its API servers. Each `kind` must be unique in this file.
+
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type { Permission } from '#auth/principal.ts';
@@ -14,6 +15,7 @@ import type {
   SnapshotReply,
 } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
+import type { UserField } from '#identity/certificate-uri.ts';
 import {
   bytesCodec,
   type ChannelCodec,
@@ -54,6 +56,8 @@ export interface ApiServerStart extends UsersStart {
   readonly certificate: string;
   readonly key: string;
   readonly clientCa: string | undefined;
+  readonly verifyClient: boolean;
+  readonly certificateUser: UserField | undefined;
   readonly bodyBytesMax: number;
   readonly allowOrigins: readonly string[];
   readonly allowHosts: readonly string[];

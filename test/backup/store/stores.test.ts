@@ -295,6 +295,6 @@ test('a store file must be private and valid, and use TLS except on loopback', (
   assert.equal(clear.kind === 's3' && clear.endpoint, 'http://127.0.0.1:9000');
   const { accessKeyId: _id, secretAccessKey: _key, ...keyless } = s3;
   assert.deepEqual(read(keyless), { ...read(s3), credentials: undefined });
-  chmodSync(path, 0o640);
-  assert.throws(() => readStoreSettings(path, systemFiles), /mode 0640/);
+  chmodSync(path, 0o644);
+  assert.throws(() => readStoreSettings(path, systemFiles), /mode 0644/);
 });

@@ -204,11 +204,11 @@ test('hostile signing requests are refused by the signer, with nothing committed
   const probe = await probeListenerAt(port);
   t.after(() => probe.close());
   const hostile: readonly (readonly [RegExp, string])[] = [
-    [/can sign others/, forge(key.key, 'n2', [authorityConstraints()])],
+    [/requests CA rights/, forge(key.key, 'n2', [authorityConstraints()])],
     [/identity of another holder/, forge(key.key, 'n2', [subjectAltName(uri('n1'), [])])],
-    [/common name is not/, forge(key.key, 'n1', [subjectAltName(uri('n2'), [])])],
+    [/common name is .*expected n2/, forge(key.key, 'n1', [subjectAltName(uri('n2'), [])])],
     [/another key than the one that was proved/, forge(hostileKey(token).key, 'n2', [])],
-    [/not one PEM/, 'nothing that is a request'],
+    [/exactly one PEM/, 'nothing that is a request'],
   ];
   for (const [why, peerRequest] of hostile) {
     const connection = await hostileConnection(token, key, ca);

@@ -78,7 +78,7 @@ test('recover does not modify the directory of a node that has never run', async
 test('PERM-01 check and run reject a key that others can read, and suggest the fix', async () => {
   for (const [key, mode] of [
     ['certs/peer.key', 0o644],
-    ['certs/https.key', 0o640],
+    ['certs/https.key', 0o604],
   ] as const) {
     chmodSync(at(key), mode);
     const { code, stdout } = await check();

@@ -15,7 +15,7 @@ export const batchOutcomesBytesMax = 32 * mib;
 export const resultFrameBytesMax = 96 * mib;
 
 /** Largest frame accepted before the peer is known to belong to this cluster. */
-export const helloBytesMax = 4 * kib;
+export const helloBytesMax = 16 * kib;
 
 /** Appended but uncommitted bytes a leader holds before it refuses proposals. */
 export const uncommittedBytesMax = 16 * mib;

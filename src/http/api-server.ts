@@ -31,6 +31,8 @@ export interface ApiServerOptions {
   readonly tls: ServerOptions;
   readonly auth: Auth;
   readonly backend: Backend;
+  /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */
+  readonly awaitsCluster?: boolean;
   /** The value of X-RQLITE-VERSION. */
   readonly version: string;
   readonly readConsoleFile: ReadConsoleFile;
@@ -200,6 +202,7 @@ const createServices = async (
     counters,
     consoleFiles: await readConsoleFiles(options.readConsoleFile),
     version: options.version,
+    awaitsCluster: options.awaitsCluster ?? false,
     advertisedAddress: options.advertisedAddress,
     allowOrigins: new Set(options.allowOrigins),
     certificateEnds: options.certificateEnds ?? (() => []),

@@ -38,6 +38,7 @@ export const startApp = async (services: Services, options: AppOptions): Promise
   await registerSecurity(app, options.hosts);
   registerAuth(app, options);
   registerCsrfProtection(app);
+  if (services.awaitsCluster) restrictToMonitoring(app);
   registerQueryParser(app);
   registerBodyParser(app);
   registerResponseHooks(app);
@@ -97,6 +98,18 @@ const registerQueryParser = (app: FastifyInstance): void => {
     const parsed = parametersFrom(url.slice(state.path.length + 1));
     if (typeof parsed === 'string') throw new CodedError('bad_request', parsed);
     state.parameters = parsed;
+    done();
+  });
+};
+
+const restrictToMonitoring = (app: FastifyInstance): void => {
+  app.addHook('onRequest', ({ state }, _reply, done) => {
+    if (!['/status', '/metrics', '/readyz'].includes(state.path)) {
+      throw new CodedError('no_leader', 'The cluster has not formed yet', {
+        applied: 'no',
+        hint: 'GET /status shows what this node is waiting for.',
+      });
+    }
     done();
   });
 };

@@ -6,6 +6,7 @@ import { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { openMembership } from '#cluster/membership/membership-maintenance.ts';
 import { Introductions } from '#cluster/peers/introductions.ts';
+import { OwnKey } from '#cluster/peers/own-key.ts';
 import { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { Engines } from '#cluster/peers/sqlite-versions.ts';
 import { addressText } from '#config/config.ts';
@@ -72,6 +73,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
       });
       let changes: MembershipChanges | undefined;
       let addressRefresh: AddressRefresh | undefined;
+      const ownKey = new OwnKey(identity.name, config.node.data, effects);
       const opening = await openTransport({
         cluster: identity.cluster,
         self: identity.name,
@@ -81,6 +83,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         listenHost: config.peer.listen.host,
         listenPort: config.peer.listen.port,
         material: options.material,
+        keyHistory: () => ownKey.history,
         denied: (proved) => members.denial(proved),
         admit: (peer) => gate.admit(peer),
         policy: gate,
@@ -136,6 +139,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         members,
         transport: opening,
         gate,
+        ownKey,
         removal: gate.removal,
         engines,
         addressRefresh,

@@ -11,6 +11,7 @@ import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import type { MembershipMaintenance } from '#cluster/membership/membership-maintenance.ts';
 import { type HandOver, handOver, stepDown } from '#cluster/membership/step-down.ts';
+import type { OwnKey } from '#cluster/peers/own-key.ts';
 import { handlePeerCall, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { healthPollIntervalMs, PeerHealth } from '#cluster/peers/peer-health.ts';
@@ -100,6 +101,7 @@ export interface ClusterComponents {
   readonly removal: RemovalNotices;
   readonly addressRefresh: AddressRefresh;
   readonly gate: PeerGate;
+  readonly ownKey: OwnKey;
 }
 
 const viewEveryMs = 20;

@@ -10,6 +10,7 @@ import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
+import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import {
   peersFilePath,
@@ -27,6 +28,7 @@ import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.
 import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';
 import { serveApiServer } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
+import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -74,6 +76,7 @@ export class Server {
   static async start(options: ServerOptions): Promise<Server> {
     const { config, effects, log } = options;
     warnOfWeakSettings(config, log);
+    if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
     const identity = readIdentity(config.node.data, config.node.name, effects.files);
     if (freeReserveForStart(effects.files, config.node.data)) {
       log.error('the disk is full: the reserve was freed for this start');
@@ -137,6 +140,8 @@ export class Server {
       log,
       wallMs: () => effects.clock.wallMs(),
       keyPinOnRecord: () => members.record(identity.name)?.keyPin,
+      ownKey: node.cluster.ownKey,
+      registerKey: (key) => node.cluster.membership.registerKey(key),
       onReloaded: (ends) => {
         apiServers.broadcast(pushCertificates, ends);
         node.setPeersLater();
@@ -220,7 +225,22 @@ const startRaftNode = async (
   const isEmpty = !identity.hasLog && database.appliedIndex === 0;
   let bootstrap = readBootstrap(config.node.data, effects.files);
   if (bootstrap === undefined && isEmpty && config.cluster.bootstrapExpect > 0) {
-    bootstrap = await formCluster({ config, effects, log, identity, material, discovery });
+    await using api = new WaitingApi({
+      ...options,
+      start: apiServerStartOf(config, identity.cluster),
+      certificates: peerExpiries(material()),
+      openAudit: () => openAudit(config, log),
+    });
+    const onWaiting = (why: string): void => api.setReason(why);
+    bootstrap = await formCluster({
+      config,
+      effects,
+      log,
+      identity,
+      material,
+      discovery,
+      onWaiting,
+    });
   }
   const probes = new ProbeTracker();
   const restore = await prepareRestore({

@@ -3,7 +3,9 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
+import type { CertificateIdentity } from '#identity/certificate-uri.ts';
 import type { ClusterId, NodeName } from '#identity/names.ts';
+import { invariant } from '#invariant.ts';
 import { certificateBlocksIn, certificateIdentityOf, isIssuedBy, purpose } from './certificate.ts';
 import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
 
@@ -219,6 +221,18 @@ const checkedAuthorities = (
   return usable;
 };
 
+/** The identity that a peer certificate (PEM) claims. @throws CodedError `certificate_invalid` */
+export const peerCertificateIdentity = (pem: string): CertificateIdentity => {
+  const [leaf] = certificatesIn(pem, 'the peer certificate', chainLengthMax);
+  invariant(leaf !== undefined, 'certificatesIn returns at least one');
+  const identity = certificateIdentityOf(leaf, [purpose.serverAuth, purpose.clientAuth]);
+  if (identity.kind !== 'refused') return identity;
+  throw invalid(
+    `the peer certificate is not a valid node certificate (${identity.reason})`,
+    'It needs serverAuth, clientAuth and one URI, spiffe://CLUSTER/node/NAME. Use `stockade-certs node`, or see docs/guides/own-pki.md.',
+  );
+};
+
 /**
  * Validates the peer port's material.
  * @throws CodedError `certificate_invalid`
@@ -231,14 +245,7 @@ export const checkPeerMaterial = (
   const what = 'the peer certificate';
   const chain = checkedChain(material.certificate, material.key, what, nowMs);
   requireChain(chain, checkedAuthorities(material.ca, 'the peer CA file', nowMs), what);
-  const identity = certificateIdentityOf(chain[0], [purpose.serverAuth, purpose.clientAuth]);
-  if (identity.kind === 'refused') {
-    throw invalid(
-      `the peer certificate is not a valid node certificate (${identity.reason})`,
-      'Make one with `stockade-certs node`: server and client purpose, one node URI, no CA.',
-    );
-  }
-  const { kind, cluster, name } = identity;
+  const { kind, cluster, name } = peerCertificateIdentity(material.certificate);
   if (kind === 'node' && cluster === expected.cluster && name === expected.name) return;
   throw invalid(
     `the peer certificate is of ${kind} ${name} in cluster ${cluster}, this is node ${expected.name} in cluster ${expected.cluster}`,

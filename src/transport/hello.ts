@@ -9,6 +9,7 @@ import {
 } from '#identity/names.ts';
 import { HelloSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
+import { formerKeyPins } from '#tls/key-history.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { addressBytesMax, engineBytesMax, reasonBytesMax } from './limits.ts';
@@ -37,6 +38,8 @@ export interface Hello {
   readonly engine: string;
   /** host:port under which the node's peer port is reached; may be empty. */
   readonly address: string;
+  /** An encoded KeyHistory, if the node has changed its key. */
+  readonly keyHistory?: Uint8Array;
 }
 
 const idBytes = 16;
@@ -77,6 +80,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
       connection,
       engine: printableText(hello.engine, engineBytesMax),
       address: printableText(hello.address, addressBytesMax),
+      ...(hello.keyHistory.length === 0 ? {} : { keyHistory: hello.keyHistory }),
     };
   });
 
@@ -113,9 +117,16 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
   if (context.dialedFor !== undefined && hello.connection !== context.dialedFor) {
     return refused('other_connection_kind');
   }
+  const history = Buffer.from(hello.keyHistory ?? []);
+  // Verified on demand: normally the key itself is on record.
+  let former: readonly string[] | undefined;
   const peer: PeerIdentity = {
     name: proved.name,
     keyPin: proved.keyPin,
+    isSuccessorOf: (pin) => {
+      former ??= formerKeyPins(history, proved.name, proved.keyPin);
+      return former.includes(pin);
+    },
     serial: proved.serial,
     issuer: proved.issuer,
     notAfterMs: proved.notAfterMs,

@@ -46,7 +46,7 @@ import {
 } from './limits.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
 import type { SnapshotFrames } from './snapshot-transfer.ts';
-import type { CallResponse, PeerIdentity, TransportOptions } from './transport.ts';
+import type { CallResponse, PeerIdentity, PeerKey, TransportOptions } from './transport.ts';
 
 /** The transport's settings and lifecycle callbacks. */
 export interface ConnectionOwner {
@@ -132,6 +132,11 @@ export class PeerConnection {
   get kind(): ConnectionKind {
     invariant(this.#kind !== undefined, 'the connection kind is read only after the hello');
     return this.#kind;
+  }
+
+  /** What to ask the policy about. It includes the key history once the hello is accepted. */
+  get key(): PeerKey {
+    return this.#peer ?? this.proved;
   }
 
   /** The peer's boot ID. Empty until the connection is ready. */
@@ -276,7 +281,7 @@ export class PeerConnection {
   }
 
   #sendHello(connection: ConnectionKind): void {
-    const { cluster, self, storeId, engine, advertise } = this.#owner.options;
+    const { cluster, self, storeId, engine, advertise, keyHistory } = this.#owner.options;
     this.#link.send(
       frameKind.hello,
       encodeHello({
@@ -287,6 +292,7 @@ export class PeerConnection {
         boot: this.#owner.boot,
         connection,
         address: advertise,
+        keyHistory: keyHistory?.() ?? empty,
         engine,
       }),
     );
@@ -302,14 +308,14 @@ export class PeerConnection {
 
   #onRefusal(payload: Buffer): void {
     const { policy } = this.#owner.options;
-    if (!policy.allowsFrame(this.proved, 'refusal')) {
+    if (!policy.allowsFrame(this.key, 'refusal')) {
       this.close('refused by a peer that is not a member');
       return;
     }
     const reason = decodeRefusal(payload);
     this.close(reason.kind === 'ok' ? `refused by the peer: ${reason.value}` : reason.why);
     if (reason.kind === 'ok' && this.dialedFor !== undefined) {
-      policy.onDialRefused(this.proved, reason.value);
+      policy.onDialRefused(this.key, reason.value);
     }
   }
 

@@ -108,7 +108,7 @@ class OpenTransport implements Transport {
         storeId,
         onProved: (socket, proved, identified) => {
           const onReady = (connection: PeerConnection): void => {
-            if (policy.isMember(proved)) identified();
+            if (policy.isMember(connection.key)) identified();
             this.#onReady(connection);
           };
           const owner = { ...this.#owner, onReady };

@@ -191,14 +191,14 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
     if (this.#snapshot !== undefined) return 'a second snapshot on one connection';
     const offer = decodeSnapshotOffer(payload);
     if (offer.kind === 'broken') return offer.why;
-    const { proved } = this.#connection;
-    if (!this.#options.policy.allowsMessage(proved, 'snapshotOffer', offer.value.senderTerm)) {
+    const { key } = this.#connection;
+    if (!this.#options.policy.allowsMessage(key, 'snapshotOffer', offer.value.senderTerm)) {
       this.refuse('this peer may not transfer a snapshot');
       return undefined;
     }
     this.#snapshot = offer.value;
     this.#sinceMs = this.#options.monotonicMs();
-    this.#options.onSnapshot(proved.name, offer.value, this);
+    this.#options.onSnapshot(key.name, offer.value, this);
     return undefined;
   }
 

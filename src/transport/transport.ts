@@ -14,6 +14,8 @@ export interface PeerIdentity {
   readonly name: NodeName;
   /** SHA-256 of the certificate's public key (SPKI), hexadecimal. */
   readonly keyPin: string;
+  /** Whether the hello proves that this key replaced the key with another pin. */
+  readonly isSuccessorOf?: (keyPin: string) => boolean;
   /** The certificate's serial number in upper-case hexadecimal. */
   readonly serial: string;
   /** The authority key identifier, or empty if absent. */
@@ -37,8 +39,8 @@ export type Admission =
   /** The reason is sent to the peer before disconnecting. */
   | { readonly kind: 'refused'; readonly reason: string };
 
-/** What the TLS handshake proves about a peer. */
-export type PeerKey = Pick<PeerIdentity, 'name' | 'keyPin'>;
+/** What a peer has proved about its key. */
+export type PeerKey = Pick<PeerIdentity, 'name' | 'keyPin' | 'isSuccessorOf'>;
 
 /** Decides what a connected peer may send. The transport drops the rest and declines such calls. */
 export interface PeerPolicy {
@@ -105,6 +107,8 @@ export interface TransportOptions {
   readonly cluster: ClusterId;
   readonly self: NodeName;
   readonly storeId: StoreId;
+  /** This node's encoded KeyHistory, for the hello. */
+  readonly keyHistory?: () => Uint8Array;
   /** The engine fingerprint for the hello, at most 512 bytes. */
   readonly engine: string;
   /** The host:port advertised in the hello. */

@@ -1,10 +1,16 @@
 // Client certificates as identity: real certificates of the client CA over real TLS.
 import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { Agent, get } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createAuthority, issueUser } from '#certs-tool/pki/authority.ts';
+import type { UserField } from '#identity/certificate-uri.ts';
 import { userNameFrom } from '#identity/names.ts';
+import { opensslPki } from '#test/tls/openssl-pki.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
+import { httpsServerOptions } from '#tls/tls-options.ts';
 import {
   openTestApiServer,
   type TestApiServer,
@@ -123,4 +129,39 @@ test('REV-01 REV-02 a denied certificate is refused even with a password, and it
     refused.map(({ labels, value }) => [labels['port'], labels['reason'], value]),
     [['api', 'certificate', 2]],
   );
+});
+
+test("a company's certificate names a user only through the configured field", async (context) => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-pki-'));
+  context.after(() => rmSync(directory, { recursive: true }));
+  const { root, issue } = opensslPki(directory);
+  const { cert, key } = testCertificate();
+  let field: UserField | undefined;
+  let denied = false;
+  const { send } = await openTestApiServer(context, {
+    apiServer: {
+      tls: httpsServerOptions({ certificate: cert, key, clientCa: root }, true),
+      certificates: {
+        identify: (socket) => identifyUser(socket, testCluster, field),
+        wallMs: Date.now,
+        denied: () => denied,
+      },
+    },
+  });
+  const whoIs = (subject: string, ...extensions: string[]) =>
+    send('GET', '/whoami', { identity: issue(subject, extensions) });
+  const identity = issue('/CN=admin', ['extendedKeyUsage=clientAuth']);
+  assert.equal((await send('GET', '/whoami', { identity })).status, 401);
+  assert.equal((await send('GET', '/whoami', { identity, user: 'admin' })).status, 200);
+  await assert.rejects(send('GET', '/whoami', { user: 'admin' }));
+  await assert.rejects(send('GET', '/whoami', { identity: identityOf('admin') }));
+  field = 'cn';
+  assert.match((await whoIs('/O=Shop/CN=only-query')).text, /"user":"only-query"/);
+  assert.equal((await whoIs('/CN=admin/CN=other')).status, 401);
+  const node = `subjectAltName=URI:spiffe://${testCluster}/node/admin`;
+  assert.equal((await whoIs('/CN=admin', node, 'extendedKeyUsage=clientAuth')).status, 401);
+  field = 'dns';
+  assert.match((await whoIs('/CN=admin', 'subjectAltName=DNS:nothing')).text, /"user":"nothing"/);
+  denied = true;
+  assert.equal((await send('GET', '/whoami', { identity, user: 'admin' })).status, 401);
 });

@@ -19,6 +19,7 @@ import { logIndex, nodeId, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { keyPinOf } from '#tls/certificate.ts';
+import { withKeyChange } from '#tls/key-history.ts';
 import { encodeCall, encodeReply } from '#transport/calls.ts';
 import { connectionOf, frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { encodeRefusal, type Hello } from '#transport/hello.ts';
@@ -76,6 +77,7 @@ const replicaMaySend = [
   'describe',
   'introduce',
   'leave',
+  'registerKey',
   'askForSnapshot',
   'askForReport',
   'askForDigests',
@@ -288,6 +290,7 @@ for (const [role, peer] of Object.entries(peers)) {
       storeId: storeIdOf('another disk'),
       boot: 'f'.repeat(32),
       connection: 'heartbeat',
+      keyHistory: Buffer.from('forged'),
       engine: 'forged',
       address: 'forged:1',
     };
@@ -381,4 +384,34 @@ test('PEER-04 a leader elected after a forged term at the limit is still followe
   }
   const heartbeats = [1, 2, 3].map(() => gate.allowsMessage(voter, 'heartbeat', limit + 2));
   assert.deepEqual(heartbeats, [false, false, true]);
+});
+
+test('ID-04 a new key is accepted only if signatures lead to it from the recorded key', async (t) => {
+  const { exchange, seen, members } = await openTarget(t);
+  const [second, third, thief] = [peerNamed('n2'), peerNamed('n2'), peerNamed('n2')];
+  const change = (from: Peer, to: Peer, history: Uint8Array = Buffer.alloc(0), name = 'n2') =>
+    withKeyChange(history, name, from.material.key, to.keyPin);
+  const keyHistory = change(second, third, change(voter, second));
+  for (const forged of [
+    keyHistory,
+    change(thief, thief, keyHistory),
+    change(thief, voter),
+    change(replica, thief),
+    change(voter, thief, undefined, 'n3'),
+  ]) {
+    assert.equal(await exchange(thief, { keyHistory: forged }), false);
+  }
+  const beat = (link: FakePeer): void =>
+    link.sendFrame(messageFrameKind.heartbeat, encodeMessage(messagesFrom(voter).heartbeat));
+  const hello = { connection: 'heartbeat', address: '' } as const;
+  await exchange(third, { ...hello, keyHistory }, beat);
+  assert.deepEqual(seen.splice(0), ['heartbeat']);
+
+  await exchange(voter, hello, (link) => {
+    const record = { ...noClusterRecord, members: [self.record, third.record] };
+    members.restart(logIndex(2), encodeClusterRecord(record));
+    beat(link);
+  });
+  assert.deepEqual(seen, ['heartbeat'], 'an open connection outlives the change');
+  assert.equal(await exchange(voter, { keyHistory }), false, 'the old key opens no new one');
 });

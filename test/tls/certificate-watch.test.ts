@@ -1,13 +1,21 @@
 // Expiry logging and certificate reloading in a running node.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
+import { withKey } from '#cluster/membership/membership-records.ts';
+import { OwnKey } from '#cluster/peers/own-key.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
+import { systemEffects } from '#io/effects.ts';
+import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 import { ExpiryMonitor } from '#tls/certificate-expiry.ts';
+import { formerKeyPins } from '#tls/key-history.ts';
 import { MaterialWatch, reloadableMaterial } from '#tls/reloadable-material.ts';
 
 const dayMs = 86_400_000;
@@ -77,7 +85,7 @@ test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged o
   assert.deepEqual(taken, ['first to second']);
 });
 
-test('TLS-26 a running node reloads a certificate only if its key matches the cluster record', (context) => {
+test('TLS-26 a running node signs a new key with the old one, and registers it', (context) => {
   const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
   const authority = createAuthority({ kind: 'peer', cluster });
   const request = { authority, cluster, name: nodeNameFrom('n1'), hosts: ['127.0.0.1'] };
@@ -92,14 +100,25 @@ test('TLS-26 a running node reloads a certificate only if its key matches the cl
     ca: authority.certificate,
   });
   let files = materialOf(first);
-  let onRecord: string | undefined;
-  const { lines, log } = keptLog();
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-key-'));
+  context.after(() => rmSync(directory, { recursive: true }));
+  const [oldPin, newPin] = [keyPinOf(first.certificate), keyPinOf(other.certificate)];
+  const member = { name: 'n1', keyPin: oldPin, storeId: '', peerAddress: '', apiUrl: '' };
+  const initial: ClusterRecord = { ...noClusterRecord, members: [member] };
+  let record = initial;
+  const { log } = keptLog();
   const material = reloadableMaterial(() => files);
   const watch = watchPeerCertificates({
     material,
     log,
     wallMs: () => Date.now(),
-    keyPinOnRecord: () => onRecord,
+    keyPinOnRecord: () => record.members[0]?.keyPin,
+    ownKey: new OwnKey('n1', directory, systemEffects),
+    registerKey: ({ keyPin, history }) => {
+      const signers = formerKeyPins(Buffer.from(history, 'base64'), 'n1', keyPin);
+      record = withKey(record, 'n1', keyPin, signers);
+      return Promise.resolve();
+    },
     onReloaded: () => undefined,
   });
   context.after(() => watch.stop());
@@ -107,14 +126,16 @@ test('TLS-26 a running node reloads a certificate only if its key matches the cl
     files = next;
     return watch.reload().kind;
   };
-  assert.equal(kindWith(materialOf(other)), 'kept');
-  assert.match(lines.join(), /keeping the previous certificates/);
-  assert.equal(material.current().certificate, first.certificate);
   assert.equal(kindWith(materialOf(renewed)), 'reloaded');
-  onRecord = keyPinOf(first.certificate);
-  assert.equal(kindWith(materialOf(other)), 'kept');
-  assert.equal(kindWith(materialOf(first)), 'reloaded');
-  // A node that started with the wrong key can reload the right one.
-  onRecord = keyPinOf(other.certificate);
+  assert.equal(record, initial);
   assert.equal(kindWith(materialOf(other)), 'reloaded');
+  assert.equal(record.members[0]?.keyPin, newPin);
+  const { history } = new OwnKey('n1', directory, systemEffects);
+  assert.deepEqual(formerKeyPins(history, 'n1', newPin), [oldPin]);
+
+  for (const signer of [oldPin, newPin]) {
+    assert.throws(() => withKey(initial, 'n1', newPin, [signer]), /not signed/);
+  }
+  const taken = { ...initial, members: [member, { ...member, name: 'n2', keyPin: newPin }] };
+  assert.throws(() => withKey(taken, 'n1', newPin, [newPin, oldPin]), /another node/);
 });

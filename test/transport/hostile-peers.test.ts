@@ -97,10 +97,10 @@ test('FRM-01 an oversized frame before the hello closes the connection', () =>
     const head = Buffer.alloc(4);
     head.writeUInt32LE(0xffff_ffff);
     peer.write(head);
-    await cutOff(node, peer, /4294967295 bytes is outside 1\.\.4096/);
+    await cutOff(node, peer, /4294967295 bytes is outside 1\.\.16384/);
     const other = await dialAs('n2', node);
-    other.sendFrame(frameKind.hello, Buffer.alloc(4096));
-    await cutOff(node, other, /4097 bytes is outside/);
+    other.sendFrame(frameKind.hello, Buffer.alloc(16_384));
+    await cutOff(node, other, /16385 bytes is outside/);
   }));
 
 test('FRM-02 an oversized frame after the hello closes the connection', () =>

@@ -13,7 +13,7 @@ export const hostsOption: CommandOption = {
   kind: 'text',
   value: 'HOSTS',
   defaultValue: '',
-  description: 'hosts to add to the certificates of the joining nodes, separated by commas',
+  description: 'hosts to add to the certificates of the new nodes, separated by commas',
 };
 
 /** The value of `--hosts`. @throws CodedError `config_invalid` for an invalid host */

@@ -44,7 +44,13 @@ const run = async (input: CommandInput): Promise<number> => {
   requireFreeDirectory(directory.root, systemFiles);
   const effects = { files: systemFiles, random: cryptoRandom };
   const passphrase = passphraseFrom(input);
-  const wanted = { name, addresses, passphrase, foreignKeys: input.flag('foreign-keys') };
+  const httpsHosts = [...new Set([...addresses.httpsHosts, ...hosts])];
+  const wanted = {
+    name,
+    addresses: { ...addresses, httpsHosts },
+    passphrase,
+    foreignKeys: input.flag('foreign-keys'),
+  };
   const cluster = prepareFirstNode(directory.root, wanted, effects);
   report(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);
   report(`administrator admin, password in ${directory.adminPassword}`);

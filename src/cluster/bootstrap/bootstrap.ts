@@ -1,5 +1,5 @@
 // Forms a new cluster with the discovered nodes, or detects that it already exists. Until then the
-// node serves only introductions. initial-configuration.ts makes the decisions; this module does
+// peer port serves only introductions. initial-configuration.ts makes the decisions; this module does
 // the network and disk I/O.
 
 import type { Discovery } from '#cluster/discovery/discovery.ts';
@@ -46,6 +46,8 @@ export interface BootstrapOptions {
   readonly identity: DirectoryIdentity;
   readonly material: () => PeerMaterial;
   readonly discovery: Discovery;
+  /** Called after each round that formed no cluster. */
+  readonly onWaiting: (why: string) => void;
 }
 
 /**
@@ -292,6 +294,7 @@ class Bootstrap {
   }
 
   #logWaiting(why: string): void {
+    this.#options.onWaiting(why);
     const nowMs = this.#options.effects.clock.monotonicMs();
     if (why === this.#lastReason && nowMs - this.#lastLoggedMs < logRepeatMs) return;
     this.#lastReason = why;

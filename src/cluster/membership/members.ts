@@ -37,6 +37,9 @@ export class Members {
   /** Addresses advertised by peers. */
   readonly #advertised = new Map<NodeName, string>();
 
+  /** The store ID of the member that each open connection was admitted as. */
+  readonly #admitted = new WeakMap<PeerKey, string>();
+
   readonly #term: () => number;
 
   /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
@@ -129,13 +132,27 @@ export class Members {
   }
 
   /** The role of the holder of a key. {@link admit} also checks its disk and the deny-list. */
-  roleOf({ name, keyPin }: PeerKey): PeerRole {
+  roleOf(peer: PeerKey): PeerRole {
+    const { name, keyPin } = peer;
     if (this.#tombstones.some((tombstone) => tombstone.keyPin === keyPin)) return 'removed';
     const record = this.#knownAs(name);
     if (record === undefined) return 'non-member';
-    if (record.keyPin !== keyPin) return 'removed';
-    const isPromoted = this.#introduced.get(name)?.keyPin === keyPin;
+    if (!this.#hasKeyOf(peer, record)) return 'removed';
+    const introduced = this.#introduced.get(name);
+    const isPromoted = introduced !== undefined && this.#hasKeyOf(peer, introduced);
     return record.readReplica === true && !isPromoted ? 'read-replica' : 'voter';
+  }
+
+  /**
+   * A successor of the recorded key counts, because this record may be older than a renewal. An
+   * open connection outlives a renewal, because closing it would fail forwarded requests.
+   */
+  #hasKeyOf(peer: PeerKey, record: MemberRecord): boolean {
+    return (
+      peer.keyPin === record.keyPin ||
+      this.#admitted.get(peer) === record.storeId ||
+      peer.isSuccessorOf?.(record.keyPin) === true
+    );
   }
 
   /** A member keeps its role until its removal is committed (dissertation 4.2.2). */
@@ -184,7 +201,9 @@ export class Members {
     const denial = this.denial(peer);
     if (denial !== undefined) return { kind: 'refused', reason: denial };
     const reason = this.#fault(peer);
-    return reason === undefined ? { kind: 'admitted' } : { kind: 'refused', reason };
+    if (reason !== undefined) return { kind: 'refused', reason };
+    if (this.#knownAs(peer.name) !== undefined) this.#admitted.set(peer, peer.storeId);
+    return { kind: 'admitted' };
   }
 
   /** Why a node is not a member, or '' if its name, key and store ID match the record. */
@@ -193,11 +212,8 @@ export class Members {
     return this.#fault(node) ?? unknown;
   }
 
-  #fault({
-    name,
-    keyPin,
-    storeId,
-  }: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): string | undefined {
+  #fault(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): string | undefined {
+    const { name, keyPin, storeId } = peer;
     const removed = this.#tombstones.some(
       (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
     );
@@ -209,7 +225,7 @@ export class Members {
     }
     const record = this.#knownAs(name);
     if (record === undefined) return undefined;
-    if (record.keyPin !== keyPin) {
+    if (!this.#hasKeyOf(peer, record)) {
       return `the key of ${name} is not the one the cluster has on record`;
     }
     if (record.storeId !== storeId) {

@@ -1,13 +1,15 @@
-// Membership operations. The node that receives an operator's command becomes leader and proposes
-// the change itself. Peers cannot request changes, except for their own removal.
+// Membership operations. A voter forwards admissions and removals to the leader, and becomes leader
+// for other changes. Any member may request its own removal or register its own new key.
 
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
-import { isNodeName, type NodeName } from '#identity/names.ts';
+import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import { type Entry, type LogIndex, nodeId } from '#raft/types.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
+import { formerKeyPins } from '#tls/key-history.ts';
 import type { Transport } from '#transport/transport.ts';
+import { forwardChange, serveChange } from './forwarded-changes.ts';
 import { Leadership, type LeadershipContext } from './leadership.ts';
 import { type Members, votingNames } from './members.ts';
 import {
@@ -16,6 +18,7 @@ import {
   requireKnownName,
   withDenied,
   withGrants,
+  withKey,
   withMember,
   withoutDenied,
   withoutMember,
@@ -47,6 +50,25 @@ export interface MembershipContext extends LeadershipContext {
   readonly ownCertificate: () => CertificateId;
   readonly members: Members;
   readonly wallMs: () => number;
+}
+
+/** The request of the peer call `changeMembers`. */
+type MemberChange =
+  | { readonly kind: 'grant'; readonly grants: readonly GrantRecord[] }
+  | {
+      readonly kind: 'admit';
+      readonly publicKey: string;
+      readonly member: MemberRecord;
+      readonly from: string;
+    }
+  | { readonly kind: 'admit-offline'; readonly member: MemberRecord; readonly readReplica: boolean }
+  | { readonly kind: 'remove'; readonly name: string };
+
+/** The request of the peer call `registerKey`. */
+export interface KeyRegistration {
+  readonly keyPin: string;
+  /** A KeyHistory in base64, which ends with the new key's signature of its own pin. */
+  readonly history: string;
 }
 
 export class MembershipChanges {
@@ -136,9 +158,66 @@ export class MembershipChanges {
     payload: Buffer,
     reply: (payload: Uint8Array) => void,
   ): boolean {
+    const { raft } = this.#context;
     if (method === peerCalls.leave) this.#handleLeave(from, reply);
-    else return this.leadership.handleCall(from, method, payload, reply);
+    else if (method === peerCalls.registerKey) {
+      const record = (key: KeyRegistration) => this.#recordKey(from, key);
+      void serveChange(raft, payload, record).then(reply);
+    } else if (method === peerCalls.changeMembers) {
+      const apply = (change: MemberChange) => this.#applyForwarded(from, change);
+      void serveChange(raft, payload, apply).then(reply);
+    } else return this.leadership.handleCall(from, method, payload, reply);
     return true;
+  }
+
+  /** Whether the leader should be asked. It does not remove itself, so that needs a new leader. */
+  #mayForward(mode: LeadershipMode, removed?: string): boolean {
+    const { self, raft } = this.#context;
+    const { role, leader } = raft.softState;
+    return mode === 'take' && role !== 'leader' && leader !== removed && this.isVoter(self);
+  }
+
+  #forward(change: MemberChange): Promise<boolean> {
+    return forwardChange(this.#context, peerCalls.changeMembers, change);
+  }
+
+  #applyForwarded(from: NodeName, change: MemberChange): Promise<void> {
+    // The peer gate also passes a learner that awaits its promotion.
+    if (!this.isVoter(from)) throw new CodedError('permission_denied', `${from} is not a voter`);
+    if ('member' in change) nodeNameFrom(change.member.name);
+    this.#context.log.info({ from, change: change.kind }, 'a voter requested a membership change');
+    switch (change.kind) {
+      case 'grant':
+        return this.grant(change.grants, 'hold');
+      case 'admit':
+        return this.admit(change.publicKey, change.member, change.from, 'hold');
+      case 'admit-offline':
+        return this.admitOffline(change.member, change.readReplica, 'hold');
+      case 'remove':
+        return this.remove(change.name, 'hold');
+      default:
+        throw new CodedError('bad_request', 'unknown membership change');
+    }
+  }
+
+  /** Puts this node's new key on record. Does nothing without a leader. */
+  async registerKey(key: KeyRegistration): Promise<void> {
+    const { raft, self } = this.#context;
+    if (raft.softState.role === 'leader') await this.#recordKey(self, key);
+    else await forwardChange(this.#context, peerCalls.registerKey, key);
+  }
+
+  async #recordKey(name: NodeName, { keyPin, history }: KeyRegistration): Promise<void> {
+    const { members, log } = this.#context;
+    if (members.record(name)?.keyPin === keyPin) return;
+    // One at a time, so that a member cannot queue up work ahead of its own removal.
+    if (this.busy) throw new CodedError('not_ready', 'another change is in progress');
+    const signers = formerKeyPins(Buffer.from(String(history), 'base64'), name, keyPin);
+    await this.change(
+      (record) => ({ changes: [], record: withKey(record, name, keyPin, signers) }),
+      'hold',
+    );
+    log.info({ audit: 'key', name, keyPin }, 'a member has a new key');
   }
 
   /** Removes a member at its own request. */
@@ -154,11 +233,15 @@ export class MembershipChanges {
   }
 
   /** Opens grants; resolves when they are committed. */
-  async grant(grants: readonly GrantRecord[]): Promise<void> {
-    await this.change((record) => ({
-      changes: [],
-      record: withGrants(record, grants, this.#context.wallMs()),
-    }));
+  async grant(grants: readonly GrantRecord[], mode: LeadershipMode = 'take'): Promise<void> {
+    if (this.#mayForward(mode) && (await this.#forward({ kind: 'grant', grants }))) return;
+    await this.change(
+      (record) => ({
+        changes: [],
+        record: withGrants(record, grants, this.#context.wallMs()),
+      }),
+      mode,
+    );
   }
 
   /**
@@ -166,7 +249,14 @@ export class MembershipChanges {
    * @throws CodedError as `withMember`, or `not_ready` if a name is reused before its removal has
    *   reached every member
    */
-  async admit(publicKey: string, joiningNode: MemberRecord, from: string): Promise<void> {
+  async admit(
+    publicKey: string,
+    joiningNode: MemberRecord,
+    from: string,
+    mode: LeadershipMode = 'take',
+  ): Promise<void> {
+    const request = { kind: 'admit', publicKey, member: joiningNode, from } as const;
+    if (this.#mayForward(mode) && (await this.#forward(request))) return;
     await this.change((record) => {
       const next = withMember(record, publicKey, joiningNode, {
         nowMs: this.#context.wallMs(),
@@ -176,14 +266,20 @@ export class MembershipChanges {
       const present = record.members.some(({ name }) => name === joiningNode.name);
       const node = nodeId(joiningNode.name);
       return { changes: present ? [] : [{ kind: 'add-learner', node }], record: next };
-    });
+    }, mode);
   }
 
   /**
    * Adds a member without a token, by creating and consuming a grant in one entry. Idempotent.
    * @throws CodedError as `withGrants`, `withMember` and `admit`
    */
-  async admitOffline(joiningNode: MemberRecord, readReplica: boolean): Promise<void> {
+  async admitOffline(
+    joiningNode: MemberRecord,
+    readReplica: boolean,
+    mode: LeadershipMode = 'take',
+  ): Promise<void> {
+    const request = { kind: 'admit-offline', member: joiningNode, readReplica } as const;
+    if (this.#mayForward(mode) && (await this.#forward(request))) return;
     const { name, keyPin, storeId } = joiningNode;
     await this.change((record) => {
       const same = record.members.some(
@@ -197,7 +293,7 @@ export class MembershipChanges {
       const next = withMember(granted, keyPin, joiningNode, { nowMs, from: 'a file' });
       this.#requireRemovalReplicated(name);
       return { changes: [{ kind: 'add-learner', node: nodeId(name) }], record: next };
-    });
+    }, mode);
   }
 
   /**
@@ -210,6 +306,7 @@ export class MembershipChanges {
       throw ownNode(name, 'removes');
     }
     this.#requireKnownName(name);
+    if (this.#mayForward(mode, name) && (await this.#forward({ kind: 'remove', name }))) return;
     await this.change((record) => {
       const next = withoutMember(record, name);
       const problem = removalProblem(this.votersSeen, name);

@@ -183,6 +183,36 @@ export const withAddresses = (
 };
 
 /**
+ * Records a member's new key. Returns the same object if it is on record already.
+ * @param signers the pins of the keys that signed for it, directly or through their successors
+ * @throws CodedError `not_found`, `permission_denied`
+ */
+export const withKey = (
+  record: ClusterRecord,
+  name: string,
+  keyPin: string,
+  signers: readonly string[],
+): ClusterRecord => {
+  const member = memberOf(record, name);
+  if (member === undefined) throw unknownMember(record, name);
+  if (member.keyPin === keyPin) return record;
+  // The new key must sign too, or a member could claim another's key and ban it by leaving.
+  if (!signers.includes(member.keyPin) || !signers.includes(keyPin)) {
+    throw noPermission(
+      `the new key of ${name} is not signed by the key on record`,
+      'Start the node with its previous key, and replace the key while it runs.',
+    );
+  }
+  if ([...record.members, ...record.tombstones].some((other) => other.keyPin === keyPin)) {
+    throw noPermission(`the new key of ${name} belongs to another node`, 'Give each node its own.');
+  }
+  return {
+    ...record,
+    members: record.members.map((other) => (other === member ? { ...member, keyPin } : other)),
+  };
+};
+
+/**
  * Removes a member and adds a tombstone for its store ID and key.
  * @throws CodedError `not_found`
  */

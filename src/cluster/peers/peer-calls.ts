@@ -30,6 +30,8 @@ export const peerCalls = {
   changesSent: 14,
   abandon: 15,
   usersDigest: 20,
+  registerKey: 24,
+  changeMembers: 25,
 } as const;
 
 const readIndexMs = 5000;

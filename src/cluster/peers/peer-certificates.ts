@@ -1,10 +1,7 @@
-// Reloads the peer port's certificates and monitors their expiry. A certificate with a new key is
-// rejected, because the other members would no longer accept this node.
+// Reloads the peer port's certificates, monitors their expiry and registers a new key.
 
-import { X509Certificate } from 'node:crypto';
-import { CodedError } from '#errors.ts';
+import type { KeyRegistration } from '#cluster/membership/membership-changes.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { keyPinOf } from '#tls/certificate.ts';
 import {
   type CertificateExpiry,
   ExpiryMonitor,
@@ -18,6 +15,7 @@ import {
   type ReloadableMaterial,
 } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
+import type { OwnKey } from './own-key.ts';
 
 export interface PeerCertificatesOptions {
   readonly material: ReloadableMaterial<PeerMaterial>;
@@ -25,6 +23,9 @@ export interface PeerCertificatesOptions {
   readonly wallMs: () => number;
   /** This node's key pin in the cluster record, or undefined if it has no record yet. */
   readonly keyPinOnRecord: () => string | undefined;
+  readonly ownKey: OwnKey;
+  /** Called after each poll until the key in use is on record. */
+  readonly registerKey: (key: KeyRegistration) => Promise<void>;
   /** Called after a reload, so that open connections can be checked again. */
   readonly onReloaded: (ends: readonly CertificateExpiry[]) => void;
 }
@@ -35,21 +36,15 @@ export interface PeerCertificates {
   stop(): void;
 }
 
-const pinOf = ({ certificate }: PeerMaterial): string => keyPinOf(new X509Certificate(certificate));
-
-/** Requires the recorded key or, without a record, the key in use. */
-const requireSameKey = (
-  loaded: PeerMaterial,
-  { material, keyPinOnRecord }: PeerCertificatesOptions,
-): void => {
-  if (pinOf(loaded) === (keyPinOnRecord() ?? pinOf(material.current()))) return;
-  throw new CodedError(
-    'certificate_invalid',
-    'the peer certificate has another key than the cluster has on record for this node',
-    {
-      hint: 'Restore the previous key and certificate. To change the key, remove the node and admit it again.',
-    },
-  );
+const maybeRegisterKey = async (options: PeerCertificatesOptions): Promise<void> => {
+  const pinOnRecord = options.keyPinOnRecord();
+  if (pinOnRecord === undefined) return;
+  try {
+    const key = options.ownKey.registration(options.material.current(), pinOnRecord);
+    if (key !== undefined) await options.registerKey(key);
+  } catch (error) {
+    options.log.warn({ err: error }, 'the new peer key is not on record yet; will retry');
+  }
 };
 
 /** Polls the certificate files until `stop` is called. */
@@ -61,21 +56,28 @@ export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCer
     material,
     what: 'peer',
     log,
-    accept: (loaded) => requireSameKey(loaded, options),
+    accept: (loaded) => options.ownKey.replace(material.current(), loaded),
     onReloaded: () => {
       expiryMonitor.poll();
       onReloaded(ends());
     },
   });
   expiryMonitor.poll();
+  const reload = (): Reload => {
+    const result = watch.poll();
+    void maybeRegisterKey(options);
+    return result;
+  };
   const timers = [
-    setInterval(() => watch.poll(), materialPollIntervalMs),
+    setInterval(reload, materialPollIntervalMs),
     setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs),
   ];
   return {
-    reload: () => watch.poll(),
+    reload,
     stop: () => {
       for (const timer of timers) clearInterval(timer);
+      // The last chance to sign a key that was installed just before a restart.
+      watch.poll();
     },
   };
 };

@@ -18,7 +18,7 @@ const members: readonly PeerRole[] = ['read-replica', ...voters];
 /** A non-member may stay connected: it may have joined while this node was down. */
 const connected: readonly PeerRole[] = ['non-member', ...members];
 
-/** Whose handshake fields are used. The first six affect only the sender's own connections. */
+/** Whose handshake fields are used. The first seven affect only the sender's own connections. */
 const hello: Rows<keyof Hello> = {
   version: connected,
   cluster: connected,
@@ -26,6 +26,7 @@ const hello: Rows<keyof Hello> = {
   storeId: connected,
   boot: connected,
   connection: connected,
+  keyHistory: connected,
   engine: members,
   address: members,
 };
@@ -59,11 +60,13 @@ const calls: Rows<keyof typeof peerCalls> = {
   describe: members,
   introduce: members,
   leave: members,
+  registerKey: members,
   askForSnapshot: members,
   askForReport: members,
   askForDigests: members,
   usersDigest: members,
   handOver: voters,
+  changeMembers: voters,
   vitals: voters,
   prepareCheck: voters,
   collectCheck: voters,

@@ -54,6 +54,8 @@ export interface Services {
   readonly counters: ApiServerCounters;
   readonly consoleFiles: ConsoleFiles;
   readonly version: string;
+  /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */
+  readonly awaitsCluster: boolean;
   /** The `host:port` at which clients reach this node. */
   readonly advertisedAddress: string;
   readonly allowOrigins: ReadonlySet<string>;

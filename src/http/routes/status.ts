@@ -47,6 +47,7 @@ export const statusRoutes = async (app: FastifyInstance): Promise<void> => {
       const ready = checks.every((line) => line.endsWith(' ok'));
       reply.code(ready ? 200 : 503);
       if (request.state.login !== undefined) return checks.join('\n');
+      if (!ready && app.services.awaitsCluster) return 'not ready: waiting for the other nodes';
       return ready ? 'ready' : 'not ready';
     },
   });
@@ -59,6 +60,10 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
   const { noLeader, sync } = request.state.parameters;
   const lines = ['[+]node ok', ...readyLines(services.certificateEnds(), services.wallMs())];
   if (noLeader) return lines;
+  if (services.awaitsCluster) {
+    const { waiting } = await services.backend.status();
+    return [...lines, `[+]cluster not formed (${String(waiting)})`];
+  }
   if (view.leader === undefined && view.role !== 'leader') {
     return [...lines, '[+]leader does not exist'];
   }

@@ -103,6 +103,13 @@ export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
    * @generated from field: string address = 9;
    */
   address: string;
+
+  /**
+   * An encoded KeyHistory. Empty if the sender has never changed its key.
+   *
+   * @generated from field: bytes key_history = 10;
+   */
+  keyHistory: Uint8Array;
 };
 
 /**
@@ -110,6 +117,49 @@ export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
  * Use `create(HelloSchema)` to create a new message.
  */
 export declare const HelloSchema: GenMessage<Hello>;
+
+/**
+ * The key changes of one node, oldest first. Also stored as `key-history` in its data directory.
+ *
+ * @generated from message stockade.peer.v1.KeyHistory
+ */
+export declare type KeyHistory = Message<"stockade.peer.v1.KeyHistory"> & {
+  /**
+   * @generated from field: repeated stockade.peer.v1.KeyChange changes = 1;
+   */
+  changes: KeyChange[];
+};
+
+/**
+ * Describes the message stockade.peer.v1.KeyHistory.
+ * Use `create(KeyHistorySchema)` to create a new message.
+ */
+export declare const KeyHistorySchema: GenMessage<KeyHistory>;
+
+/**
+ * A key's signature of "stockade-key-change/1 NAME PIN", where PIN is the pin of its successor.
+ *
+ * @generated from message stockade.peer.v1.KeyChange
+ */
+export declare type KeyChange = Message<"stockade.peer.v1.KeyChange"> & {
+  /**
+   * SPKI, DER.
+   *
+   * @generated from field: bytes public_key = 1;
+   */
+  publicKey: Uint8Array;
+
+  /**
+   * @generated from field: bytes signature = 2;
+   */
+  signature: Uint8Array;
+};
+
+/**
+ * Describes the message stockade.peer.v1.KeyChange.
+ * Use `create(KeyChangeSchema)` to create a new message.
+ */
+export declare const KeyChangeSchema: GenMessage<KeyChange>;
 
 /**
  * @generated from message stockade.peer.v1.Refusal

@@ -44,7 +44,7 @@ import { enumDesc, fileDesc, messageDesc, tsEnum } from "@bufbuild/protobuf/code
  * Describes the file peer.proto.
  */
 export const file_peer = /*@__PURE__*/
-  fileDesc("CgpwZWVyLnByb3RvEhBzdG9ja2FkZS5wZWVyLnYxIq4BCgVIZWxsbxIPCgd2ZXJzaW9uGAEgASgNEg8KB2NsdXN0ZXIYAiABKAwSDAoEbmFtZRgDIAEoCRIQCghzdG9yZV9pZBgEIAEoDBIMCgRib290GAUgASgMEjQKCmNvbm5lY3Rpb24YBiABKA4yIC5zdG9ja2FkZS5wZWVyLnYxLkNvbm5lY3Rpb25LaW5kEg4KBmVuZ2luZRgIIAEoCRIPCgdhZGRyZXNzGAkgASgJIhkKB1JlZnVzYWwSDgoGcmVhc29uGAEgASgJIjMKBENhbGwSCgoCaWQYASABKAQSDgoGbWV0aG9kGAIgASgEEg8KB3BheWxvYWQYAyABKAwiVQoFUmVwbHkSCgoCaWQYASABKAQSLwoHb3V0Y29tZRgCIAEoDjIeLnN0b2NrYWRlLnBlZXIudjEuUmVwbHlPdXRjb21lEg8KB3BheWxvYWQYAyABKAwiiwEKDVNuYXBzaG90T2ZmZXISFgoOZm9ybWF0X3ZlcnNpb24YASABKA0SEwoLc2VuZGVyX3Rlcm0YAiABKAQSDQoFaW5kZXgYAyABKAQSDAoEdGVybRgEIAEoBBINCgVieXRlcxgFIAEoBBIRCglyYXdfYnl0ZXMYBiABKAQSDgoGZGlnZXN0GAcgASgMIjMKEFNuYXBzaG90UHJvZ3Jlc3MSEAoIcmVjZWl2ZWQYASABKAQSDQoFdGFrZW4YAiABKAgiTgoFRW50cnkSDAoEdGVybRgBIAEoBBIpCgRraW5kGAIgASgOMhsuc3RvY2thZGUucGVlci52MS5FbnRyeUtpbmQSDAoEZGF0YRgDIAEoDCKXAQoGQXBwZW5kEgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBISCgpwcmV2X2luZGV4GAQgASgEEhEKCXByZXZfdGVybRgFIAEoBBIUCgxjb21taXRfaW5kZXgYBiABKAQSKAoHZW50cmllcxgHIAMoCzIXLnN0b2NrYWRlLnBlZXIudjEuRW50cnkirwEKC0FwcGVuZFJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIQCghhY2NlcHRlZBgEIAEoCBITCgttYXRjaF9pbmRleBgFIAEoBBIWCg5yZWplY3RlZF9pbmRleBgGIAEoBBISCgpoaW50X2luZGV4GAcgASgEEhEKCWhpbnRfdGVybRgIIAEoBBISCgpsYXN0X2luZGV4GAkgASgEIoABCgtWb3RlUmVxdWVzdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIcHJlX3ZvdGUYBCABKAgSEAoIdHJhbnNmZXIYBSABKAgSEgoKbGFzdF9pbmRleBgGIAEoBBIRCglsYXN0X3Rlcm0YByABKAQiVgoJVm90ZVJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIQCghwcmVfdm90ZRgEIAEoCBIPCgdncmFudGVkGAUgASgIInwKCUhlYXJ0YmVhdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSFAoMY29tbWl0X2luZGV4GAQgASgEEhQKDHJlYWRfY29udGV4dBgFIAEoBBIbChNsZWFkZXJfY29tbWl0X2luZGV4GAYgASgEIlwKDkhlYXJ0YmVhdFJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIUCgxyZWFkX2NvbnRleHQYBCABKAQSDAoEbm90ZRgFIAEoDCJ4CgtPdXRjb21lTm90ZRIPCgd2ZXJzaW9uGAEgASgNEhUKDWFwcGxpZWRfaW5kZXgYAiABKAQSLAoFbWFya3MYAyADKAsyHS5zdG9ja2FkZS5wZWVyLnYxLk91dGNvbWVNYXJrEhMKC3F1YXJhbnRpbmVkGAQgASgIIisKC091dGNvbWVNYXJrEg0KBWluZGV4GAEgASgEEg0KBWNoYWluGAIgASgMInIKCk1lbWJlcnNoaXASDgoGdm90ZXJzGAEgAygJEhcKD3ZvdGVyc19vdXRnb2luZxgCIAMoCRIQCghsZWFybmVycxgDIAMoCRIVCg1sZWFybmVyc19uZXh0GAQgAygJEhIKCmF1dG9fbGVhdmUYBSABKAgihwEKCFNuYXBzaG90EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBINCgVpbmRleBgEIAEoBBISCgppbmRleF90ZXJtGAUgASgEEjAKCm1lbWJlcnNoaXAYBiABKAsyHC5zdG9ja2FkZS5wZWVyLnYxLk1lbWJlcnNoaXAiNAoKVGltZW91dE5vdxIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQqiAEKDkNvbm5lY3Rpb25LaW5kEh8KG0NPTk5FQ1RJT05fS0lORF9VTlNQRUNJRklFRBAAEh0KGUNPTk5FQ1RJT05fS0lORF9IRUFSVEJFQVQQARIYChRDT05ORUNUSU9OX0tJTkRfQlVMSxACEhwKGENPTk5FQ1RJT05fS0lORF9TTkFQU0hPVBADKlkKDFJlcGx5T3V0Y29tZRIUChBSRVBMWV9PVVRDT01FX09LEAASFgoSUkVQTFlfT1VUQ09NRV9CVVNZEAESGwoXUkVQTFlfT1VUQ09NRV9UT09fTEFSR0UQAipZCglFbnRyeUtpbmQSFgoSRU5UUllfS0lORF9DT01NQU5EEAASHAoYRU5UUllfS0lORF9DT05GSUdVUkFUSU9OEAESFgoSRU5UUllfS0lORF9CQVJSSUVSEAJiBnByb3RvMw");
+  fileDesc("CgpwZWVyLnByb3RvEhBzdG9ja2FkZS5wZWVyLnYxIsMBCgVIZWxsbxIPCgd2ZXJzaW9uGAEgASgNEg8KB2NsdXN0ZXIYAiABKAwSDAoEbmFtZRgDIAEoCRIQCghzdG9yZV9pZBgEIAEoDBIMCgRib290GAUgASgMEjQKCmNvbm5lY3Rpb24YBiABKA4yIC5zdG9ja2FkZS5wZWVyLnYxLkNvbm5lY3Rpb25LaW5kEg4KBmVuZ2luZRgIIAEoCRIPCgdhZGRyZXNzGAkgASgJEhMKC2tleV9oaXN0b3J5GAogASgMIjoKCktleUhpc3RvcnkSLAoHY2hhbmdlcxgBIAMoCzIbLnN0b2NrYWRlLnBlZXIudjEuS2V5Q2hhbmdlIjIKCUtleUNoYW5nZRISCgpwdWJsaWNfa2V5GAEgASgMEhEKCXNpZ25hdHVyZRgCIAEoDCIZCgdSZWZ1c2FsEg4KBnJlYXNvbhgBIAEoCSIzCgRDYWxsEgoKAmlkGAEgASgEEg4KBm1ldGhvZBgCIAEoBBIPCgdwYXlsb2FkGAMgASgMIlUKBVJlcGx5EgoKAmlkGAEgASgEEi8KB291dGNvbWUYAiABKA4yHi5zdG9ja2FkZS5wZWVyLnYxLlJlcGx5T3V0Y29tZRIPCgdwYXlsb2FkGAMgASgMIosBCg1TbmFwc2hvdE9mZmVyEhYKDmZvcm1hdF92ZXJzaW9uGAEgASgNEhMKC3NlbmRlcl90ZXJtGAIgASgEEg0KBWluZGV4GAMgASgEEgwKBHRlcm0YBCABKAQSDQoFYnl0ZXMYBSABKAQSEQoJcmF3X2J5dGVzGAYgASgEEg4KBmRpZ2VzdBgHIAEoDCIzChBTbmFwc2hvdFByb2dyZXNzEhAKCHJlY2VpdmVkGAEgASgEEg0KBXRha2VuGAIgASgIIk4KBUVudHJ5EgwKBHRlcm0YASABKAQSKQoEa2luZBgCIAEoDjIbLnN0b2NrYWRlLnBlZXIudjEuRW50cnlLaW5kEgwKBGRhdGEYAyABKAwilwEKBkFwcGVuZBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEgoKcHJldl9pbmRleBgEIAEoBBIRCglwcmV2X3Rlcm0YBSABKAQSFAoMY29tbWl0X2luZGV4GAYgASgEEigKB2VudHJpZXMYByADKAsyFy5zdG9ja2FkZS5wZWVyLnYxLkVudHJ5Iq8BCgtBcHBlbmRSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIYWNjZXB0ZWQYBCABKAgSEwoLbWF0Y2hfaW5kZXgYBSABKAQSFgoOcmVqZWN0ZWRfaW5kZXgYBiABKAQSEgoKaGludF9pbmRleBgHIAEoBBIRCgloaW50X3Rlcm0YCCABKAQSEgoKbGFzdF9pbmRleBgJIAEoBCKAAQoLVm90ZVJlcXVlc3QSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEEhAKCHByZV92b3RlGAQgASgIEhAKCHRyYW5zZmVyGAUgASgIEhIKCmxhc3RfaW5kZXgYBiABKAQSEQoJbGFzdF90ZXJtGAcgASgEIlYKCVZvdGVSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIcHJlX3ZvdGUYBCABKAgSDwoHZ3JhbnRlZBgFIAEoCCJ8CglIZWFydGJlYXQSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEEhQKDGNvbW1pdF9pbmRleBgEIAEoBBIUCgxyZWFkX2NvbnRleHQYBSABKAQSGwoTbGVhZGVyX2NvbW1pdF9pbmRleBgGIAEoBCJcCg5IZWFydGJlYXRSZXBseRIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSFAoMcmVhZF9jb250ZXh0GAQgASgEEgwKBG5vdGUYBSABKAwieAoLT3V0Y29tZU5vdGUSDwoHdmVyc2lvbhgBIAEoDRIVCg1hcHBsaWVkX2luZGV4GAIgASgEEiwKBW1hcmtzGAMgAygLMh0uc3RvY2thZGUucGVlci52MS5PdXRjb21lTWFyaxITCgtxdWFyYW50aW5lZBgEIAEoCCIrCgtPdXRjb21lTWFyaxINCgVpbmRleBgBIAEoBBINCgVjaGFpbhgCIAEoDCJyCgpNZW1iZXJzaGlwEg4KBnZvdGVycxgBIAMoCRIXCg92b3RlcnNfb3V0Z29pbmcYAiADKAkSEAoIbGVhcm5lcnMYAyADKAkSFQoNbGVhcm5lcnNfbmV4dBgEIAMoCRISCgphdXRvX2xlYXZlGAUgASgIIocBCghTbmFwc2hvdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSDQoFaW5kZXgYBCABKAQSEgoKaW5kZXhfdGVybRgFIAEoBBIwCgptZW1iZXJzaGlwGAYgASgLMhwuc3RvY2thZGUucGVlci52MS5NZW1iZXJzaGlwIjQKClRpbWVvdXROb3cSDAoEZnJvbRgBIAEoCRIKCgJ0bxgCIAEoCRIMCgR0ZXJtGAMgASgEKogBCg5Db25uZWN0aW9uS2luZBIfChtDT05ORUNUSU9OX0tJTkRfVU5TUEVDSUZJRUQQABIdChlDT05ORUNUSU9OX0tJTkRfSEVBUlRCRUFUEAESGAoUQ09OTkVDVElPTl9LSU5EX0JVTEsQAhIcChhDT05ORUNUSU9OX0tJTkRfU05BUFNIT1QQAypZCgxSZXBseU91dGNvbWUSFAoQUkVQTFlfT1VUQ09NRV9PSxAAEhYKElJFUExZX09VVENPTUVfQlVTWRABEhsKF1JFUExZX09VVENPTUVfVE9PX0xBUkdFEAIqWQoJRW50cnlLaW5kEhYKEkVOVFJZX0tJTkRfQ09NTUFORBAAEhwKGEVOVFJZX0tJTkRfQ09ORklHVVJBVElPThABEhYKEkVOVFJZX0tJTkRfQkFSUklFUhACYgZwcm90bzM");
 
 /**
  * Describes the message stockade.peer.v1.Hello.
@@ -54,123 +54,137 @@ export const HelloSchema = /*@__PURE__*/
   messageDesc(file_peer, 0);
 
 /**
+ * Describes the message stockade.peer.v1.KeyHistory.
+ * Use `create(KeyHistorySchema)` to create a new message.
+ */
+export const KeyHistorySchema = /*@__PURE__*/
+  messageDesc(file_peer, 1);
+
+/**
+ * Describes the message stockade.peer.v1.KeyChange.
+ * Use `create(KeyChangeSchema)` to create a new message.
+ */
+export const KeyChangeSchema = /*@__PURE__*/
+  messageDesc(file_peer, 2);
+
+/**
  * Describes the message stockade.peer.v1.Refusal.
  * Use `create(RefusalSchema)` to create a new message.
  */
 export const RefusalSchema = /*@__PURE__*/
-  messageDesc(file_peer, 1);
+  messageDesc(file_peer, 3);
 
 /**
  * Describes the message stockade.peer.v1.Call.
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema = /*@__PURE__*/
-  messageDesc(file_peer, 2);
+  messageDesc(file_peer, 4);
 
 /**
  * Describes the message stockade.peer.v1.Reply.
  * Use `create(ReplySchema)` to create a new message.
  */
 export const ReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 3);
+  messageDesc(file_peer, 5);
 
 /**
  * Describes the message stockade.peer.v1.SnapshotOffer.
  * Use `create(SnapshotOfferSchema)` to create a new message.
  */
 export const SnapshotOfferSchema = /*@__PURE__*/
-  messageDesc(file_peer, 4);
+  messageDesc(file_peer, 6);
 
 /**
  * Describes the message stockade.peer.v1.SnapshotProgress.
  * Use `create(SnapshotProgressSchema)` to create a new message.
  */
 export const SnapshotProgressSchema = /*@__PURE__*/
-  messageDesc(file_peer, 5);
+  messageDesc(file_peer, 7);
 
 /**
  * Describes the message stockade.peer.v1.Entry.
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema = /*@__PURE__*/
-  messageDesc(file_peer, 6);
+  messageDesc(file_peer, 8);
 
 /**
  * Describes the message stockade.peer.v1.Append.
  * Use `create(AppendSchema)` to create a new message.
  */
 export const AppendSchema = /*@__PURE__*/
-  messageDesc(file_peer, 7);
+  messageDesc(file_peer, 9);
 
 /**
  * Describes the message stockade.peer.v1.AppendReply.
  * Use `create(AppendReplySchema)` to create a new message.
  */
 export const AppendReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 8);
+  messageDesc(file_peer, 10);
 
 /**
  * Describes the message stockade.peer.v1.VoteRequest.
  * Use `create(VoteRequestSchema)` to create a new message.
  */
 export const VoteRequestSchema = /*@__PURE__*/
-  messageDesc(file_peer, 9);
+  messageDesc(file_peer, 11);
 
 /**
  * Describes the message stockade.peer.v1.VoteReply.
  * Use `create(VoteReplySchema)` to create a new message.
  */
 export const VoteReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 10);
+  messageDesc(file_peer, 12);
 
 /**
  * Describes the message stockade.peer.v1.Heartbeat.
  * Use `create(HeartbeatSchema)` to create a new message.
  */
 export const HeartbeatSchema = /*@__PURE__*/
-  messageDesc(file_peer, 11);
+  messageDesc(file_peer, 13);
 
 /**
  * Describes the message stockade.peer.v1.HeartbeatReply.
  * Use `create(HeartbeatReplySchema)` to create a new message.
  */
 export const HeartbeatReplySchema = /*@__PURE__*/
-  messageDesc(file_peer, 12);
+  messageDesc(file_peer, 14);
 
 /**
  * Describes the message stockade.peer.v1.OutcomeNote.
  * Use `create(OutcomeNoteSchema)` to create a new message.
  */
 export const OutcomeNoteSchema = /*@__PURE__*/
-  messageDesc(file_peer, 13);
+  messageDesc(file_peer, 15);
 
 /**
  * Describes the message stockade.peer.v1.OutcomeMark.
  * Use `create(OutcomeMarkSchema)` to create a new message.
  */
 export const OutcomeMarkSchema = /*@__PURE__*/
-  messageDesc(file_peer, 14);
+  messageDesc(file_peer, 16);
 
 /**
  * Describes the message stockade.peer.v1.Membership.
  * Use `create(MembershipSchema)` to create a new message.
  */
 export const MembershipSchema = /*@__PURE__*/
-  messageDesc(file_peer, 15);
+  messageDesc(file_peer, 17);
 
 /**
  * Describes the message stockade.peer.v1.Snapshot.
  * Use `create(SnapshotSchema)` to create a new message.
  */
 export const SnapshotSchema = /*@__PURE__*/
-  messageDesc(file_peer, 16);
+  messageDesc(file_peer, 18);
 
 /**
  * Describes the message stockade.peer.v1.TimeoutNow.
  * Use `create(TimeoutNowSchema)` to create a new message.
  */
 export const TimeoutNowSchema = /*@__PURE__*/
-  messageDesc(file_peer, 17);
+  messageDesc(file_peer, 19);
 
 /**
  * Describes the enum stockade.peer.v1.ConnectionKind.

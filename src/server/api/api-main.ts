@@ -119,6 +119,7 @@ const openApiServer = async (
     auth,
     backend,
     version: start.version,
+    awaitsCluster: start.awaitsCluster ?? false,
     readConsoleFile: (path) => readTextFile(path, consoleFileBytesMax),
     advertisedAddress: start.advertise,
     peerAddress: start.peerAdvertise,

@@ -56,6 +56,8 @@ export interface ApiServerStart extends UsersStart {
   readonly certificate: string;
   readonly key: string;
   readonly clientCa: string | undefined;
+  /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */
+  readonly awaitsCluster?: boolean;
   readonly verifyClient: boolean;
   readonly certificateUser: UserField | undefined;
   readonly bodyBytesMax: number;

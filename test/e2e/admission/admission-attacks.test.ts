@@ -1,21 +1,9 @@
 // Attacks on admission. Each is rejected with a clear error and commits nothing, and the legitimate
 // node can still join afterwards.
 import assert from 'node:assert/strict';
-import { createPrivateKey, createPublicKey } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { leafName, signed as signedDer } from '#certs-tool/x509/certificate.ts';
-import {
-  type DerValue,
-  encodePem,
-  objectIdentifier,
-  sequence,
-  setOf,
-  smallInteger,
-  tagged,
-} from '#certs-tool/x509/der.ts';
+import { type DerValue, encodePem, objectIdentifier, sequence, setOf, smallInteger, tagged } from '#certs-tool/x509/der.ts';
 import { authorityConstraints, subjectAltName } from '#certs-tool/x509/extensions.ts';
 import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
 import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
@@ -26,15 +14,14 @@ import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, type FormedStatus } from '#test/e2e/support/formed-cluster.ts';
-import {
-  claimOf,
-  hostileConnection,
-  hostileKey,
-  signed,
-} from '#test/e2e/support/hostile-joining-node.ts';
+import { claimOf, hostileConnection, hostileKey, signed } from '#test/e2e/support/hostile-joining-node.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openTransport } from '#transport/peer-transport.ts';
+import { createPrivateKey, createPublicKey } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
 
 let cluster: FormedCluster;
 let token: JoinToken;
@@ -225,7 +212,7 @@ test('after these attacks the legitimate node joins with the same token', async 
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
 });
 
-test('ID-05 a used token is refused, also after a restart of the node and under another leader', async () => {
+test('ID-05 a used token is refused, also after a restart of the node and on another node', async () => {
   // Open another grant, so that the join listener is available for the used token.
   const waiting = await cluster.admit(0, ['n4']);
   const used = await tryToJoin(tokenLine);
@@ -245,16 +232,10 @@ test('ID-05 a used token is refused, also after a restart of the node and under 
   await assertUsed(tokenLine);
   await waiting.run.stop();
 
-  // `admit` makes its node the leader. Grants are replicated, so it knows the used one.
-  const elsewhere = await eventually('n2 leads', async () => {
-    // On a busy machine the command may give up before leadership is handed over.
-    const admitted = await cluster.admit(1, ['n8']).catch(() => undefined);
-    if (admitted === undefined) return undefined;
-    if ((await cluster.status(1)).store.leader.node_id === 'n2') return admitted;
-    // Another election intervened.
-    await admitted.run.stop();
-    return undefined;
-  });
+  // Grants are replicated, so n2 knows the used one. On a busy machine the command may time out.
+  const elsewhere = await eventually('n2 admits', () =>
+    cluster.admit(1, ['n8']).catch(() => undefined),
+  );
   const { addresses } = tokenFrom(elsewhere.tokens[0] ?? '');
   await assertUsed(tokenText({ ...token, addresses }));
   await elsewhere.run.stop();

@@ -1,0 +1,40 @@
+// Initializes the data directory of a node that starts with nothing but its certificates.
+
+import { dirname, join } from 'node:path';
+import type { NodeConfig } from '#config/config.ts';
+import { makeDirectory } from '#db/storage/database-files.ts';
+import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { peerCertificateIdentity } from '#tls/material.ts';
+import { identityFileName, identityText } from './identity-file.ts';
+import { readPublicText } from './node-files.ts';
+import { openPeerMaterial } from './tls-material.ts';
+
+const storeIdBytes = 16;
+
+/**
+ * Writes identity.json if the data directory is missing or empty, with the cluster ID of the peer
+ * certificate. The store ID is new, so a member that lost its disk is still refused.
+ * @throws CodedError `certificate_invalid`, `file_permissions`
+ */
+export const maybeCreateIdentity = ({ node, peer }: NodeConfig, effects: NodeEffects): void => {
+  const { files, random } = effects;
+  const status = files.status(node.data);
+  const isNew =
+    status === undefined
+      ? files.status(dirname(node.data)) !== undefined
+      : status.kind === 'directory' && files.list(node.data).every((name) => name === 'lost+found');
+  if (!isNew) return;
+  const identity = {
+    name: nodeNameFrom(node.name),
+    cluster: peerCertificateIdentity(readPublicText(peer.certificate, files)).cluster,
+    store: storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex')),
+    hasLog: false,
+  };
+  // A wrong certificate must not leave its identity behind.
+  openPeerMaterial(peer, identity, effects);
+  makeDirectory(node.data, files);
+  const content = Buffer.from(identityText(identity));
+  writeFileAtomically({ path: join(node.data, identityFileName), content }, effects);
+};

@@ -1,0 +1,114 @@
+// Serves /status, /metrics and /readyz while a node waits for `cluster.bootstrapExpect`. These are
+// ordinary API servers, so TLS, authentication and auditing work as they do later.
+
+import type { AuditLog } from '#audit/audit-log.ts';
+import type { NodeConfig } from '#config/config.ts';
+import { readPrivateText } from '#data-directory/node-files.ts';
+import { machineMs } from '#io/clock.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import type { Channel } from '#ipc/channel.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
+import { ApiServers } from './api-servers.ts';
+import { bindAddress } from './listening-handle.ts';
+import {
+  type ApiServerStart,
+  nodeMetrics,
+  nodeStatus,
+  recordAudit,
+  type ViewPush,
+} from './node-rpc.ts';
+
+/** Nodes that start together form their cluster sooner, and are spared the extra processes. */
+const startAfterMs = 2000;
+
+interface WaitingApiOptions {
+  readonly config: NodeConfig;
+  readonly effects: NodeEffects;
+  readonly log: Logger;
+  readonly start: Omit<ApiServerStart, 'authText'>;
+  readonly certificates: readonly CertificateExpiry[];
+  readonly openAudit: () => AuditLog;
+}
+
+const emptyView = (): ViewPush => ({
+  role: 'follower',
+  voter: false,
+  term: 0,
+  leader: undefined,
+  commitIndex: 0,
+  appliedIndex: 0,
+  schemaIndex: 0,
+  inheritedIndex: 0,
+  leaderContactMs: Number.MAX_SAFE_INTEGER,
+  dataAgeMs: Number.MAX_SAFE_INTEGER,
+  ready: false,
+  quarantined: false,
+  catchingUp: false,
+  generation: 0,
+  atMs: machineMs(),
+});
+
+export class WaitingApi {
+  readonly #options: WaitingApiOptions;
+  readonly #opened = new AsyncDisposableStack();
+  readonly #timer: NodeJS.Timeout;
+  #starting: Promise<void> | undefined;
+  #reason = 'looking for the other nodes';
+
+  constructor(options: WaitingApiOptions) {
+    this.#options = options;
+    this.#timer = setTimeout(() => {
+      this.#starting = this.#start().catch((error: unknown) => {
+        options.log.error({ err: error }, 'cannot open the API while waiting for the cluster');
+      });
+    }, startAfterMs);
+  }
+
+  setReason(reason: string): void {
+    this.#reason = reason;
+  }
+
+  /** Frees the API port and the audit log. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    clearTimeout(this.#timer);
+    await this.#starting;
+    await this.#opened.disposeAsync();
+  }
+
+  async #start(): Promise<void> {
+    const { config, effects, log, start, certificates, openAudit } = this.#options;
+    const authText = readPrivateText(config.auth.file, effects.files);
+    const handle = bindAddress(config.http.listen);
+    this.#opened.defer(() => handle.close());
+    const audit = openAudit();
+    this.#opened.defer(() => audit.close({ event: 'stop' }));
+    audit.begin();
+    const servers = await ApiServers.start({
+      start: { ...start, awaitsCluster: true },
+      handle: Promise.resolve(handle),
+      log,
+      view: emptyView,
+      authText: () => authText,
+      denied: () => [],
+      certificates: () => certificates,
+      onChannel: (channel) => this.#serve(channel, audit),
+      onBatchEnd: () => undefined,
+    });
+    this.#opened.defer(() => servers.stop(0));
+  }
+
+  #serve(channel: Channel, audit: AuditLog): void {
+    const { name, version } = this.#options.start;
+    channel.serve(recordAudit, (event, reply) => {
+      audit.record([event], (durable) => reply({ durable }));
+    });
+    channel.serve(nodeStatus, (_request, reply) => {
+      reply({ build: { version }, store: { node_id: name, ready: false }, waiting: this.#reason });
+    });
+    channel.serve(nodeMetrics, (_request, reply) => {
+      const restarts = { writer: 0, api: 0 };
+      reply({ proposalsInFlight: 0, alarms: [], samples: [], restarts, apiServers: [] });
+    });
+  }
+}

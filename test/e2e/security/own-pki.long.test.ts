@@ -1,0 +1,213 @@
+// Runs the pods' start script as Kubernetes does: not as root, with its variables, Secret layout and
+// file modes. All certificates of the cluster come from openssl.
+import assert from 'node:assert/strict';
+import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
+import { X509Certificate } from 'node:crypto';
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { Agent } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { newAdministrator } from '#cli/initial-files.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
+import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
+import { ended } from '#test/e2e/support/run-node.ts';
+import { stockadeProgram } from '#test/programs.ts';
+import { keyTypes, opensslPki } from '#test/tls/openssl-pki.ts';
+import { keyPinOf } from '#tls/certificate.ts';
+
+const root = mkdtempSync(join(tmpdir(), 'stockade-pods-'));
+const secrets = join(root, 'secrets');
+const portBase = await freePortBase(4);
+const pki = opensslPki(root);
+const pods = [0, 1, 2];
+const running = new Map<number, ChildProcess>();
+let logs = '';
+
+// Only root can change the user, and only to one that can read this checkout.
+const podUser = { uid: 10_001, gid: 10_001 };
+const probe = spawnSync(process.execPath, [stockadeProgram, '--help'], { ...podUser, env: {} });
+const user = probe.status === 0 ? podUser : undefined;
+const setMode = (path: string, mode: number): void => {
+  if (user !== undefined) chownSync(path, 0, user.gid);
+  chmodSync(path, mode);
+};
+setMode(root, 0o2775);
+mkdirSync(secrets);
+setMode(secrets, 0o755);
+writeFileSync(
+  join(root, 'stockade'),
+  `#!/bin/sh\nexec '${process.execPath}' '${stockadeProgram}' "$@"\n`,
+);
+setMode(join(root, 'stockade'), 0o755);
+
+const { authFile } = newAdministrator(cryptoRandom);
+const client = { ca: pki.root, servername: 'stockade.shop.svc' };
+const agent = new Agent({ ...client, ...pki.issue('/CN=admin', ['extendedKeyUsage=clientAuth']) });
+
+after(async () => {
+  await Promise.all([...running.values()].map((pod) => ended(pod, 'SIGKILL')));
+  writeFileSync('/tmp/pki_pods.log', logs);
+  removeDirectory(root);
+});
+
+/** Issues new keys and swaps them in as the kubelet does. Returns the pins of the peer keys. */
+const publishSecrets = (version: number): readonly string[] => {
+  const directory = join(secrets, `..${version}`);
+  mkdirSync(directory);
+  setMode(directory, 0o755);
+  const put = (name: string, text: string): void => {
+    writeFileSync(join(directory, name), text);
+    setMode(join(directory, name), 0o440);
+    if (version === 0) symlinkSync(join('..data', name), join(secrets, name));
+  };
+  const putPair = (name: string, extensions: string[], keyType?: string[]): string => {
+    const { cert, key } = pki.issue(`/CN=${name}`, extensions, keyType);
+    put(`${name}.crt`, cert);
+    put(`${name}.key`, key);
+    return keyPinOf(new X509Certificate(cert));
+  };
+  put('auth.json', authFile);
+  put('peer-ca.crt', pki.root);
+  putPair('https', ['subjectAltName=DNS:stockade.shop.svc']);
+  const pins = pods.map((pod) => {
+    const uri = `subjectAltName=URI:spiffe://${'ab'.repeat(16)}/node/stockade-${pod}`;
+    const extensions = [uri, 'extendedKeyUsage=serverAuth,clientAuth'];
+    return putPair(`stockade-${pod}`, extensions, Object.values(keyTypes)[pod]);
+  });
+  symlinkSync(directory, join(secrets, '..data_tmp'));
+  renameSync(join(secrets, '..data_tmp'), join(secrets, '..data'));
+  return pins;
+};
+
+const peerAddress = (pod: number): string => `127.0.0.1:${portBase + 10 * pod + 1}`;
+const volume = (pod: number): string => join(root, `pod${pod}`);
+
+const fromSecrets = {
+  CLUSTER_SIZE: '3',
+  STOCKADE_CLUSTER_JOIN: pods.map(peerAddress).join(),
+  STOCKADE_HTTP_CLIENT_CA: join(secrets, 'peer-ca.crt'),
+  STOCKADE_HTTP_VERIFY_CLIENT: 'true',
+  STOCKADE_HTTP_CERTIFICATE_USER: 'cn',
+  // A busy machine must not cause an election.
+  STOCKADE_RAFT_ELECTION_MS: '4000',
+};
+
+const startPod = (pod: number, variables: Record<string, string> = fromSecrets): void => {
+  const path = join(import.meta.dirname, '../../../config/kubernetes/nodes/start.sh');
+  const script = readFileSync(path, 'utf8')
+    .replace('=/data/node', `=${volume(pod)}`)
+    .replace('=/secrets', `=${secrets}`);
+  const env = {
+    PATH: `${root}:/usr/bin:/bin`,
+    POD_NAME: `stockade-${pod}`,
+    POD_NAMESPACE: 'shop',
+    STOCKADE_PORT: 'tcp://10.96.0.7:4001',
+    STOCKADE_SERVICE_HOST: '10.96.0.7',
+    STOCKADE_PORT_4001_TCP_PROTO: 'tcp',
+    STOCKADE_HTTP_LISTEN: `127.0.0.1:${portBase + 10 * pod}`,
+    STOCKADE_PEER_LISTEN: peerAddress(pod),
+    STOCKADE_PEER_ADVERTISE: peerAddress(pod),
+    ...variables,
+  };
+  const child = spawn('/bin/sh', ['-c', script], { ...user, env, cwd: root });
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on('data', (chunk: Buffer) => {
+      logs += chunk.toString();
+    });
+  }
+  running.set(pod, child);
+};
+
+const request = (pod: number, path: string, options: RequestOptions = {}, through = agent) =>
+  sendRequest(through, portBase + 10 * pod, path, options);
+
+const readiness = (pod: number, status: number, through = agent) =>
+  eventually(`pod ${pod} answers ${status}`, async () => {
+    assert.equal(running.get(pod)?.exitCode, null, logs);
+    const response = await request(pod, '/readyz', {}, through).catch(() => undefined);
+    return response?.status === status && response;
+  });
+
+const execute = async (pod: number, sql: string): Promise<void> => {
+  const { status, text } = await request(pod, '/db/execute', { body: JSON.stringify([sql]) });
+  assert.ok(status === 200 && !text.includes('"error"'), text);
+};
+
+test('a pod that waits for the others serves its state, and three form a cluster', async (t) => {
+  t.diagnostic(`pods run as user ${user?.uid ?? process.getuid?.()}`);
+  publishSecrets(0);
+  startPod(0);
+  await eventually('the reason', async () =>
+    /2 of 3 nodes missing/.test((await readiness(0, 503)).text),
+  );
+  assert.match((await request(0, '/status')).text, /"waiting":"2 of 3 nodes missing/);
+  assert.match((await request(0, '/metrics')).text, /^stockade_node_ready 0$/m);
+  assert.equal((await request(0, '/db/query?q=SELECT+1')).status, 503);
+  const stranger = new Agent({ ...client, ...pki.issue('/CN=stranger', []) });
+  assert.equal((await request(0, '/status', {}, stranger)).status, 401);
+  startPod(1);
+  startPod(2);
+  for (const pod of pods) await readiness(pod, 200);
+  await execute(1, 'CREATE TABLE t(a)');
+});
+
+test('every key is replaced twice under load, and no request fails', async () => {
+  let writes = 0;
+  for (const version of [1, 2]) {
+    const from = logs.length;
+    const pins = publishSecrets(version);
+    await eventually('the new keys are in use and on record', async () => {
+      await Promise.all(pods.map((pod) => execute(pod, 'INSERT INTO t VALUES(1)')));
+      writes += pods.length;
+      const reloads = logs.slice(from).match(/"certificate":"https".*reloaded/g) ?? [];
+      return reloads.length >= pods.length && pins.every((pin) => logs.includes(pin));
+    });
+  }
+  const { text } = await request(0, '/db/query?q=SELECT+count(*)+FROM+t');
+  assert.ok(text.includes(`[[${writes}]]`), text);
+  assert.doesNotMatch(logs, /no longer trusted|not the one the cluster has|may not send/);
+  await assert.rejects(request(0, '/readyz', {}, new Agent(client)));
+});
+
+const leadership = async (pod: number) => {
+  const { store } = (await request(pod, '/status')).json as {
+    store: { leader: { node_id: string }; raft: { term: number } };
+  };
+  return { leader: store.leader.node_id, term: store.raft.term };
+};
+
+test('a killed pod returns with its new key, and removes a member without becoming leader', async () => {
+  const before = await leadership(0);
+  const [pod = 0, other] = pods.filter((one) => `stockade-${one}` !== before.leader);
+  await ended(running.get(pod) ?? assert.fail(), 'SIGKILL');
+  execFileSync('chmod', ['-R', 'g+rwX', volume(pod)]);
+  startPod(pod);
+  await readiness(pod, 200);
+  await execute(pod, 'INSERT INTO t VALUES(2)');
+  const body = JSON.stringify({ id: `stockade-${other}` });
+  const headers = { 'content-length': String(body.length) };
+  const removal = await request(pod, '/remove', { method: 'DELETE', body, headers });
+  assert.equal(removal.status, 200, removal.text);
+  assert.doesNotMatch((await request(pod, '/nodes')).text, new RegExp(`stockade-${other}`));
+  assert.deepEqual(await leadership(pod), before);
+});
+
+test("without Secrets, pod 0 issues itself a certificate for the Service's names", async () => {
+  startPod(3, { POD_NAME: 'stockade-0' });
+  await readiness(3, 200, new Agent({ rejectUnauthorized: false }));
+  const ca = readFileSync(join(volume(3), 'certs/client-ca.crt'));
+  for (const servername of ['stockade.shop.svc', 'stockade.shop.svc.cluster.local']) {
+    assert.equal((await request(3, '/readyz', {}, new Agent({ ca, servername }))).status, 200);
+  }
+});

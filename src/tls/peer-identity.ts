@@ -46,6 +46,8 @@ export interface AuthenticatedNode extends CertificateId {
    * getPeerX509Certificate() returns the next certificate of the chain.
    */
   readonly certificate: X509Certificate;
+  /** The CA file (PEM) of an accepted handshake. On that side, Node omits the presented chain. */
+  readonly verifiedBy?: string;
 }
 
 /** Returns the node that a certificate identifies, or the reason for rejecting it. */

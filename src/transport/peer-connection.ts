@@ -5,7 +5,7 @@ import type { TLSSocket } from 'node:tls';
 import { invariant } from '#invariant.ts';
 import { frameBytesMax, helloBytesMax } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
-import { isStillTrusted } from '#tls/certificate.ts';
+import { certificateBlocksIn, isStillTrusted } from '#tls/certificate.ts';
 import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import {
   type CallDone,
@@ -214,11 +214,13 @@ export class PeerConnection {
     this.refuse(reason);
   }
 
-  /** Verifies the chain only if the CA file has changed. */
+  /** Verifies the chain only if a CA may have been removed since the handshake. */
   #isTrusted(): boolean {
     const { ca } = this.#owner.options.material();
     if (ca === this.#trustedBy) return true;
-    if (!isStillTrusted(this.proved.certificate, ca)) return false;
+    const original = certificateBlocksIn(this.proved.verifiedBy ?? '');
+    const keepsAll = original.length > 0 && original.every((block) => ca.includes(block));
+    if (!keepsAll && !isStillTrusted(this.proved.certificate, ca)) return false;
     this.#trustedBy = ca;
     return true;
   }

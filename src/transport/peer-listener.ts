@@ -50,6 +50,7 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
   let material = options.material();
   const secure = createSecureServer(peerServerOptions(material));
   const priorityNames = [priorityName(options.storeId)];
+  const handshakeCas = new WeakMap<Socket, string>();
   const queue = new HandshakeQueue({
     priorityNames: () => priorityNames,
     onDropped: (socket, reason, why) => options.onRefused(endpointOf(socket), reason, why),
@@ -57,6 +58,7 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
       const current = options.material();
       if (current !== material) secure.setSecureContext(peerServerOptions(current));
       material = current;
+      handshakeCas.set(socket, current.ca);
       secure.emit('connection', socket);
     },
   });
@@ -88,8 +90,9 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
       socket.destroy();
       return;
     }
+    const verifiedBy = handshakeCas.get(tcpSocket) ?? '';
     if (meets) options.onIntroduction(socket, proved);
-    else options.onProved(socket, proved, () => queue.release(tcpSocket));
+    else options.onProved(socket, { ...proved, verifiedBy }, () => queue.release(tcpSocket));
   });
 
   await listening(server, options);

@@ -83,7 +83,7 @@ test('TLS-20 a certificate issued by a leaf is refused', () => {
   }
 });
 
-test('TLS-22 a CA file with an expired or non-CA certificate is refused', () => {
+test('TLS-22 a CA file with only expired CAs, or with a leaf, is refused', () => {
   const nowMs = Date.now() + 20 * 365 * dayMs;
   const future = { notBefore: new Date(nowMs - dayMs), notAfter: new Date(nowMs + dayMs) };
   assert.match(peerRefusal(materialOf(future), nowMs), /the peer CA file expired/);

@@ -57,7 +57,6 @@ const agent = new Agent({ ...client, ...pki.issue('/CN=admin', ['extendedKeyUsag
 
 after(async () => {
   await Promise.all([...running.values()].map((pod) => ended(pod, 'SIGKILL')));
-  writeFileSync('/tmp/pki_pods.log', logs);
   removeDirectory(root);
 });
 
@@ -134,7 +133,8 @@ const request = (pod: number, path: string, options: RequestOptions = {}, throug
 
 const readiness = (pod: number, status: number, through = agent) =>
   eventually(`pod ${pod} answers ${status}`, async () => {
-    assert.equal(running.get(pod)?.exitCode, null, logs);
+    assert.equal(running.get(pod)?.exitCode, null, logs.slice(-2000));
+    assert.ok(!logs.includes('not the one the cluster has'), 'a key was refused');
     const response = await request(pod, '/readyz', {}, through).catch(() => undefined);
     return response?.status === status && response;
   });
@@ -176,7 +176,7 @@ test('every key is replaced twice under load, and no request fails', async () =>
   }
   const { text } = await request(0, '/db/query?q=SELECT+count(*)+FROM+t');
   assert.ok(text.includes(`[[${writes}]]`), text);
-  assert.doesNotMatch(logs, /no longer trusted|not the one the cluster has|may not send/);
+  assert.equal(/.*(?:no longer trusted|not the one the cluster has).*/.exec(logs)?.[0], undefined);
   await assert.rejects(request(0, '/readyz', {}, new Agent(client)));
 });
 

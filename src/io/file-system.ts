@@ -2,7 +2,28 @@
 //
 // Symbolic links in the last path component are not followed, and modes ignore the umask. Errors
 // are Node's; read their code with `systemErrorCode`.
-import { chmodSync, closeSync, constants, fchmodSync, fdatasyncSync, fstatSync, fsyncSync, ftruncateSync, linkSync, lstatSync, mkdirSync, openSync, readdirSync, readSync, renameSync, rmdirSync, type Stats, statfsSync, unlinkSync, writevSync } from 'node:fs';
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  fchmodSync,
+  fdatasyncSync,
+  fstatSync,
+  fsyncSync,
+  ftruncateSync,
+  linkSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readSync,
+  renameSync,
+  rmdirSync,
+  type Stats,
+  statfsSync,
+  unlinkSync,
+  writevSync,
+} from 'node:fs';
 import { constants as systemConstants } from 'node:os';
 import { join } from 'node:path';
 

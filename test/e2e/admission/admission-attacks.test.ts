@@ -1,9 +1,21 @@
 // Attacks on admission. Each is rejected with a clear error and commits nothing, and the legitimate
 // node can still join afterwards.
 import assert from 'node:assert/strict';
+import { createPrivateKey, createPublicKey } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { leafName, signed as signedDer } from '#certs-tool/x509/certificate.ts';
-import { type DerValue, encodePem, objectIdentifier, sequence, setOf, smallInteger, tagged } from '#certs-tool/x509/der.ts';
+import {
+  type DerValue,
+  encodePem,
+  objectIdentifier,
+  sequence,
+  setOf,
+  smallInteger,
+  tagged,
+} from '#certs-tool/x509/der.ts';
 import { authorityConstraints, subjectAltName } from '#certs-tool/x509/extensions.ts';
 import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
 import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
@@ -14,14 +26,15 @@ import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, type FormedStatus } from '#test/e2e/support/formed-cluster.ts';
-import { claimOf, hostileConnection, hostileKey, signed } from '#test/e2e/support/hostile-joining-node.ts';
+import {
+  claimOf,
+  hostileConnection,
+  hostileKey,
+  signed,
+} from '#test/e2e/support/hostile-joining-node.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openTransport } from '#transport/peer-transport.ts';
-import { createPrivateKey, createPublicKey } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { after, before, test } from 'node:test';
 
 let cluster: FormedCluster;
 let token: JoinToken;

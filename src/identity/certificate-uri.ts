@@ -31,6 +31,6 @@ export const identityFromUri = (uri: string): CertificateIdentity | undefined =>
   return isUserName(name) ? { kind: 'user', cluster: id, name } : undefined;
 };
 
-/** The fields that can name the user in a certificate without such a URI (`http.certificateUser`). */
+/** What can name the user in a certificate without such a URI (`http.certificateUser`). */
 export const userFields = ['cn', 'dns', 'email'] as const;
 export type UserField = (typeof userFields)[number];

@@ -1,5 +1,5 @@
 // Forms a new cluster with the discovered nodes, or detects that it already exists. Until then the
-// peer port serves only introductions. initial-configuration.ts makes the decisions; this module does
+// peer port serves only introductions. initial-configuration.ts decides; this module does
 // the network and disk I/O.
 
 import type { Discovery } from '#cluster/discovery/discovery.ts';

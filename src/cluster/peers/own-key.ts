@@ -1,4 +1,4 @@
-// Changes of this node's peer key. The old key signs the new one before that is used, which needs no
+// Changes of this node's peer key. The old key signs the new one before its use, which needs no
 // quorum. The leader then records the new key, and from then on the old one opens no connection.
 
 import { X509Certificate } from 'node:crypto';

@@ -1,4 +1,4 @@
-// Runs the pods' start script as Kubernetes does: not as root, with its variables, Secret layout and
+// Runs the pods' start script like Kubernetes: not as root, with its variables, Secret layout and
 // file modes. All certificates of the cluster come from openssl.
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';

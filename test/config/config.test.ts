@@ -140,7 +140,7 @@ test('origins must be in the form that browsers send', () => {
     'https://a,',
   ]) {
     const { message } = refusal({ flags: new Map([['http.allowOrigins', wrong]]) });
-    assert.match(message, /http\.allowOrigins holds/, wrong);
+    assert.match(message, /http\.allowOrigins contains/, wrong);
   }
 });
 

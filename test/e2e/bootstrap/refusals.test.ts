@@ -89,7 +89,7 @@ test('a node with data from an earlier cluster prevents bootstrap', async (conte
   const runs = [0, 1].map((at) => nodes.run(at, 3, all));
   assert.match(
     await refusalAmong(runs),
-    /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not in the cluster record\n.*stop n3 and empty its directory/,
+    /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not in the cluster record\n.*stop n3 and empty its data directory/,
   );
   assertNoCluster(nodes, [0, 1]);
 });

@@ -191,7 +191,11 @@ test('CFG-01 insecure.anonymous is off by default, excludes administration and r
     assert.deepEqual(configFrom(sources(of('', listen))).insecure.anonymous, []);
   }
   for (const value of ['all', 'admin', 'query,admin', 'nothing', 'query,']) {
-    assert.match(refusal(of(value)).message, /insecure\.anonymous holds/, value);
+    assert.match(
+      refusal(of(value)).message,
+      /insecure\.anonymous contains the invalid value/,
+      value,
+    );
   }
 });
 
@@ -200,7 +204,7 @@ test('contradictory discovery settings are refused with a hint', () => {
     refusal({ flags: new Map(entries) }).message;
   const expect: [string, string] = ['cluster.bootstrapExpect', '3'];
   assert.match(wrong([expect]), /requires a way to find the other nodes/);
-  assert.match(wrong([['cluster.join', 'n1']]), /cluster\.join holds "n1"/);
+  assert.match(wrong([['cluster.join', 'n1']]), /cluster\.join contains the invalid value "n1"/);
   const dns: [string, string] = ['cluster.discovery.mode', 'dns'];
   assert.match(wrong([dns]), /cluster\.discovery\.name is not set/);
   assert.match(

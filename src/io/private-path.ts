@@ -58,10 +58,11 @@ export const isOpenToGroup = (path: string, files: FileSystem): boolean => {
 };
 
 /**
- * The content of a secret file. CodedError `file_permissions` for one that is no regular file, that
- * others can touch or that has another owner; the check is made on the opened file, not on its
- * name. CodedError `bad_request` when it is larger than `bytesMax`; else the operating system's
- * errors.
+ * Reads a secret file. The checks apply to the opened file, so replacing the path cannot evade
+ * them.
+ *
+ * @throws a system error; CodedError `file_permissions` unless it is a regular file that passes
+ *   {@link requirePrivate}; `bad_request` if it exceeds `bytesMax`
  */
 export const readPrivateFile = (path: string, bytesMax: number, files: FileSystem): Buffer => {
   const file = files.open(path, 'read-through-link');

@@ -1,4 +1,4 @@
-// What the server refuses to trust because others on the machine can touch it.
+// Ownership and permission checks for secret files.
 import assert from 'node:assert/strict';
 import { chmodSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,7 +11,7 @@ import { readPrivateFile, requirePrivate } from '#io/private-path.ts';
 const isExposed = (pattern: RegExp) => (error: unknown) =>
   error instanceof CodedError && error.code === 'file_permissions' && pattern.test(error.message);
 
-test('PERM-01 a secret that others can touch is refused with its mode and the remedy', (context) => {
+test('PERM-01 a secret accessible to other users is refused with its mode and a fix', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const path = join(directory, 'key');
@@ -41,7 +41,7 @@ test('PERM-01 a secret that is open to a group of other users is refused', () =>
   requirePrivate('/key', { ...status, mode: 0o600 });
 });
 
-test('PERM-02 a secret that belongs to another user is refused, one of root is not', () => {
+test('PERM-02 a secret owned by another user is refused, unless that user is root', () => {
   const self = process.geteuid?.() ?? 0;
   const status = { kind: 'file', bytes: 1, mode: 0o600 } as const;
   assert.throws(
@@ -52,7 +52,7 @@ test('PERM-02 a secret that belongs to another user is refused, one of root is n
   requirePrivate('/key', { ...status, owner: 0 });
 });
 
-test('root is not told to take over what belongs to the user of the node', () => {
+test('the hint for root does not suggest changing the owner', () => {
   const status = { kind: 'file', bytes: 1, mode: 0o600, owner: 999 } as const;
   const hintFor = (self: number): string => {
     try {

@@ -1,144 +1,95 @@
-// The workloads: what is sent, by how many clients. Each is a name with a number of clients:
-// `write@64`. Requests are prepared before anything is measured.
-import { unreachable } from '#invariant.ts';
-import { ask, type ServerTarget } from '../server-target.ts';
+// The benchmark's data and workloads. Requests are templates, which request.lua fills in.
 
-/** A workload with its clients. */
-export interface Workload {
-  /** `write@64`. */
-  readonly name: string;
-  readonly kind: WorkloadKind;
-  readonly clients: number;
-}
+export const rows = 100_000;
 
-const kinds = [
-  'write',
-  'bulk',
-  'read-none',
-  'read-weak',
-  'read-linearizable',
-  'read-strong',
-  'rows',
-] as const;
-
-/** `bulk` is 100 inserts a request, `rows` a read of 1,000 rows, `read-LEVEL` a read by key. */
-export type WorkloadKind = (typeof kinds)[number];
-
-/** What runs unless something else is asked for. */
-export const defaultWorkloads =
-  'write@1,write@16,write@64,write@256,bulk@4,bulk@16,' +
-  'read-none@1,read-none@64,read-weak@64,read-linearizable@64,read-strong@64,rows@16';
-
-const clientsMax = 1024;
-const bulkStatements = 100;
-const rowsRead = 1000;
-/** Different requests that are prepared and sent in turn. */
-const variants = 64;
-
-const isKind = (text: string): text is WorkloadKind => kinds.some((kind) => kind === text);
-
-/** Workloads from `write@64,rows@16`. @throws Error that names what is not one */
-export const workloadsFrom = (list: string): readonly Workload[] =>
-  list.split(',').map((name) => {
-    const [kind = '', count = ''] = name.split('@');
-    const clients = Number(count);
-    if (!isKind(kind) || !Number.isInteger(clients) || clients < 1 || clients > clientsMax) {
-      throw new Error(
-        `${name} is no workload: one of ${kinds.join(', ')}, then @1 to @${clientsMax}`,
-      );
-    }
-    return { name, kind, clients };
-  });
-
-const insert = (number: number): readonly unknown[] => [
-  'INSERT INTO bench_writes(name, age) VALUES(?, ?)',
-  `fiona ${number}`,
-  number % 100,
+export const setupStatements = [
+  'CREATE TABLE item (id INTEGER PRIMARY KEY, kind INTEGER, name TEXT, amount INTEGER)',
+  'CREATE TABLE kind (id INTEGER PRIMARY KEY, weight INTEGER)',
+  'CREATE TABLE event (id INTEGER PRIMARY KEY, item INTEGER, note TEXT)',
+  `INSERT INTO item WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows})
+     SELECT i, i % 100, 'item ' || i, 0 FROM n`,
+  'INSERT INTO kind SELECT id - 1, id FROM item WHERE id <= 100',
 ];
 
-/** Path and body of a request; `variant` makes them differ as a real load's would. */
-export const questionOf = (
-  kind: WorkloadKind,
-  variant: number,
-): { readonly path: string; readonly statements: readonly unknown[] } => {
-  switch (kind) {
-    case 'write':
-      return { path: '/db/execute', statements: [insert(variant)] };
-    case 'bulk':
-      return {
-        path: '/db/execute',
-        statements: Array.from({ length: bulkStatements }, (_, index) => insert(variant + index)),
-      };
-    case 'rows':
-      return {
-        path: '/db/query?level=none',
-        statements: [`SELECT id, name, age FROM bench_rows WHERE id <= ${rowsRead}`],
-      };
-    case 'read-none':
-    case 'read-weak':
-    case 'read-linearizable':
-    case 'read-strong':
-      return {
-        path: `/db/query?level=${kind.slice('read-'.length)}`,
-        statements: [['SELECT id, name, age FROM bench_rows WHERE id = ?', variant + 1]],
-      };
-    default:
-      return unreachable(kind);
-  }
-};
+/** A path and a body, in which each `@` becomes a random key. */
+type Request = readonly [path: string, body: string];
 
-const requestOf = (target: ServerTarget, path: string, body: string): Buffer => {
-  const head = [
-    `POST ${path} HTTP/1.1`,
-    `Host: ${target.url.host}`,
-    ...(target.authorization === undefined ? [] : [`Authorization: ${target.authorization}`]),
-    'Content-Type: application/json',
-    `Content-Length: ${Buffer.byteLength(body)}`,
+export interface Workload {
+  readonly name: string;
+  readonly clients: number;
+  /** Sent in rotation. */
+  readonly requests: readonly Request[];
+  readonly newConnections?: boolean;
+  /** rqlite does not serve it. */
+  readonly libsql?: boolean;
+}
+
+const insertSql = "INSERT INTO event (item, note) VALUES (?, 'note')";
+const readSql = 'SELECT * FROM item WHERE id = ?';
+const read: Request = ['/db/query', `[["${readSql}", @]]`];
+const insert: Request = ['/db/execute', `[["${insertSql}", @]]`];
+const update: Request = ['/db/execute', '[["UPDATE item SET amount = ? WHERE id = ?", @, @]]'];
+const join = 'UPDATE item SET amount = weight FROM kind WHERE kind.id = item.kind AND item.id = ?';
+const bulk = `[${Array.from({ length: 100 }, () => `["${insertSql}", @]`).join()}]`;
+
+const withKey = (sql: string) => ({ sql, args: [{ type: 'integer', value: '@' }] });
+const execute = (stmt: object) => ({ type: 'execute', stmt });
+const pipeline = (...requests: readonly object[]): Request => [
+  '/v2/pipeline',
+  JSON.stringify({ requests: [...requests, { type: 'close' }] }),
+];
+
+/** What `batch()` of @libsql/client sends. */
+const libsqlBatch = (count: number): Request => {
+  const after = (step: number) => ({ type: 'ok', step });
+  const stmt = { sql_id: 0, args: withKey(insertSql).args };
+  const steps = [
+    { stmt: { sql: 'BEGIN IMMEDIATE' } },
+    ...Array.from({ length: count }, (_, step) => ({ stmt, condition: after(step) })),
+    { stmt: { sql: 'COMMIT' }, condition: after(count) },
+    { stmt: { sql: 'ROLLBACK' }, condition: { type: 'not', cond: after(count + 1) } },
   ];
-  return Buffer.from(`${head.join('\r\n')}\r\n\r\n${body}`);
+  return pipeline(
+    { type: 'store_sql', sql_id: 0, sql: insertSql },
+    { type: 'batch', batch: { steps } },
+  );
 };
 
-/** The prepared requests of a workload. `query` is added to each path (`&size=60`). */
-export const requestsOf = (
-  target: ServerTarget,
-  kind: WorkloadKind,
-  query = '',
-): readonly Buffer[] =>
-  Array.from({ length: variants }, (_, variant) => {
-    const { path, statements } = questionOf(kind, variant);
-    const joined = query === '' ? path : `${path}${path.includes('?') ? '&' : '?'}${query}`;
-    return requestOf(target, joined, JSON.stringify(statements));
-  });
+const workload = (name: string, clients: number, ...requests: Request[]): Workload => ({
+  name,
+  clients,
+  requests,
+});
 
-const execute = async (target: ServerTarget, statements: readonly unknown[]): Promise<void> => {
-  const answer = await ask(target, 'POST', '/db/execute', JSON.stringify(statements));
-  const text = answer.body.toString('utf8');
-  if (answer.status !== 200 || text.includes('"error"')) {
-    throw new Error(`${target.url.origin} answers ${answer.status} ${text.slice(0, 300)}`);
-  }
-};
+const libsql = (name: string, clients: number, request: Request): Workload => ({
+  ...workload(`libSQL: ${name}`, clients, request),
+  libsql: true,
+});
 
-const dropTables = ['DROP TABLE IF EXISTS bench_writes', 'DROP TABLE IF EXISTS bench_rows'];
-
-/** Makes the tables that the workloads use. @throws Error when the server refuses */
-export const prepare = async (target: ServerTarget): Promise<void> => {
-  await execute(target, [
-    'CREATE TABLE IF NOT EXISTS bench_writes(id INTEGER PRIMARY KEY, name TEXT, age INTEGER)',
-    'CREATE TABLE IF NOT EXISTS bench_rows(id INTEGER PRIMARY KEY, name TEXT, age INTEGER)',
-  ]);
-  const rows = Array.from({ length: rowsRead }, (_, index) => [
-    'INSERT OR REPLACE INTO bench_rows(id, name, age) VALUES(?, ?, ?)',
-    index + 1,
-    `fiona ${index}`,
-    index % 100,
-  ]);
-  await execute(target, rows);
-};
-
-/** Removes the tables again; a server may refuse that for a large one, which is said and is all. */
-export const cleanUp = async (target: ServerTarget): Promise<void> => {
-  await execute(target, dropTables).catch((error: unknown) => {
-    const reason = error instanceof Error ? error.message : String(error);
-    process.stderr.write(`bench: the tables stay: ${reason}\n`);
-  });
-};
+export const workloads: readonly Workload[] = [
+  ...[1, 64].map((clients) => workload('read by key', clients, read)),
+  libsql('read by key', 64, pipeline(execute(withKey(readSql)))),
+  ...[1, 64].map((clients) => workload('insert', clients, insert)),
+  libsql('insert', 64, pipeline(execute(withKey(insertSql)))),
+  ...[1, 64].map((clients) => workload('half reads, half updates', clients, read, update)),
+  workload('read, value in the SQL text', 16, ['/db/query', `["${readSql.replace('?', '@')}"]`]),
+  workload('update, values in the SQL text', 16, [
+    '/db/execute',
+    '["UPDATE item SET amount = @ WHERE id = @"]',
+  ]),
+  workload('update with a join', 16, ['/db/execute', `[["${join}", @]]`]),
+  { ...workload('read, a new connection each time', 16, read), newConnections: true },
+  workload('read of 1,000 rows', 16, [
+    '/db/query',
+    '[["SELECT * FROM item WHERE id > ? / 2 LIMIT 1000", @]]',
+  ]),
+  workload('100 inserts in a transaction', 4, ['/db/execute?transaction', bulk]),
+  libsql('100 inserts in a batch', 4, libsqlBatch(100)),
+  libsql(
+    'BEGIN, read, insert, COMMIT',
+    4,
+    pipeline(
+      ...[{ sql: 'BEGIN' }, withKey(readSql), withKey(insertSql), { sql: 'COMMIT' }].map(execute),
+    ),
+  ),
+];

@@ -1,0 +1,90 @@
+// Starts the three-node clusters that the benchmark compares. Both use TLS and passwords.
+import assert from 'node:assert/strict';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { Agent } from 'node:https';
+import { join } from 'node:path';
+import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
+import { setupStatements } from './workloads.ts';
+
+export interface BenchCluster {
+  /** The API port of the leader. */
+  readonly port: number;
+  /** The password of the user `admin`. */
+  readonly password: string;
+  readonly pids: readonly number[];
+}
+
+/** All started servers, for the caller to stop. */
+export const servers: ChildProcess[] = [];
+
+const startServer = (command: string, args: readonly string[]): number => {
+  const server = spawn(command, args, { stdio: 'ignore' });
+  servers.push(server);
+  return server.pid ?? assert.fail(`${command} cannot be started`);
+};
+
+/** Waits for a leader, fills the database and returns the leader's port. */
+const prepare = async (portBase: number, ca: string, password: string): Promise<number> => {
+  const agent = new Agent({ ca: readFileSync(ca) });
+  const user = { name: 'admin', password };
+  const port = await eventually('a leader is elected', async () => {
+    const response = await sendRequest(agent, portBase, '/leader', { user }).catch(() => undefined);
+    return Number(/"api_addr":\s*"[^"]*:(\d+)"/.exec(response?.text ?? '')?.[1]) || undefined;
+  });
+  const body = JSON.stringify(setupStatements);
+  const { status, text } = await sendRequest(agent, port, '/db/execute', { user, body });
+  assert.ok(status === 200 && !text.includes('"error"'), text);
+  return port;
+};
+
+/** @param program the bundled main program of `stockade` */
+export const startStockade = async (program: string, directory: string): Promise<BenchCluster> => {
+  const portBase = await freePortBase(3);
+  startServer(process.execPath, [program, 'up', '--data', directory, '--port-base', `${portBase}`]);
+  const path = join(directory, 'cluster.json');
+  await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));
+  const { ca, admin, nodes }: ClusterFile = JSON.parse(readFileSync(path, 'utf8'));
+  const password = readFileSync(admin.passwordFile, 'utf8').trim();
+  return {
+    port: await prepare(portBase, ca, password),
+    password,
+    pids: nodes.map(({ pid }) => pid),
+  };
+};
+
+export const startRqlite = async (program: string, directory: string): Promise<BenchCluster> => {
+  const portBase = await freePortBase(3);
+  const password = crypto.randomUUID();
+  const certificate = join(directory, 'node.crt');
+  const key = join(directory, 'node.key');
+  const auth = join(directory, 'auth.json');
+  mkdirSync(directory);
+  writeFileSync(auth, JSON.stringify([{ username: 'admin', password, perms: ['all'] }]));
+  const request =
+    'req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=rqlite -addext subjectAltName=IP:127.0.0.1';
+  execFileSync('openssl', [...request.split(' '), '-keyout', key, '-out', certificate], {
+    stdio: 'ignore',
+  });
+  const ports = [portBase, portBase + 10, portBase + 20];
+  const pids = ports.map((port) =>
+    startServer(program, [
+      `-http-addr=127.0.0.1:${port}`,
+      `-raft-addr=127.0.0.1:${port + 1}`,
+      `-http-cert=${certificate}`,
+      `-http-key=${key}`,
+      `-node-cert=${certificate}`,
+      `-node-key=${key}`,
+      `-node-ca-cert=${certificate}`,
+      '-node-verify-client',
+      '-node-verify-server-name=127.0.0.1',
+      `-auth=${auth}`,
+      '-join-as=admin',
+      '-bootstrap-expect=3',
+      `-join=${ports.map((other) => `127.0.0.1:${other + 1}`).join()}`,
+      join(directory, `${port}`),
+    ]),
+  );
+  return { port: await prepare(portBase, certificate, password), password, pids };
+};

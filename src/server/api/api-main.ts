@@ -59,9 +59,6 @@ import {
 /** Interval for closing connections with expired certificates and cancelling abandoned reads. */
 const sweepMs = 1000;
 
-/** How long running requests may take to finish when the API server stops. */
-const drainMs = 5000;
-
 /** With this few cores, a node's processes do not run in parallel, so larger batches are better. */
 const crowdedCoresMax = 2;
 
@@ -285,8 +282,8 @@ channel.serve(replaceUsers, ({ text }, reply) => {
   reply(open?.replaceUsers(text) ?? { kind: 'kept', code: 'not_ready', message: 'not open' });
 });
 
-channel.serve(drainApiServer, (_request, reply) => {
-  void (open?.apiServer.close(drainMs) ?? Promise.resolve()).then(() => {
+channel.serve(drainApiServer, ({ graceMs }, reply) => {
+  void (open?.apiServer.close(graceMs) ?? Promise.resolve()).then(() => {
     open?.readers.close();
     reply(undefined);
     channel.flush();

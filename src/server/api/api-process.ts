@@ -114,7 +114,7 @@ export const startApiServerProcess = async (
     stop: async (graceMs) => {
       running = false;
       const timer = setTimeout(() => child.kill(), graceMs);
-      await channel.request(drainApiServer, undefined).catch(() => undefined);
+      await channel.request(drainApiServer, { graceMs }).catch(() => undefined);
       child.kill();
       await child.ended;
       clearTimeout(timer);

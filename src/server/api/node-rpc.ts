@@ -361,9 +361,9 @@ export const pingApiServer: Method<undefined, undefined> = {
 };
 
 /** Node to API server: refuse new requests, finish running ones, then reply. */
-export const drainApiServer: Method<undefined, undefined> = {
+export const drainApiServer: Method<{ readonly graceMs: number }, undefined> = {
   kind: 4,
-  request: emptyCodec,
+  request: jsonCodec(),
   reply: emptyCodec,
 };
 

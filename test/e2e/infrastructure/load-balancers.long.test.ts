@@ -1,0 +1,117 @@
+// Rolling restarts behind real load balancers, with the configurations from config/.
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { Agent } from 'node:https';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
+import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { root } from '#test/source-text.ts';
+import { requires } from './programs.ts';
+
+const proxyAddress = '127.0.0.2';
+const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
+const clients = 3;
+const writeIntervalMs = 50;
+
+test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (key TEXT)']);
+  const { nodes, ca } = cluster.file;
+  await cluster.stop();
+  for (const { config } of nodes) {
+    const setting = `http:\n  proxyProtocolFrom: ${proxyAddress}\n`;
+    writeFileSync(config, readFileSync(config, 'utf8').replace('http:\n', setting));
+  }
+  const running = nodes.map(({ config }) => startNode(t, config));
+  const ready = (at: number) =>
+    eventually(`node ${at} is ready`, async () => {
+      const response = await cluster.request(at, '/readyz').catch(() => undefined);
+      return response?.status === 200;
+    });
+  for (const at of nodes.keys()) await ready(at);
+
+  const port = cluster.portBase + 50;
+  const localCopy = (name: string, prefix = ''): string => {
+    const path = join(cluster.directory, 'balancer.conf');
+    const text = readFileSync(join(root, 'config', name), 'utf8')
+      .replace('192.0.2.10:4001', `127.0.0.1:${port}`)
+      .replace('192.0.2.10', proxyAddress)
+      .replace(/192\.0\.2\.(\d):4001/g, (_, n) => `127.0.0.1:${cluster.portBase + 10 * (n - 1)}`)
+      .replace('/etc/haproxy/stockade-ca.crt', ca);
+    assert.doesNotMatch(text, /192\.0\.2/);
+    writeFileSync(path, prefix + text);
+    return path;
+  };
+  const balancers: Record<string, () => ChildProcess> = {
+    HAProxy: () =>
+      spawn('haproxy', ['-db', '-f', localCopy('haproxy/haproxy.cfg')], { stdio: 'ignore' }),
+    nginx: () => {
+      const load = existsSync(streamModule) ? `load_module ${streamModule};` : '';
+      const main = `${load} daemon off; pid ${cluster.directory}/nginx.pid; events {}\n`;
+      return spawn('nginx', ['-e', 'stderr', '-c', localCopy('nginx/stockade.conf', main)], {
+        stdio: 'ignore',
+      });
+    },
+  };
+
+  for (const [name, start] of Object.entries(balancers)) {
+    await t.test(`${name}: every acknowledged write is stored once`, async (subtest) => {
+      const balancer = start();
+      const agent = new Agent({ ca: readFileSync(ca), keepAlive: true });
+      subtest.after(() => ended(balancer, 'SIGTERM'));
+      await eventually('the load balancer forwards', async () => {
+        assert.equal(balancer.exitCode, null);
+        const response = await sendRequest(agent, port, '/readyz', {}).catch(() => undefined);
+        return response?.status === 200;
+      });
+
+      const user = { name: 'admin', password: cluster.password };
+      const acknowledged: string[] = [];
+      const failures: string[] = [];
+      const stop = new AbortController();
+      const writers = Array.from({ length: clients }, async (_, client) => {
+        for (let row = 0; !stop.signal.aborted; row++) {
+          const key = `${name} ${client} ${row}`;
+          const body = JSON.stringify([['INSERT INTO t VALUES (?)', key]]);
+          const text = await sendRequest(agent, port, '/db/execute', { body, user }).then(
+            (response) => response.text,
+            String,
+          );
+          if (text.includes('"rows_affected":1')) acknowledged.push(key);
+          else failures.push(text);
+          await setTimeout(writeIntervalMs);
+        }
+      });
+      const writesContinue = (wanted = acknowledged.length + 20) =>
+        eventually('writes continue', () => Promise.resolve(acknowledged.length >= wanted));
+      try {
+        for (const [at, { config }] of nodes.entries()) {
+          await writesContinue();
+          await ended(running[at] ?? assert.fail(), 'SIGTERM');
+          await writesContinue();
+          running[at] = startNode(t, config);
+          await ready(at);
+        }
+      } finally {
+        stop.abort();
+        await Promise.all(writers);
+        agent.destroy();
+      }
+
+      subtest.diagnostic(`${acknowledged.length} acknowledged, ${failures.length} failed`);
+      for (const failure of new Set(failures)) subtest.diagnostic(failure);
+      const stored = (await cluster.query(0, 'SELECT key FROM t', 'strong')).flat();
+      assert.equal(new Set(stored).size, stored.length);
+      assert.deepEqual(
+        acknowledged.filter((key) => !stored.includes(key)),
+        [],
+      );
+    });
+  }
+  await Promise.all(running.map((node) => ended(node, 'SIGKILL')));
+});

@@ -86,6 +86,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['certs-tool/'] },
   { module: 'node:timers/promises', only: ['server/'] },
+  { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'lru-cache', only: effects },
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },

@@ -11,6 +11,7 @@ import { gunzipped, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import { decrypt } from './encryption.ts';
 
 /** Free disk space is checked at this interval, since the final size may be unknown. */
 const spaceCheckBytes = 16 * 1024 * 1024;
@@ -27,7 +28,7 @@ const invalid = (why: string): CodedError =>
   });
 
 /** Passes chunks through, and throws if their size or digest differs from the manifest. */
-async function* verified(
+export async function* verified(
   chunks: AsyncIterable<Buffer>,
   { bytes: wanted, sha256 }: Pick<Manifest, 'bytes' | 'sha256'>,
 ): AsyncGenerator<Buffer> {
@@ -95,6 +96,7 @@ const writeChunks = async (
 /**
  * Writes the database of a backup to the new file `path` and verifies it. Removes it on failure.
  *
+ * @param identities age private keys. Without a manifest, they imply that the input is encrypted.
  * @throws CodedError `backup_invalid`, `disk_full`, and whatever `chunks` throws
  */
 export const fetchChunks = async (
@@ -102,12 +104,15 @@ export const fetchChunks = async (
   manifest: Manifest | undefined,
   path: string,
   files: FileSystem,
+  identities: readonly string[] = [],
 ): Promise<FetchedContent> => {
   const file = files.create(path);
   try {
     const source = manifest === undefined ? chunks : verified(chunks, manifest);
+    const encrypted =
+      manifest === undefined ? identities.length > 0 : manifest.recipients !== undefined;
     const bytes = await writeChunks(
-      uncompressed(source),
+      uncompressed(encrypted ? decrypt(source, identities) : source),
       file,
       path,
       manifest?.databaseBytes,
@@ -143,9 +148,10 @@ export const fetchBackup = async (
   wanted: string | undefined,
   path: string,
   files: FileSystem,
+  identities: readonly string[] = [],
 ): Promise<FetchedBackup> => {
   const { name } = selectBackup(await store.list(), wanted, store.description);
   const manifest = await readManifest(store, name);
-  const content = await fetchChunks(store.get(name), manifest, path, files);
+  const content = await fetchChunks(store.get(name), manifest, path, files, identities);
   return { name, manifest, ...content };
 };

@@ -9,7 +9,7 @@ import {
   fetchOne,
   readFetched,
 } from '#backup/scheduled/scheduled-rpc.ts';
-import { openStore } from '#backup/store/open-store.ts';
+import { openStore, readIdentities } from '#backup/store/open-store.ts';
 import { requireWholeFile } from '#backup/whole-file.ts';
 import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
@@ -41,9 +41,10 @@ const contentFrom = async (
     const { rows, digest } = await fetchChunks(stream, undefined, path, files);
     return { name: basename(origin.path), rows, content: digest };
   }
+  const identities = readIdentities(origin.store.identityFile, files);
   const store = await openStore(origin.store, files, cancellation.signal);
   try {
-    const { name, rows, digest } = await fetchBackup(store, origin.name, path, files);
+    const { name, rows, digest } = await fetchBackup(store, origin.name, path, files, identities);
     return { name, rows, content: digest };
   } finally {
     store.close();

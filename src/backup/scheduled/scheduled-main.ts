@@ -21,7 +21,7 @@ lowerPriority();
 channel.serve(takeScheduled, ({ task, store: settings }, reply) => {
   work = openStore(settings, systemEffects.files, cancellation.signal)
     .then((store) =>
-      takeBackup(task, store, systemEffects, (progress) => {
+      takeBackup({ ...task, recipients: settings.recipients }, store, systemEffects, (progress) => {
         if (!cancellation.signal.aborted) channel.notify(scheduledProgress, progress);
       }).finally(() => store.close()),
     )

@@ -1,7 +1,8 @@
 // Takes one scheduled backup: checks that it is due and that the data has changed, then copies,
-// compresses, uploads and verifies it, writes the manifest and removes expired backups.
+// compresses, encrypts, uploads and verifies it, writes the manifest and removes expired backups.
 
-import { fetchChunks } from '#backup/fetch-backup.ts';
+import { encrypt } from '#backup/encryption.ts';
+import { fetchChunks, verified } from '#backup/fetch-backup.ts';
 import type { BackupStore, UploadSource } from '#backup/store/backup-store.ts';
 import {
   completeBackups,
@@ -18,7 +19,7 @@ import {
 } from '#backup/store/catalog.ts';
 import { backupPath } from '#db/backup/backup-copy.ts';
 import { type BackupState, backupStateOf, positionIn } from '#db/backup/backup-state.ts';
-import { type StoredForm, storedForm } from '#db/backup/compression.ts';
+import { type StoredForm, spool, storedForm } from '#db/backup/compression.ts';
 import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -33,6 +34,8 @@ export interface BackupTask {
   readonly vacuum: boolean;
   /** Verify by downloading the stored object, instead of checking the local file. */
   readonly readBack: boolean;
+  /** The age public keys to encrypt to. Absent: no encryption. */
+  readonly recipients?: readonly string[] | undefined;
   readonly keep: Retention;
   /** No backup is taken while the newest one is younger than this. */
   readonly intervalMs: number;
@@ -124,12 +127,14 @@ class BackupRun {
     this.#phase('copying');
     let state: BackupState | undefined;
     let made: MadeBackup;
+    // A backup for other keys does not count, because those keys may have been lost.
+    const sameKeys = String(last?.recipients) === String(this.#task.recipients);
     try {
       made = await makeBackup(this.#source, this.#task.vacuum, (snapshot) => {
         const { index, term } = positionIn(snapshot);
-        if (last?.index === index && last.term === term) throw new Unchanged();
+        if (sameKeys && last?.index === index && last.term === term) throw new Unchanged();
         state = backupStateOf(snapshot);
-        if (last?.content === state.digest) throw new Unchanged();
+        if (sameKeys && last?.content === state.digest) throw new Unchanged();
       });
     } catch (error) {
       if (!(error instanceof Unchanged)) throw error;
@@ -178,7 +183,22 @@ class BackupRun {
       bytes,
       sha256,
     };
-    if (!this.#task.readBack) await this.#verify(chunksOf(form), manifest);
+    const { recipients, readBack } = this.#task;
+    // The node has no private key, so it checks the content before it encrypts.
+    if (!readBack || recipients !== undefined) await this.#verify(chunksOf(form), manifest);
+    if (recipients === undefined) return this.#upload(name, form, manifest);
+    const path = backupPath(this.#source);
+    const encrypted = await spool(encrypt(chunksOf(form), recipients), path, this.#effects.files);
+    try {
+      const stored = { ...manifest, recipients, bytes: encrypted.bytes, sha256: encrypted.sha256 };
+      return await this.#upload(`${name}.age`, encrypted, stored);
+    } finally {
+      encrypted.close();
+    }
+  }
+
+  async #upload(name: string, form: StoredForm, manifest: Manifest): Promise<BackupResult> {
+    const { takenMs, index, content, bytes, databaseBytes } = manifest;
     this.#onProgress({ phase: 'sending', bytes: 0, bytesAll: bytes });
     await this.#store.put(name, form, (sent) => {
       this.#onProgress({ phase: 'sending', bytes: sent, bytesAll: bytes });
@@ -204,6 +224,10 @@ class BackupRun {
 
   async #verify(chunks: AsyncIterable<Buffer>, manifest: Manifest): Promise<void> {
     this.#phase('verifying');
+    if (manifest.recipients !== undefined) {
+      for await (const _chunk of verified(chunks, manifest));
+      return;
+    }
     const path = backupPath(this.#source);
     const { files } = this.#effects;
     await fetchChunks(chunks, manifest, path, files);

@@ -49,8 +49,16 @@ export interface S3Settings {
   readonly credentials: S3Credentials | undefined;
 }
 
+export interface EncryptionSettings {
+  /** The age public keys that new backups are encrypted to. Absent: no encryption. */
+  readonly recipients?: readonly string[];
+  /** The file of age private keys. It is read only to restore or verify a backup. */
+  readonly identityFile?: string;
+}
+
 /** May contain credentials: log {@link describeStore} instead. */
-export type StoreSettings = { readonly kind: 'directory'; readonly path: string } | S3Settings;
+export type StoreSettings = ({ readonly kind: 'directory'; readonly path: string } | S3Settings) &
+  EncryptionSettings;
 
 /** The location of a store, without credentials. */
 export const describeStore = (settings: StoreSettings): string =>

@@ -16,7 +16,7 @@ export interface BackupName {
 }
 
 const namePattern =
-  /^stockade-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-([0-9a-f]{8})-(\d{1,16})\.sqlite(\.gz)?$/;
+  /^stockade-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-([0-9a-f]{8})-(\d{1,16})\.sqlite(\.gz)?(?:\.age)?$/;
 
 /** The prefix of a cluster ID that appears in object names. */
 export const shortClusterId = (cluster: string): string => cluster.replaceAll('-', '').slice(0, 8);
@@ -65,6 +65,8 @@ export interface Manifest {
   readonly bytes: number;
   /** Hash of the stored object, in hexadecimal. */
   readonly sha256: string;
+  /** The age public keys that the object is encrypted to. Absent if it is not encrypted. */
+  readonly recipients?: readonly string[] | undefined;
 }
 
 export const encodeManifest = (manifest: Manifest): string =>

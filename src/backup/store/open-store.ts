@@ -5,7 +5,13 @@ import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { readPrivateFile } from '#io/private-path.ts';
-import type { BackupStore, S3Credentials, S3Settings, StoreSettings } from './backup-store.ts';
+import type {
+  BackupStore,
+  EncryptionSettings,
+  S3Credentials,
+  S3Settings,
+  StoreSettings,
+} from './backup-store.ts';
 import { openDirectoryStore } from './directory-store.ts';
 
 const storeFileBytesMax = 64 * 1024;
@@ -47,11 +53,26 @@ export const readStoreSettings = (path: string, files: FileSystem): StoreSetting
     readText(path, () => readPrivateFile(path, storeFileBytesMax, files)),
   );
   const type = file.string('type');
-  if (type === 's3') return parseS3Settings(file, files);
+  if (type === 's3') return { ...parseS3Settings(file, files), ...parseEncryption(file) };
   if (type !== 'directory')
     throw file.error(`unknown type ${JSON.stringify(type)}`, 'Use "directory" or "s3".');
-  file.allowKeys(['type', 'path']);
-  return { kind: 'directory', path: file.path('path') };
+  file.allowKeys(['type', 'path', ...encryptionKeys]);
+  return { kind: 'directory', path: file.path('path'), ...parseEncryption(file) };
+};
+
+/**
+ * Reads the private keys from a file written by `age-keygen`. Without a path there are none.
+ *
+ * @throws CodedError `config_invalid`, or `file_permissions` if the file is not private
+ */
+export const readIdentities = (path: string | undefined, files: FileSystem): readonly string[] => {
+  if (path === undefined) return [];
+  const text = readText(path, () => readPrivateFile(path, storeFileBytesMax, files));
+  const identities = text.match(/^AGE-SECRET-KEY-\S+/gm);
+  if (identities !== null) return identities;
+  throw new CodedError('config_invalid', `${path} contains no age private key`, {
+    hint: 'Use the file that age-keygen wrote. Decrypt it first if it has a passphrase.',
+  });
 };
 
 /** Typed access to the fields of a store file. */
@@ -94,6 +115,15 @@ class StoreFile {
     throw this.error(`"${key}" must be a non-empty string`, `Set "${key}".`);
   }
 
+  /** An optional list, which must not be empty if it is present. */
+  strings(key: string): readonly string[] | undefined {
+    const value = this.#fields[key];
+    if (value === undefined) return undefined;
+    const isList = Array.isArray(value) && value.every((item) => typeof item === 'string');
+    if (isList && value.length > 0) return value;
+    throw this.error(`"${key}" must be a non-empty list of strings`, `Fix or remove "${key}".`);
+  }
+
   path(key: string): string {
     return resolve(dirname(this.#path), this.string(key));
   }
@@ -105,11 +135,27 @@ class StoreFile {
   }
 }
 
+const encryptionKeys = ['recipients', 'identityFile'];
+
+const parseEncryption = (file: StoreFile): EncryptionSettings => {
+  const recipients = file.strings('recipients');
+  if (recipients?.some((recipient) => !/^age1[a-z0-9]{58,}$/.test(recipient))) {
+    throw file.error(
+      '"recipients" must be age public keys (age1...)',
+      'Print the public key with: age-keygen -y KEYFILE',
+    );
+  }
+  return {
+    ...(recipients !== undefined && { recipients }),
+    ...(file.string('identityFile', '') !== '' && { identityFile: file.path('identityFile') }),
+  };
+};
+
 const credentialKeys = ['accessKeyId', 'secretAccessKey', 'sessionToken'];
 const s3Keys = ['type', 'endpoint', 'region', 'bucket', 'prefix', 'pathStyle', 'ca', 'insecure'];
 
 const parseS3Settings = (file: StoreFile, files: FileSystem): S3Settings => {
-  file.allowKeys([...s3Keys, ...credentialKeys]);
+  file.allowKeys([...s3Keys, ...credentialKeys, ...encryptionKeys]);
   const bucket = file.string('bucket');
   if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) {
     throw file.error('invalid bucket name', 'Use lowercase letters, digits, dots and hyphens.');

@@ -2,13 +2,7 @@
 
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import {
-  contentInPlace,
-  type FetchedContent,
-  fetchBackup,
-  fetchChunks,
-} from '#backup/fetch-backup.ts';
-import type { BackupStore } from '#backup/store/backup-store.ts';
+import { contentInPlace, type FetchedContent, fetchChunks } from '#backup/fetch-backup.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -29,17 +23,18 @@ const isGzipFile = (path: string): boolean => {
 };
 
 /**
- * Runs `work` on a decompressed, verified copy.
+ * Runs `work` on a decompressed, verified copy, which is decrypted if there are `identities`.
  *
  * @throws CodedError `backup_invalid`
  */
-const withUncompressed = <Value>(
+export const withUncompressed = <Value>(
   file: string,
+  identities: readonly string[],
   work: (path: string, content: FetchedContent) => Promise<Value>,
 ): Promise<Value> =>
   withTemporaryFile(async (path) => {
     const { stream } = await openStream(resolve(file));
-    const content = await fetchChunks(stream, undefined, path, systemFiles);
+    const content = await fetchChunks(stream, undefined, path, systemFiles, identities);
     return work(path, content);
   });
 
@@ -50,23 +45,8 @@ const withUncompressed = <Value>(
  */
 export const contentOfBackup = (file: string): Promise<Pick<FetchedContent, 'rows' | 'digest'>> =>
   isGzipFile(file)
-    ? withUncompressed(file, (_path, content) => Promise.resolve(content))
+    ? withUncompressed(file, [], (_path, content) => Promise.resolve(content))
     : Promise.resolve().then(() => contentInPlace(resolve(file)));
-
-/**
- * Runs `work` on a verified copy of a stored backup, by default the newest.
- *
- * @throws CodedError `backup_invalid`, `not_found`
- */
-export const withFetched = <Value>(
-  store: BackupStore,
-  wanted: string | undefined,
-  work: (path: string, name: string) => Promise<Value>,
-): Promise<Value> =>
-  withTemporaryFile(async (path) => {
-    const { name } = await fetchBackup(store, wanted, path, systemFiles);
-    return work(path, name);
-  });
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -91,7 +71,9 @@ const create = (directory: string): void => {
  *
  * @throws CodedError `storage_failed`, or the error of `work`
  */
-const withTemporaryFile = async <Value>(work: (path: string) => Promise<Value>): Promise<Value> => {
+export const withTemporaryFile = async <Value>(
+  work: (path: string) => Promise<Value>,
+): Promise<Value> => {
   const name = `stockade-restore-${Buffer.from(cryptoRandom.bytes(8)).toString('hex')}`;
   const directory = join(tmpdir(), name);
   const clear = (): void => {

@@ -1,8 +1,11 @@
 // `stockade backup`, `dump` and `restore`: save and load the database through the HTTPS API.
-import { storeOption, withStore } from '#cli/backups/backups-command.ts';
-import { contentOfBackup, withFetched } from '#cli/backups/verified-download.ts';
+import { resolve } from 'node:path';
+import { readIdentities } from '#backup/store/open-store.ts';
+import { storedBackupOptions, withStoredBackup } from '#cli/backups/backups-command.ts';
+import { contentOfBackup, withUncompressed } from '#cli/backups/verified-download.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
+import { systemFiles } from '#io/file-system.ts';
 import { type ApiClient, withClient } from './api-client.ts';
 import { connectionOptions } from './connection-options.ts';
 import { loadFile, saveBackup } from './transfer.ts';
@@ -89,18 +92,20 @@ export const dumpCommand: Command = {
 
 const restore = async (input: CommandInput, client: ApiClient): Promise<void> => {
   if (input.given('store')) {
-    const wanted = input.given('name') ? input.text('name') : undefined;
-    await withStore(input, (store) =>
-      withFetched(store, wanted, async (path, name) => {
-        report(`${name} is downloaded and verified\n`);
-        await loadFile(client, path, report);
-        report(`${name} is loaded\n`);
-      }),
-    );
+    await withStoredBackup(input, async (path, { name }) => {
+      report(`${name} is downloaded and verified\n`);
+      await loadFile(client, path, report);
+      report(`${name} is loaded\n`);
+    });
     return;
   }
   const file = fileOf(input, restoreExample);
-  await loadFile(client, file, report, input.flag('replace'));
+  if (input.given('identity')) {
+    const identities = readIdentities(resolve(input.text('identity')), systemFiles);
+    await withUncompressed(file, identities, (path) => loadFile(client, path, report));
+  } else {
+    await loadFile(client, file, report, input.flag('replace'));
+  }
   report(`${file} is loaded\n`);
 };
 
@@ -127,14 +132,7 @@ export const restoreCommand: Command = {
       defaultValue: 'false',
       description: 'a dump replaces the database instead of adding to it',
     },
-    storeOption,
-    {
-      name: 'name',
-      kind: 'text',
-      value: 'NAME',
-      defaultValue: '',
-      description: 'the backup to take from the store (default: the newest)',
-    },
+    ...storedBackupOptions,
     ...connectionOptions,
   ],
   run: (input) => {

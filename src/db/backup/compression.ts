@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { constants, createGunzip, createGzip } from 'node:zlib';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import type { FileSystem } from '#io/file-system.ts';
 import type { MadeBackup } from './make-backup.ts';
 
 const gzipChunkBytes = 256 * 1024;
@@ -77,18 +77,29 @@ const chunksOf = (made: MadeBackup): (() => Buffer | undefined) => {
   };
 };
 
-const compressedInto = async (file: OpenFile, made: MadeBackup): Promise<StoredForm> => {
+/**
+ * Writes a stream to an unlinked file, and hashes it.
+ *
+ * @param path an unused name for the file
+ */
+export const spool = async (
+  chunks: AsyncIterable<Uint8Array>,
+  path: string,
+  files: FileSystem,
+): Promise<StoredForm> => {
+  const file = files.create(path);
+  files.remove(path);
   const hash = createHash('sha256');
-  const gzip = gzipChunks(chunksOf(made));
   let bytes = 0;
   try {
-    for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) {
+    for await (const chunk of chunks) {
       file.write([chunk], bytes);
       hash.update(chunk);
       bytes += chunk.length;
     }
-  } finally {
-    gzip.close();
+  } catch (error) {
+    file.close();
+    throw error;
   }
   return {
     bytes,
@@ -97,6 +108,15 @@ const compressedInto = async (file: OpenFile, made: MadeBackup): Promise<StoredF
     close: () => file.close(),
   };
 };
+
+async function* gzipped(made: MadeBackup): AsyncGenerator<Buffer> {
+  const gzip = gzipChunks(chunksOf(made));
+  try {
+    for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) yield chunk;
+  } finally {
+    gzip.close();
+  }
+}
 
 /**
  * Hashes a backup, after compressing it if asked to. Takes ownership of `made`.
@@ -115,13 +135,8 @@ export const storedForm = async (
     for (let chunk = next(); chunk !== undefined; chunk = next()) hash.update(chunk);
     return { ...made, sha256: hash.digest('hex') };
   }
-  const file = files.create(path);
-  files.remove(path);
   try {
-    return await compressedInto(file, made);
-  } catch (error) {
-    file.close();
-    throw error;
+    return await spool(gzipped(made), path, files);
   } finally {
     made.close();
   }

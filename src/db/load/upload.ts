@@ -99,6 +99,9 @@ export class Upload {
   plan(replace: boolean): UploadPlan {
     const bytes = this.#bytes;
     if (this.#peek(0).startsWith(databaseMagic)) return { kind: 'replace', bytes };
+    if (this.#peek(0).startsWith('age-encryption.org/')) {
+      throw refuse('the file is encrypted', 'Use stockade restore FILE --identity KEYFILE.');
+    }
     if (
       this.#peek(Math.max(0, bytes - 32))
         .trimEnd()

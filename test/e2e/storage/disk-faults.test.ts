@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
 import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
@@ -16,8 +18,10 @@ const inject = async (
   pid: number,
   calls: string,
   fault: string,
+  onlyPath?: string,
 ): Promise<ChildProcess | undefined> => {
   const args = ['-f', '-e', `trace=${calls}`, '-e', `inject=${calls}:${fault}`, '-p', `${pid}`];
+  if (onlyPath !== undefined) args.push('-P', onlyPath);
   const strace = spawn(straceProgram, args, { stdio: ['ignore', 'ignore', 'pipe'] });
   let output = '';
   strace.stderr.on('data', (chunk: Buffer) => {
@@ -98,7 +102,8 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
   await t.test('its database cannot be written: the next writer applies the entry', async () => {
     const { at, child } = await leader();
     const writer = childOf(child.pid ?? 0, 'stockade-writer') ?? assert.fail();
-    await inject(writer, 'pwrite64', 'error=EROFS');
+    const { database } = currentDatabaseFiles(nodes[at]?.data ?? '', systemFiles);
+    await inject(writer, 'pwrite64', 'error=EROFS', `${database}-wal`);
     await write(at);
     await allHaveAll();
     assert.match(output[at] ?? '', /SQLITE_IOERR_WRITE.*the writer exited/);

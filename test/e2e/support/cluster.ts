@@ -219,11 +219,15 @@ export class Cluster {
     return Cluster.resume(newDirectory(), portBase, nodes, options);
   }
 
-  /** Three nodes with more settings, in YAML, for each. */
-  static async startWith(settings: string, options: readonly string[] = []): Promise<Cluster> {
-    const [directory, count] = [newDirectory(), 3];
+  /** Nodes with more settings, in YAML, for each. */
+  static async startWith(
+    settings: string,
+    options: readonly string[] = [],
+    count = 3,
+  ): Promise<Cluster> {
+    const directory = newDirectory();
     const portBase = await prepare(directory, count);
-    for (const name of ['n1', 'n2', 'n3'])
+    for (const name of ['n1', 'n2', 'n3'].slice(0, count))
       appendFileSync(join(directory, name, 'node.yaml'), settings);
     return Cluster.resume(directory, portBase, count, options);
   }

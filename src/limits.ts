@@ -49,7 +49,7 @@ export const jsonDepthMax = 64;
 export const statementsMax = 100_000;
 /** SQLite's own SQLITE_MAX_VARIABLE_NUMBER. */
 export const parametersMax = 32_766;
-export const statementBytesMax = payloadBytesMax;
+export const statementBytesMax = 15 * mib;
 
 /** Defaults of `db.maxRows` and `db.maxBytes`. A larger result fails and is never truncated. */
 export const rowsMax = 1_000_000;

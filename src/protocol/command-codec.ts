@@ -49,22 +49,6 @@ export const encodeCommand = (command: Command): Buffer => {
   return writer.finish();
 };
 
-/** Extracts the request ID without decoding the statements. Returns '' if there is none. */
-export const requestIdOf = (input: Uint8Array): string => {
-  const reader = new WireReader(input);
-  while (!reader.done) {
-    const tag = reader.tag();
-    // Check the format first: in a load step, field 6 is the user.
-    if (tag === tagOf(1, varint)) {
-      const format = reader.varint();
-      if (format !== formatVersion) return '';
-    } else if (tag === tagOf(6, bytes)) return reader.string();
-    else if (tag === tagOf(7, bytes)) return '';
-    else reader.skip(tag);
-  }
-  return '';
-};
-
 /**
  * Decodes a command, skipping unknown fields. Blobs are views into `input`, which must not change
  * while they are in use.

@@ -24,10 +24,6 @@ const replacements: ReadonlyMap<string, readonly [query: string, unless: readonl
     ['pragma_table_list', [tableList, [...rowidNames, 'arg']]],
   ]);
 
-/** Whether a table (lower case) is the schema of temporary objects. */
-export const isTemporarySchema = (table: string): boolean =>
-  replacements.get(table)?.[0] === noObjects;
-
 /** Rewrites `PRAGMA table_list`, with or without an argument. Other pragmas are unchanged. */
 const pragmaText = ({ text, tokens }: ParsedStatement): string => {
   const name = (token: Token | undefined): string => (token ? nameOf(text, token) : '');

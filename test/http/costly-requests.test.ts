@@ -83,7 +83,7 @@ test('only administrators are shown why a queued statement failed', async (t) =>
   assert.doesNotMatch(await shown('only-status'), /secret/);
 });
 
-test('a partly applied load is not reported as unapplied', async (t) => {
+test('a load with a refused statement applies nothing', async (t) => {
   const { send } = await openTestApiServer(t);
   const body = "BEGIN; CREATE TABLE k(a); COMMIT; ATTACH 'x' AS y";
   const response = await send('POST', '/db/load', {
@@ -91,7 +91,9 @@ test('a partly applied load is not reported as unapplied', async (t) => {
     body,
     headers: { 'Content-Type': 'text/plain' },
   });
-  assert.match(response.text, /"applied":"unknown"/);
+  assert.match(response.text, /"applied":"no"/);
+  const after = await send('GET', '/db/query?q=SELECT+*+FROM+k', { user: 'admin' });
+  assert.match(after.text, /no such table: k/);
 });
 
 test('an unauthenticated client cannot put a long path into the logs', async (t) => {

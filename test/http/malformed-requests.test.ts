@@ -55,7 +55,15 @@ const opened = async (context: Parameters<typeof openTestApiServer>[0]): Promise
   const apiServer = await openTestApiServer(context);
   const gone = { kind: 'refused', code: 'changes_off', message: 'off', applied: 'no' } as const;
   apiServer.backend.changes = (_request, done) => setImmediate(() => done(gone));
-  return apiServer;
+  // An open transaction holds the writer, and would make the next request wait for its eviction.
+  const send: TestApiServer['send'] = async (method, path, sent) => {
+    const response = await apiServer.send(method, path, sent);
+    if (path.startsWith('/db/transaction?') && response.status === 200) {
+      await apiServer.send('DELETE', `/db/transaction/${JSON.parse(response.text).id}`, { user });
+    }
+    return response;
+  };
+  return { ...apiServer, send };
 };
 
 const assertWellFormed = (method: string, what: string, { status, text }: TestResponse): void => {

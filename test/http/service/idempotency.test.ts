@@ -119,7 +119,7 @@ test('a repeat whose results were not stored is reported as applied', async (con
   assert.equal(again.status, 200);
   assert.match(
     again.text,
-    /^\{"results":\[\],"error":"The write was carried out .* as entry 2; .*"code":"result_lost".*"applied":"yes"\}$/,
+    /^\{"results":\[\],"error":"The write was already applied as entry 2; .*"code":"result_lost".*"applied":"yes"\}$/,
   );
 });
 

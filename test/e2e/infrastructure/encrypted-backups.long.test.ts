@@ -57,7 +57,12 @@ test('encrypted backups in S3', requires('age', 'weed'), async (t) => {
   const seaweed = spawnSeaweed(directory, port);
   t.after(() => ended(seaweed, 'SIGKILL').then(() => removeDirectory(directory)));
   const endpoint = `http://127.0.0.1:${port}`;
-  const s3 = new S3Client({ endpoint, region: 'us-east-1', forcePathStyle: true, credentials });
+  const s3 = new S3Client({
+    endpoint,
+    region: 'us-east-1',
+    forcePathStyle: true,
+    credentials: { ...credentials },
+  });
   t.after(() => s3.destroy());
   await eventually('the bucket is created', () => {
     assert.equal(seaweed.exitCode, null);

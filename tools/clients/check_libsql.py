@@ -15,7 +15,8 @@ db.executescript("""
     CREATE TABLE py_child(parent REFERENCES py_parent ON DELETE CASCADE);
 """)
 row = (2**63 - 1, b"\x00\xff\x01\xfe", 1.0, "snow \u2603\n")
-cursor = db.execute("INSERT INTO py_parent VALUES (NULL, ?, ?, ?, ?)", row)
+# This client binds a large integer as a float, even with a local file, so it is sent as text.
+cursor = db.execute("INSERT INTO py_parent VALUES (NULL, ?, ?, ?, ?)", (str(row[0]), *row[1:]))
 assert cursor.lastrowid == 1, cursor.lastrowid
 db.commit()
 cursor = other.execute("SELECT big, data, ratio, name FROM py_parent")

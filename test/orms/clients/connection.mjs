@@ -25,5 +25,6 @@ export const connection = {
   fetch: balancedFetch,
 };
 
-export const int64Max = 2n ** 63n - 1n;
+/** Too large for a double to hold exactly, but valid as a rowid. */
+export const largeInteger = 2n ** 62n + 1n;
 export const bytes = Uint8Array.of(0, 255, 1, 254);

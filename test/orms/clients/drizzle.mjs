@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { TransactionRollbackError } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql';
 import { blob, integer, sqliteTable } from 'drizzle-orm/sqlite-core';
-import { bytes, connection, int64Max } from './connection.mjs';
+import { bytes, connection, largeInteger } from './connection.mjs';
 
 const db = drizzle({ connection: { ...connection, intMode: 'bigint' } });
 const item = sqliteTable('item', { id: integer().primaryKey(), data: blob({ mode: 'buffer' }) });
 await db.run('CREATE TABLE item(id INTEGER PRIMARY KEY, data BLOB)');
 
-const row = { id: int64Max, data: Buffer.from(bytes) };
+const row = { id: largeInteger, data: Buffer.from(bytes) };
 assert.deepEqual(
   await db.batch([db.insert(item).values(row).returning(), db.select().from(item)]),
   [[row], [row]],
@@ -30,5 +30,5 @@ await db.transaction(async (tx) => {
 });
 assert.deepEqual(
   (await db.select().from(item)).map(({ id }) => id),
-  [1n, 3n, int64Max],
+  [1n, 3n, largeInteger],
 );

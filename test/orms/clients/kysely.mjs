@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { LibsqlDialect } from '@libsql/kysely-libsql';
 import { Kysely, sql } from 'kysely';
 import { Migrator } from 'kysely/migration';
-import { bytes, connection, int64Max } from './connection.mjs';
+import { bytes, connection, largeInteger } from './connection.mjs';
 
 const db = new Kysely({ dialect: new LibsqlDialect({ ...connection, intMode: 'bigint' }) });
 const up = ({ schema }) =>
@@ -16,7 +16,7 @@ const provider = { getMigrations: async () => ({ pets: { up } }) };
 assert.ifError((await new Migrator({ db, provider }).migrateToLatest()).error);
 
 const add = (to, id) => to.insertInto('pet').values({ id, data: bytes }).executeTakeFirst();
-assert.equal((await add(db, int64Max)).insertId, int64Max);
+assert.equal((await add(db, largeInteger)).insertId, largeInteger);
 await db.transaction().execute(async (tx) => {
   await add(tx, 1);
   await sql`SAVEPOINT nested`.execute(tx);
@@ -33,7 +33,7 @@ assert.deepEqual(
   pets.map(({ id, data }) => [id, new Uint8Array(data)]),
   [
     [1n, bytes],
-    [int64Max, bytes],
+    [largeInteger, bytes],
   ],
 );
 await db.destroy();

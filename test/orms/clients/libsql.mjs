@@ -1,24 +1,24 @@
 // Checks @libsql/client.
 import assert from 'node:assert/strict';
 import { createClient } from '@libsql/client';
-import { bytes, connection, int64Max } from './connection.mjs';
+import { bytes, connection, largeInteger } from './connection.mjs';
 
 const db = createClient({ ...connection, intMode: 'bigint' });
 const addChild = (name) => ({
   sql: 'INSERT INTO child VALUES (:parent, $name)',
-  args: { parent: int64Max, name },
+  args: { parent: largeInteger, name },
 });
 const names = "SELECT group_concat(name, '' ORDER BY name) FROM child";
 const children = async () => (await db.execute(names)).rows[0][0];
 
 await db.executeMultiple(`CREATE TABLE parent(id INTEGER PRIMARY KEY, data BLOB);
   CREATE TABLE child(parent REFERENCES parent ON DELETE CASCADE, name UNIQUE)`);
-const inserted = await db.execute('INSERT INTO parent VALUES (?, ?)', [int64Max, bytes]);
-assert.deepEqual([inserted.lastInsertRowid, inserted.rowsAffected], [int64Max, 1]);
+const inserted = await db.execute('INSERT INTO parent VALUES (?, ?)', [largeInteger, bytes]);
+assert.deepEqual([inserted.lastInsertRowid, inserted.rowsAffected], [largeInteger, 1]);
 const { rows, columnTypes } = await db.execute('SELECT * FROM parent');
 assert.deepEqual(
   [rows[0].id, new Uint8Array(rows[0].data), columnTypes],
-  [int64Max, bytes, ['INTEGER', 'BLOB']],
+  [largeInteger, bytes, ['INTEGER', 'BLOB']],
 );
 
 assert.equal((await db.batch([addChild('a'), addChild('b'), names], 'write'))[2].rows[0][0], 'ab');

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createClient } from '@libsql/client';
 import { PrismaLibSql } from '@prisma/adapter-libsql';
 import { PrismaClient } from '@prisma/client';
-import { bytes, connection, int64Max } from './connection.mjs';
+import { bytes, connection, largeInteger } from './connection.mjs';
 
 const authorColumns = `id INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE,
   big BIGINT, data BLOB, active BOOLEAN NOT NULL DEFAULT true,
@@ -14,8 +14,11 @@ await migrations.executeMultiple(`CREATE TABLE Author(${authorColumns});
     authorId INTEGER NOT NULL REFERENCES Author ON DELETE CASCADE)`);
 
 const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
-const db = new PrismaClient({ adapter: new PrismaLibSql(connection), transactionOptions });
-const ada = { name: 'a', big: int64Max, data: bytes, active: false, created: new Date(1e12) };
+const db = new PrismaClient({
+  adapter: new PrismaLibSql({ ...connection, intMode: 'bigint' }),
+  transactionOptions,
+});
+const ada = { name: 'a', big: largeInteger, data: bytes, active: false, created: new Date(1e12) };
 await db.author.create({ data: { ...ada, books: { create: [{ title: 'x' }, { title: 'y' }] } } });
 assert.deepEqual(await db.author.findFirst(), { id: 1, ...ada });
 

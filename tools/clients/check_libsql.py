@@ -43,11 +43,22 @@ except ValueError as error:
     assert "SQLITE_CONSTRAINT" in str(error), error
 db.rollback()
 
-db.execute("PRAGMA foreign_keys = OFF")
-db.execute("CREATE TABLE py_new(id INTEGER PRIMARY KEY)")
-db.execute("INSERT INTO py_new SELECT id FROM py_parent")
-db.execute("DROP TABLE py_parent")
-db.execute("ALTER TABLE py_new RENAME TO py_parent")
-db.commit()
+# The client closes its stream after this statement, so a rebuild would delete the child rows.
+try:
+    db.execute("PRAGMA foreign_keys = OFF")
+    raise AssertionError("a pragma without effect was accepted")
+except ValueError as error:
+    assert "SQLITE_AUTH" in str(error), error
+
+db.executescript("""
+    PRAGMA foreign_keys = OFF;
+    BEGIN;
+    CREATE TABLE py_new(id INTEGER PRIMARY KEY);
+    INSERT INTO py_new SELECT id FROM py_parent;
+    DROP TABLE py_parent;
+    ALTER TABLE py_new RENAME TO py_parent;
+    COMMIT;
+""")
+assert other.execute("SELECT * FROM py_parent").fetchall() == [(1,)]
 assert children() == 2
 print("libsql: all checks passed")

@@ -36,7 +36,7 @@ const tooManyStatements = new Failure(
 /** `drizzle-kit push` would go on to rebuild a table on other streams, and lose its child rows. */
 const foreignKeysOffIneffective = new Failure(
   'SQLITE_AUTH',
-  'PRAGMA foreign_keys=OFF ends with its stream, so later statements would still cascade deletes; use migrate() or executeMultiple(), or drizzle-kit generate and migrate instead of push',
+  'PRAGMA foreign_keys=OFF ends with its stream, so later statements would still cascade deletes; use migrate(), executeMultiple() or executescript(), or drizzle-kit generate and migrate instead of push',
 );
 
 export class Interpreter {
@@ -55,9 +55,10 @@ export class Interpreter {
   /** Returns the elements of a pipeline's `results`, as JSON. */
   async runPipeline(requests: readonly StreamRequest[]): Promise<string> {
     const results: string[] = [];
+    const lastBeforeClose = lastSqlBeforeClose(requests);
     for (const [at, request] of requests.entries()) {
       const closed = request.type === 'close' ? undefined : this.#stream.closedError;
-      const fields = closed ?? (await this.#run(request, requests[at + 1]?.type === 'close'));
+      const fields = closed ?? (await this.#run(request, at === lastBeforeClose));
       results.push(
         fields instanceof Failure
           ? `{"type":"error","error":${JSON.stringify(fields)}}`
@@ -69,7 +70,7 @@ export class Interpreter {
 
   /** Returns the entries of a cursor, one line of JSON each. */
   async runCursor(steps: readonly BatchStep[]): Promise<string> {
-    const results = await this.#batch(steps);
+    const results = await this.#batch(steps, false);
     if (results instanceof Failure) return `${JSON.stringify({ type: 'error', error: results })}\n`;
     return results.map(cursorEntries).join('');
   }
@@ -85,7 +86,7 @@ export class Interpreter {
         return resultField(withWantedRows(await stream.execute(statement), request.statement));
       }
       case 'batch': {
-        const results = await this.#batch(request.steps);
+        const results = await this.#batch(request.steps, closesNext);
         return resultField(results instanceof Failure ? results : batchResult(results));
       }
       case 'sequence':
@@ -110,7 +111,7 @@ export class Interpreter {
     }
   }
 
-  async #batch(sent: readonly BatchStep[]): Promise<StepResults | Failure> {
+  async #batch(sent: readonly BatchStep[], closesNext: boolean): Promise<StepResults | Failure> {
     const stream = this.#stream;
     const steps = sent.map(({ condition, statement }) => ({
       condition,
@@ -120,6 +121,7 @@ export class Interpreter {
     const needsKeysOff = steps.some((step) => turnsKeysOff(sqlOf(step)));
     const denial = needsKeysOff ? this.#client.checkKeysOff() : undefined;
     if (denial !== undefined) return denial;
+    if (closesNext && turnsKeysOff(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
     const results: (Result | undefined)[] = [];
     for (let step = steps[0]; step !== undefined; step = steps[results.length]) {
       const { condition, statement } = step;
@@ -218,6 +220,14 @@ export class Interpreter {
     return { sql, args: values };
   }
 }
+
+/** The index of the last request that runs SQL before `close`, or -1 if there is none. */
+const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {
+  const close = requests.findIndex(({ type }) => type === 'close');
+  return requests.findLastIndex(
+    ({ type }, at) => at < close && (type === 'execute' || type === 'batch' || type === 'sequence'),
+  );
+};
 
 const turnsKeysOff = (sql: Sql | undefined): boolean =>
   sql?.kind === 'setting' && sql.name === 'foreign_keys' && sql.isOn === false;

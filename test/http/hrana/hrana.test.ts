@@ -379,3 +379,13 @@ test('hostile SQL is refused in every kind of Hrana request', async (context) =>
   }
   assert.equal(leader.backend.view.appliedIndex, before);
 });
+
+test('turning foreign keys off just before the stream closes is refused in every form', async (context) => {
+  const { db } = await open(context);
+  const sql = 'PRAGMA foreign_keys = OFF;';
+  const asPythonSendsIt = { type: 'batch', batch: { steps: [{ stmt: { sql } }] } };
+  for (const request of [execute(sql), { type: 'sequence', sql }, asPythonSendsIt]) {
+    const results = await db.send(request, { type: 'get_autocommit' }, close);
+    assert.deepEqual(codesOf(results), ['SQLITE_AUTH', 'ok', 'ok']);
+  }
+});

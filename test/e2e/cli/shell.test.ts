@@ -94,7 +94,7 @@ test('a script preserves every character in strings and stops at invalid UTF-8',
     await shell([], latin),
     await shell([`.read ${directory}/latin.sql`]),
   ]) {
-    assert.match(stderr, /line 1 is no UTF-8/);
+    assert.match(stderr, /line 1 is not valid UTF-8/);
   }
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });

@@ -58,7 +58,7 @@ const joinWith = (at: number, file: string) =>
 const carried = (name: string): string => join(cluster.directory, name);
 
 const wordsIn = ({ stderr }: Ended): string =>
-  /words of [^:]+: ((?:\w{5} ?){6})/.exec(stderr)?.[1]?.trim() ?? '';
+  /key fingerprint[^:]*: ((?:\w{5} ?){6})/.exec(stderr)?.[1]?.trim() ?? '';
 
 /** A copy of a file with some of its fields changed. */
 const changed = (path: string, to: string, fields: Readonly<Record<string, string>>): string => {

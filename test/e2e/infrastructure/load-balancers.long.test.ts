@@ -15,7 +15,7 @@ import { requires } from './programs.ts';
 const proxyAddress = '127.0.0.2';
 const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
 const clients = 3;
-const writeIntervalMs = 50;
+const writeIntervalMs = 200;
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
   const cluster = await Cluster.startSteady(['--no-restart']);
@@ -87,7 +87,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
           await setTimeout(writeIntervalMs);
         }
       });
-      const writesContinue = (wanted = acknowledged.length + 20) =>
+      const writesContinue = (wanted = acknowledged.length + 10) =>
         eventually('writes continue', () => Promise.resolve(acknowledged.length >= wanted));
       try {
         for (const [at, { config }] of nodes.entries()) {

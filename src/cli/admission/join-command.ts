@@ -81,7 +81,7 @@ const ownAddress = async (token: JoinToken): Promise<string> => {
   }
   throw new CodedError(
     'unreachable',
-    `no node accepts join requests at ${token.addresses.join(', ')}`,
+    `cannot reach a join listener at ${token.addresses.join(', ')}`,
     {
       hint: 'Check that `stockade admit` or `stockade init --admit` is running there, and that the firewall allows the connection.',
     },

@@ -385,15 +385,16 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
 });
 
 // This test must be last, because it replaces the database.
-test('a dump with a very long row replaces the database atomically, and only through restore', async () => {
+test('a dump with a very long row adds to the database, or replaces it with --replace', async () => {
   const row = `INSERT INTO big VALUES(9007199254740993,X'${'AB'.repeat(600_000)}');`;
   const start = `BEGIN;\nCREATE TABLE big(id INTEGER PRIMARY KEY, b);\n${row}\n`;
   const [cut, whole] = [join(directory, 'cut.sql'), join(directory, 'large.sql.gz')];
   writeFileSync(cut, start);
   writeFileSync(whole, gzipSync(`${start}COMMIT;\n`));
   const asText = await cluster.request(0, '/db/load', { body: `${start}COMMIT;` });
-  assert.equal(asText.status, 400);
-  assert.match(asText.text, /stockade restore FILE --force/);
+  assert.equal(asText.status, 200, asText.text);
+  assert.deepEqual(await cluster.query(0, 'SELECT length(b) FROM big'), [[600_000]]);
+  await cluster.execute(0, ['DROP TABLE big']);
   const to = ['--force', '--server', cluster.directory];
   const refused = await stockade(['import', '--database', cut, ...to]);
   assert.equal(refused.code, 1);

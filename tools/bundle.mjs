@@ -105,6 +105,8 @@ const bundle = async (program, target) => {
     platform: 'node',
     target: 'node24',
     format: 'cjs',
+    // A vm.Script cannot call import(), so packages that load on demand use require().
+    supported: { 'dynamic-import': false },
     banner: { js: opening },
     footer: { js: '})' },
     logLevel: 'warning',

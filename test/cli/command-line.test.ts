@@ -19,7 +19,6 @@ const run = (...words: readonly string[]) =>
 test('unexpected arguments are rejected, so `ready n2` cannot report on the wrong node', async () => {
   const strict = commands.filter(({ takesNoArguments }) => takesNoArguments);
   assert.deepEqual(strict.map(({ name }) => name).toSorted(), [
-    'backups',
     'check',
     'init',
     'nodes',

@@ -121,7 +121,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       assert.equal(existsSync(join(second.data(0), 'data', 'raft')), false, 'nothing was created');
       server.fault = () => undefined;
       const killed = second.start(['run', '--config', config]);
-      await killed.waitForOutput(/is downloaded and verified/);
+      await killed.waitForOutput(/fetched and verified the backup to restore/);
       await killed.stop('SIGKILL');
       const run = await serving(second, config);
       assert.match(killed.stderr + run.stderr, /the cluster begins with a backup/);

@@ -114,7 +114,7 @@ test('leadership is transferred to the named voter, never to a read replica', as
   await eventually('the leader refuses', async () => {
     const { code, stderr } = await runCommand(0, ['transfer', 'r1']);
     assert.notEqual(code, 0);
-    return /no voter/.test(stderr);
+    return /r1 is not a voter/.test(stderr);
   });
 });
 

@@ -52,7 +52,7 @@ test('a denial needs a majority of all voters that is reachable and not denied',
   assert.match(denialProblem(pair, ['b'], []) ?? '', /2 must respond/);
   assert.equal(denialProblem({ voters: three, up: ['a'] }, ['learner'], []), undefined);
   // Denials in one call add up, as do earlier denials of members that are still connected.
-  assert.match(denialProblem(seen, ['b', 'c'], []) ?? '', /without them 1 would/);
+  assert.match(denialProblem(seen, ['b', 'c'], []) ?? '', /without them only 1 would/);
   assert.match(denialProblem(seen, ['b'], ['c']) ?? '', /without it only 1 would/);
   assert.equal(denialProblem(seen, ['c', 'learner'], ['c']), undefined);
 });

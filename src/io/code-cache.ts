@@ -21,7 +21,7 @@ const compiledMs = 3000;
 const keepBundled = Symbol.for('stockade.keepCode');
 
 /** Flushes explicitly, because a process ended by SIGKILL would not. */
-const writeCodeCache = (): void => {
+export const writeCodeCache = (): void => {
   flushCompileCache();
   const keep: unknown = Reflect.get(globalThis, keepBundled);
   if (typeof keep === 'function') keep();

@@ -3,6 +3,7 @@
 
 import { fileURLToPath } from 'node:url';
 import { CodedError, type ErrorCode } from '#errors.ts';
+import { writeCodeCache } from '#io/code-cache.ts';
 import { isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Channel, type Method } from './channel.ts';
@@ -115,11 +116,14 @@ export const startJob = (
 };
 
 /** In the job's process: opens the channel. When that closes, runs `cleanUp` and exits. */
-export const serveJob = (cleanUp: () => void | Promise<void>): Channel =>
-  new Channel(pipeToParent(), {
+export const serveJob = (cleanUp: () => void | Promise<void>): Channel => {
+  // Most jobs end before `keepCodeCache` would fire, so each would compile its code again.
+  writeCodeCache();
+  return new Channel(pipeToParent(), {
     frameBytesMax: resultFrameBytesMax,
     onClose: () => void Promise.resolve(cleanUp()).then(() => exitNow(0)),
   });
+};
 
 /**
  * Returns an idempotent function that closes the channel, so that the child cleans up and exits,

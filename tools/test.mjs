@@ -1,7 +1,7 @@
 // Runs tests with Node's test runner.
 //
 //   npm test                       the fast suite
-//   npm run test:long              fault, fuzz and multi-node tests: files named *.long.test.ts
+//   npm run test:long              fault, fuzz and multi-node tests (see `longTests`)
 //   npm test -- PATH [PATH ...]    the given files, or all tests in the given directories
 //
 // Tests start the bundled programs, as they are shipped. Set STOCKADE_TEST_SOURCES=1 to start them
@@ -20,6 +20,26 @@ const filesIn = (path) =>
         .filter((file) => file.endsWith('.test.ts'))
     : [path];
 
+/**
+ * Prefixes of paths below test/ that belong to the long suite, besides files named *.long.test.ts.
+ */
+const longTests = [
+  'conformance/rqlite-',
+  'db/fuzz/',
+  'db/invariance/',
+  'db/load/load-crash',
+  'db/storage/power-cut',
+  'db/writer/writer-kill',
+  'e2e/',
+  'http/malformed-requests',
+  'sim/simulation',
+  'workers/',
+];
+
+const isLong = (file) =>
+  file.endsWith('.long.test.ts') ||
+  longTests.some((prefix) => file.startsWith(join(root, 'test', prefix)));
+
 const long = process.argv.includes('--long');
 const options = process.argv
   .slice(2)
@@ -30,8 +50,7 @@ if (missing !== undefined) {
   process.stderr.write(`test: ${missing} does not exist\n`);
   process.exit(2);
 }
-const suite = () =>
-  filesIn(join(root, 'test')).filter((file) => file.endsWith('.long.test.ts') === long);
+const suite = () => filesIn(join(root, 'test')).filter((file) => isLong(file) === long);
 const files = (wanted.length === 0 ? suite() : wanted.flatMap(filesIn))
   .map((file) => relative(process.cwd(), file))
   .sort();

@@ -251,9 +251,10 @@ for (const endpoint of endpoints) {
 }
 
 test('TLS-02 no setting enables plaintext, and unknown settings are refused', () => {
-  for (const { key } of settings) {
-    assert.doesNotMatch(key, /^(?:peer|http|join)\..*(?:tls|plain|insecure|verify)/i);
-  }
+  const suspect = /^(?:peer|http|join)\..*(?:tls|plain|insecure|verify)/i;
+  const found = settings.map(({ key }) => key).filter((key) => suspect.test(key));
+  // This one only adds a requirement: a client certificate.
+  assert.deepEqual(found, ['http.verifyClient']);
   for (const flag of ['peer.tls', 'peer.insecure', 'http.tls', 'insecure.peer']) {
     assert.throws(
       () => configFrom({ flags: new Map([[flag, 'false']]), environment: {}, file: undefined }),

@@ -132,18 +132,18 @@ export class Auth {
     return this.#fromCache(attempt);
   }
 
-  /** Authenticates a header. Calls `done` once: synchronously, or after waiting many seconds. */
+  /** Authenticates a header. Calls `onDecision` once: synchronously, or after waiting many seconds. */
   prove(
     header: string,
     address: string,
-    done: (decision: AuthDecision) => void,
+    onDecision: (decision: AuthDecision) => void,
     connection?: Connection,
   ): void {
     const next = isBearer(header)
       ? this.#byToken(header, address)
       : this.#attemptFrom(header, address, connection);
-    if ('kind' in next) done(next);
-    else void this.#byPassword(next).then(done);
+    if ('kind' in next) onDecision(next);
+    else void this.#byPassword(next).then(onDecision);
   }
 
   /**

@@ -58,16 +58,16 @@ export const decodeClusterRecord = (input: Uint8Array): ClusterRecord => {
   const message = decodeProto(ClusterRecordSchema, input);
   checkFormat('cluster record', message.format);
   const record: ClusterRecord = {
-    members: message.members.map(({ $typeName, readReplica, ...member }) =>
+    members: message.members.map(({ $typeName: _type, readReplica, ...member }) =>
       readReplica ? { ...member, readReplica } : member,
     ),
-    grants: message.grants.map(({ $typeName, ...grant }) => ({
+    grants: message.grants.map(({ $typeName: _type, ...grant }) => ({
       ...grant,
       expiresMs: Number(grant.expiresMs),
       usedMs: Number(grant.usedMs),
     })),
-    tombstones: message.tombstones.map(({ $typeName, ...tombstone }) => tombstone),
-    denied: message.denied.map(({ $typeName, keyPin, ...denial }) => ({
+    tombstones: message.tombstones.map(({ $typeName: _type, ...tombstone }) => tombstone),
+    denied: message.denied.map(({ $typeName: _type, keyPin, ...denial }) => ({
       ...denial,
       deniedMs: Number(denial.deniedMs),
       ...(keyPin === '' ? {} : { keyPin }),

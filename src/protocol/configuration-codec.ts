@@ -53,7 +53,12 @@ export const encodeConfiguration = (record: ConfigurationRecord): Buffer => {
  * @throws CodedError `bad_request` for malformed input
  */
 export const decodeConfiguration = (input: Uint8Array): ConfigurationRecord => {
-  const { $typeName, format, context, ...membership } = decodeProto(ConfigurationSchema, input);
+  const {
+    $typeName: _type,
+    format,
+    context,
+    ...membership
+  } = decodeProto(ConfigurationSchema, input);
   checkFormat('configuration', format);
   const record = { ...membership, context: bufferOf(context) };
   checkRecord(record);

@@ -79,7 +79,6 @@ export const selfSignedCertificate = (claim: SelfSignedClaim): string => {
   return `-----BEGIN CERTIFICATE-----\n${body}\n-----END CERTIFICATE-----\n`;
 };
 
-
 /** Certificate and key as PEM. */
 export interface ForeignCertificate {
   readonly certificate: string;

@@ -75,7 +75,7 @@ export const encodeRequest = (request: JoinRequest): Buffer =>
 
 export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
   decoded(() => {
-    const { $typeName, format, ...request } = decodeProto(JoinRequestSchema, payload);
+    const { $typeName: _type, format, ...request } = decodeProto(JoinRequestSchema, payload);
     checkFormat('join request', format);
     const { cluster, name, storeId, peerAddress, apiUrl } = request;
     requirePrintable(cluster, name, storeId, peerAddress, apiUrl);
@@ -87,7 +87,7 @@ export const encodeResponse = (response: JoinResponse): Buffer =>
 
 export const decodeResponse = (payload: Uint8Array): Decoded<JoinResponse> =>
   decoded(() => {
-    const { $typeName, format, ...response } = decodeProto(JoinResponseSchema, payload);
+    const { $typeName: _type, format, ...response } = decodeProto(JoinResponseSchema, payload);
     checkFormat('join response', format);
     return response;
   });

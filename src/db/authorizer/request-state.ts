@@ -56,7 +56,8 @@ export const stateAfter = (state: RequestState, parsed: ParsedStatement): Reques
     return { ...state, settings: { ...state.settings, [pragma.name]: value } };
   }
   if (isSchemaEdit(parsed)) return state;
-  if (access === 'schema') return { ...state, changes: [...state.changes, changeOf(parsed, state)] };
+  if (access === 'schema')
+    return { ...state, changes: [...state.changes, changeOf(parsed, state)] };
   return access === 'connection' ? afterTransactionControl(state, parsed) : state;
 };
 

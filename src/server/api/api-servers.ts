@@ -110,7 +110,7 @@ export class ApiServers {
   async replaceUsers(text: string): Promise<UsersReply> {
     // A server that exits meanwhile gets the current users when it restarts.
     const replies = await Promise.all(
-      this.#running.map((apiServer) => apiServer?.replaceUsers(text).catch(() => undefined)),
+      this.#running.map(async (apiServer) => apiServer?.replaceUsers(text).catch(() => undefined)),
     );
     const reply = replies.find((each) => each !== undefined);
     if (reply === undefined) throw new CodedError('not_ready', 'no API server is running');

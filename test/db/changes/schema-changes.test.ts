@@ -39,7 +39,9 @@ test('long rows are reported correctly in pages reused from dropped tables', (t)
       writer,
       names.map((name) => change(name, round)),
     );
-    const reported = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
+    const reported = storedEvents(directory).filter(
+      ({ entry }) => entry === writer.state.appliedIndex,
+    );
     assert.deepEqual(
       reported.map(({ text }) => text).toSorted(),
       eventsBetween(before, tablesIn(directory)),
@@ -78,7 +80,9 @@ test('a table rewrite gives no events, or a gap above the comparison limit', (t)
     executed(writer, [`CREATE TABLE ${name}(a, b, ${columns.join()})`]);
     executed(writer, [`${numbers(rows)} INSERT INTO ${name}(a) SELECT i FROM c`]);
     executed(writer, [`ALTER TABLE ${name} DROP COLUMN b`]);
-    const reported = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
+    const reported = storedEvents(directory).filter(
+      ({ entry }) => entry === writer.state.appliedIndex,
+    );
     return reported.map(({ text }) => text.replace(/\d+/, 'N'));
   };
   assert.deepEqual(widened('t', 10), []);

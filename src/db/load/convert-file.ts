@@ -9,7 +9,13 @@ import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { checkTables, damagedPages } from '#db/snapshot/find-damage.ts';
 import { chunksOf } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { columnsOf, hasRowids, objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
+import {
+  columnsOf,
+  hasRowids,
+  objectsOf,
+  type StoredObject,
+  tablesOf,
+} from '#db/sqlite/schema-objects.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -77,16 +83,27 @@ const databaseBytes = (header: Buffer, fileBytes: number): number => {
   return bytes;
 };
 
+/** Read-only, because a writable connection rejects CHECK constraints with untrusted functions. */
+const readSchema = (path: string): readonly StoredObject[] => {
+  const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
+  try {
+    applySettings(engine, readerSettings);
+    return objectsOf(engine);
+  } finally {
+    engine.close();
+  }
+};
+
 /** Our SQLite could not use views and triggers that have double-quoted strings. */
 const convertQuotes = (path: string): void => {
+  const updates = singleQuotedSchema(readSchema(path)).map(
+    ({ type, name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(sql)}
+      WHERE type = ${literal(type)} AND name = ${literal(name)};`,
+  );
+  if (updates.length === 0) return;
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     applySettings(engine, readerSettings);
-    const updates = singleQuotedSchema(objectsOf(engine)).map(
-      ({ type, name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(sql)}
-        WHERE type = ${literal(type)} AND name = ${literal(name)};`,
-    );
-    if (updates.length === 0) return;
     engine.executeUndefended(`PRAGMA writable_schema = ON; BEGIN; ${updates.join('')} COMMIT`);
   } finally {
     engine.close();

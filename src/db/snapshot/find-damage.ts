@@ -137,13 +137,15 @@ export interface CheckedTable {
 
 /**
  * Runs integrity_check on each table. An error in a virtual table is thrown, because the writer
- * would hit it too. Full-text indexes without their own content are skipped: ordinary statements
- * can make them stale, and such a backup must still restore.
+ * would hit it too. FTS4 indexes without their own content are skipped: their check fails if they
+ * are merely stale, and such a backup must still restore. FTS5 checks only their structure.
  *
  * @throws SQLite's error if the file is unreadable
  */
 export const checkTables = (engine: Engine): readonly CheckedTable[] => {
-  const tables = tablesOf(engine).filter(({ virtual }) => virtual?.content === undefined);
+  const tables = tablesOf(engine).filter(
+    ({ virtual }) => virtual?.content === undefined || virtual.module === 'fts5',
+  );
   return tables.map(({ name, kind }) => {
     const find = (): string => checkTable(engine, name);
     return { name, found: kind === 'table' ? unlessFailing(find) : find() };

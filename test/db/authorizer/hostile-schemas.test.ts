@@ -75,7 +75,7 @@ const refusals: readonly (readonly [before: string, text: string, why: RegExp])[
   [onCascade, 'DELETE FROM p', /may differ/],
   [onCascade, 'DROP TABLE p', /may differ/],
   [
-    `CREATE VIEW v AS SELECT ${times(30, () => 'a').join('+')} FROM t`,
+    `CREATE VIEW v AS SELECT ${times(60, () => 'a').join('+')} FROM t`,
     `ALTER TABLE t RENAME a TO ${'n'.repeat(300_000)}`,
     /more than \d+ bytes/,
   ],

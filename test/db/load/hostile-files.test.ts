@@ -66,9 +66,9 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
   'a generated column with the time in it': [
     crafted(
       "CREATE TABLE t(a, b AS (a || 'x'))",
-      "UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a, b AS (datetime(''now'')))' WHERE name = 't'",
+      "UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a, b AS (current_timestamp))' WHERE name = 't'",
     ),
-    /current time/,
+    /non-deterministic/,
   ],
   'an index on random()': [
     crafted(
@@ -137,17 +137,17 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
   'a shadow table without rowids': [
     `CREATE VIRTUAL TABLE f USING fts5(a); DROP TABLE f_docsize;
       CREATE TABLE f_docsize(id INTEGER PRIMARY KEY, sz BLOB) WITHOUT ROWID`,
-    /f_docsize is not as/,
+    /f_docsize does not match/,
   ],
   'a shadow table whose key is not its rowid': [
     `CREATE VIRTUAL TABLE f USING fts5(a); DROP TABLE f_docsize;
       CREATE TABLE f_docsize(id INTEGER PRIMARY KEY DESC, sz BLOB)`,
-    /f_docsize is not as/,
+    /f_docsize does not match/,
   ],
   'a shadow table with a counter': [
     `CREATE VIRTUAL TABLE f USING fts5(a); DROP TABLE f_content;
       CREATE TABLE f_content(id INTEGER PRIMARY KEY AUTOINCREMENT, c0)`,
-    /f_content is not as/,
+    /f_content does not match/,
   ],
   'a statement behind the statement': [
     crafted(
@@ -254,6 +254,13 @@ for (const [what, [make, reason]] of Object.entries(hostile)) {
     assert.match(states[0]?.left ?? '', /\[\[1\]\]/);
   });
 }
+
+test("LOAD-05 a column generated from 'now' loads, but accepts no rows, as in SQLite", (t) => {
+  const path = fileOf(t, "CREATE TABLE t(a, b AS (datetime('now')))");
+  const writer = writerIn(t, temporaryDirectory(t));
+  applySteps(writer, stepsOf(converted(t, path)));
+  assert.match(executed(writer, ['INSERT INTO t VALUES (1)']), /non-deterministic use of datetime/);
+});
 
 const validFile = (t: TestContext): Buffer =>
   readFileSync(

@@ -28,12 +28,16 @@ import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const { files } = systemEffects;
 
+// The nodes share one clock. A node whose clock is frozen sends no keepalives, so a peer with a
+// running clock would drop the connection during a slow snapshot.
+let frozenMs: number | undefined;
+let offsetMs = 0;
+const monotonicMs = (): number => frozenMs ?? systemEffects.clock.monotonicMs() - offsetMs;
+
 const openNode = async (path: string) => {
   const file = { path, text: readFileSync(path, 'utf8') };
   const config = configFrom({ flags: new Map(), environment: {}, file });
   const { name, data: directory } = config.node;
-  let frozenMs: number | undefined;
-  const monotonicMs = (): number => frozenMs ?? systemEffects.clock.monotonicMs();
   const effects = { ...systemEffects, clock: { ...systemEffects.clock, monotonicMs } };
   const log = createLogger('fatal', 'json', { node: name, part: 'test' });
   const identity = readIdentity(directory, name, files);
@@ -94,6 +98,7 @@ const openNode = async (path: string) => {
     },
     /** Undoes `halt`. */
     resume: (): void => {
+      if (frozenMs !== undefined) offsetMs = systemEffects.clock.monotonicMs() - frozenMs;
       frozenMs = undefined;
       signal('SIGCONT');
     },

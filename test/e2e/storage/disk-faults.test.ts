@@ -6,9 +6,9 @@ import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
-import { childOf } from '#test/e2e/support/process-tree.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
 import { Running } from '#test/e2e/support/running.ts';
+import { writerPid } from '#test/e2e/support/writes.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
 
 const straceProgram = '/usr/bin/strace';
@@ -100,8 +100,8 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
   }
 
   await t.test('its database cannot be written: the next writer applies the entry', async () => {
-    const { at, child } = await leader();
-    const writer = childOf(child.pid ?? 0, 'stockade-writer') ?? assert.fail();
+    const { at } = await leader();
+    const writer = await writerPid(cluster, at);
     const { database } = currentDatabaseFiles(nodes[at]?.data ?? '', systemFiles);
     await inject(writer, 'pwrite64', 'error=EROFS', `${database}-wal`);
     await write(at);

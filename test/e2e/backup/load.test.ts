@@ -156,7 +156,7 @@ test('Chinook loads through a follower during writes, and all nodes then back up
     'ALTER TABLE Artist RENAME TO a',
   ]);
   const again = await send(cluster, other, 'POST', '/db/load', dump);
-  assert.match(again.bytes.toString(), /^\{"results":\[\{\}\]\}$/);
+  assert.equal(again.bytes.toString(), '{"results":[{"last_insert_id":25,"rows_affected":1}]}');
   const [[artists] = []] = await cluster.query(leader, 'SELECT count(*) FROM Artist');
   assert.equal(artists, 276);
 });
@@ -254,9 +254,16 @@ test('a dump loads with foreign keys enabled, and they are still enforced afterw
   ]);
   const body = `PRAGMA foreign_keys=OFF; CREATE TABLE p(a PRIMARY KEY, b);
     INSERT INTO p(a) SELECT a FROM parent; DROP TABLE parent; ALTER TABLE p RENAME TO parent;
-    PRAGMA foreign_keys=ON; INSERT INTO child VALUES (2)`;
+    PRAGMA foreign_keys=ON`;
+  const violation = 'INSERT INTO child VALUES (2)';
+  // One request runs with foreign keys either on or off, so one that needs both is refused whole.
+  const mixed = await cluster.request(1, '/db/load', { body: `${body}; ${violation}`, headers });
+  assert.match(mixed.text, /as a request of their own.*"applied":"no"/);
+  assert.deepEqual(await cluster.query(2, 'SELECT * FROM parent'), [[1]]);
   const migrated = await cluster.request(1, '/db/load', { body, headers });
-  assert.match(migrated.text, /FOREIGN KEY constraint failed/);
+  assert.doesNotMatch(migrated.text, /error/);
+  const enforced = await cluster.request(1, '/db/load', { body: violation, headers });
+  assert.match(enforced.text, /FOREIGN KEY constraint failed/);
   assert.deepEqual(await cluster.query(2, 'SELECT a, b FROM child JOIN parent USING (a)'), [
     [1, null],
   ]);

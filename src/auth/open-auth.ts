@@ -132,7 +132,7 @@ export class Auth {
     return this.#fromCache(attempt);
   }
 
-  /** Authenticates a header. Calls `onDecision` once: synchronously, or after waiting many seconds. */
+  /** Authenticates a header. Calls `onDecision` once, synchronously or many seconds later. */
   prove(
     header: string,
     address: string,

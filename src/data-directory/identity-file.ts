@@ -1,5 +1,6 @@
 // Formats of `identity.json`, which names the owner of a data directory and is read at every start,
-// and `bootstrap.json`, which holds the initial members on the node that creates a cluster.
+// and two member lists: `bootstrap.json`, the initial members on the node that creates a cluster,
+// and `seeds.json`, the voters that any other node trusts until its log holds the membership.
 
 import { CodedError } from '#errors.ts';
 import {
@@ -21,6 +22,7 @@ const formatVersion = 2;
 /** Names of the files in the data directory. */
 export const identityFileName = 'identity.json';
 export const bootstrapFileName = 'bootstrap.json';
+export const seedsFileName = 'seeds.json';
 
 /** The owner of a data directory. */
 export interface DirectoryIdentity {
@@ -78,12 +80,12 @@ export const identityFrom = (path: string, text: string): DirectoryIdentity => {
   };
 };
 
-/** The text of bootstrap.json. All initial members are voters. */
-export const bootstrapText = (members: readonly MemberRecord[]): string =>
+/** The text of bootstrap.json or seeds.json. Both list only voters. */
+export const memberListText = (members: readonly MemberRecord[]): string =>
   `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
 
 /** @throws CodedError `data_directory_foreign` if the file is invalid */
-export const bootstrapFrom = (path: string, text: string): readonly MemberRecord[] => {
+export const memberListFrom = (path: string, text: string): readonly MemberRecord[] => {
   const { members } = objectFrom(path, text);
   if (!Array.isArray(members) || members.length === 0) throw foreign(path, 'it lists no members');
   return members.map((member: unknown): MemberRecord => {

@@ -10,11 +10,12 @@ import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import {
   bootstrapFileName,
-  bootstrapFrom,
-  bootstrapText,
   type DirectoryIdentity,
   identityFileName,
   identityFrom,
+  memberListFrom,
+  memberListText,
+  type seedsFileName,
 } from './identity-file.ts';
 
 /** Far larger than any certificate chain or member list. */
@@ -93,24 +94,28 @@ export const readIdentity = (
   return identity;
 };
 
-/** The initial members, or undefined if this node is not creating a cluster. */
-export const readBootstrap = (
+type MemberListFile = typeof bootstrapFileName | typeof seedsFileName;
+
+/** Reads a member list in the data directory. Returns undefined if the file does not exist. */
+export const readMemberList = (
   directory: string,
+  name: MemberListFile,
   files: FileSystem,
 ): readonly MemberRecord[] | undefined => {
-  const path = join(directory, bootstrapFileName);
+  const path = join(directory, name);
   if (files.status(path) === undefined) return undefined;
-  return bootstrapFrom(path, readPrivateText(path, files));
+  return memberListFrom(path, readPrivateText(path, files));
 };
 
-/** Records that this node creates the cluster, so that a restart resumes the bootstrap. */
-export const writeBootstrap = (
+/** Writes a member list in the data directory, atomically and durably. */
+export const writeMemberList = (
   directory: string,
+  name: MemberListFile,
   members: readonly MemberRecord[],
   effects: { readonly files: FileSystem; readonly random: Random },
 ): void => {
-  const content = Buffer.from(bootstrapText(members));
-  writeFileAtomically({ path: join(directory, bootstrapFileName), content }, effects);
+  const content = Buffer.from(memberListText(members));
+  writeFileAtomically({ path: join(directory, name), content }, effects);
 };
 
 /**

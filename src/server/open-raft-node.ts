@@ -10,6 +10,8 @@ import { OwnKey } from '#cluster/peers/own-key.ts';
 import { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { Engines } from '#cluster/peers/sqlite-versions.ts';
 import { addressText } from '#config/config.ts';
+import { seedsFileName } from '#data-directory/identity-file.ts';
+import { readMemberList } from '#data-directory/node-files.ts';
 import { closingOnFailure } from '#io/file-system.ts';
 import { refused } from '#protocol/write-request.ts';
 import { openConsensus } from '#replication/consensus.ts';
@@ -49,6 +51,9 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         consensus.records,
         () => consensus.raft.softState.term,
       );
+      if (members.all.length === 0) {
+        members.introduce(readMemberList(config.node.data, seedsFileName, effects.files) ?? []);
+      }
       let transport: Transport | undefined;
       const introductions = new Introductions({
         self: identity.name,

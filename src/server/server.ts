@@ -11,11 +11,11 @@ import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { bootstrapFileName, type DirectoryIdentity } from '#data-directory/identity-file.ts';
 import {
   peersFilePath,
-  readBootstrap,
   readIdentity,
+  readMemberList,
   readPrivateText,
   removeBootstrap,
 } from '#data-directory/node-files.ts';
@@ -223,7 +223,7 @@ const startRaftNode = async (
     await takePeersFile(config.node.data, identity, database, effects, log);
   }
   const isEmpty = !identity.hasLog && database.appliedIndex === 0;
-  let bootstrap = readBootstrap(config.node.data, effects.files);
+  let bootstrap = readMemberList(config.node.data, bootstrapFileName, effects.files);
   if (bootstrap === undefined && isEmpty && config.cluster.bootstrapExpect > 0) {
     await using api = new WaitingApi({
       ...options,

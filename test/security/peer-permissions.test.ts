@@ -335,6 +335,20 @@ for (const peer of [replica, outsider]) {
     assert.equal(await exchange(peer, { storeId: storeIdOf('other') }), false, 'another disk');
   });
 
+  test(`PEER-03 a node with an empty log follows ${peer.name} only once a seed confirms it`, async (t) => {
+    const { gate, members, dial, clock } = await openTarget(t);
+    members.restart(logIndex(0), encodeClusterRecord(noClusterRecord));
+    members.introduce([voter.record]);
+    clock.ms += isolatedAfterMs;
+    assert.equal(gate.allowsMessage(voter, 'append', 9), true);
+    assert.equal(gate.allowsMessage(peerNamed(voter.name), 'append', 9), false, 'another key');
+    assert.equal(gate.allowsMessage(peer, 'append', 9), false);
+    assert.equal(gate.allowsMessage(peer, 'snapshotOffer', 9), false);
+    await dial(voter, listing(peer));
+    clock.ms += isolatedAfterMs;
+    await until('the confirmation', () => gate.allowsMessage(peer, 'append', 9));
+  });
+
   test(`PEER-03 ${peer.name} gains nothing at a node that reaches no voter`, async (t) => {
     const { gate, clock } = await openTarget(t, [peerNamed('x8')]);
     clock.ms += 100 * isolatedAfterMs;

@@ -9,7 +9,7 @@ import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { configFrom } from '#config/config.ts';
-import { readBootstrap, readIdentity } from '#data-directory/node-files.ts';
+import { readIdentity, readMemberList } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { systemEffects } from '#io/effects.ts';
 import { Channel } from '#ipc/channel.ts';
@@ -52,7 +52,7 @@ const openNode = async (path: string) => {
     supervisor,
     database: writer.started,
     material: () => material.current(),
-    bootstrap: readBootstrap(directory, files),
+    bootstrap: readMemberList(directory, 'bootstrap.json', files),
     discovery: openDiscovery(config, files),
     probes: new ProbeTracker(),
     restore: undefined,

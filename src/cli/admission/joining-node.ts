@@ -14,13 +14,20 @@ import {
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
 import { foreignKeysIn } from '#config/config.ts';
-import { identityFileName, identityFrom, identityText } from '#data-directory/identity-file.ts';
+import {
+  identityFileName,
+  identityFrom,
+  identityText,
+  memberListText,
+  seedsFileName,
+} from '#data-directory/identity-file.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { type ClusterId, type NodeName, type StoreId, storeIdFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
 import { type NodeAddresses, namesIn, requireFreeDirectory } from './node-location.ts';
 import { configText } from './prepare-first-node.ts';
@@ -93,7 +100,7 @@ const fill = (
   );
 };
 
-/** Writes the certificates and users from the join response, and then the configuration. */
+/** Writes the certificates, users and voters from the join response, and then the configuration. */
 export const completeJoiningDirectory = (
   directory: NodeDirectory,
   joiningNode: JoiningNodeName,
@@ -112,6 +119,9 @@ export const completeJoiningDirectory = (
     put(join(directory.certs, 'https.crt'), response.httpsCertificate, publicMode);
     put(join(directory.certs, 'client-ca.crt'), response.clientCa, publicMode);
     put(directory.auth, response.authFile);
+    const { members } = decodeClusterRecord(response.clusterRecord);
+    const voters = members.filter(({ readReplica }) => readReplica !== true);
+    put(join(directory.data, seedsFileName), memberListText(voters));
     const foreignKeys = foreignKeysIn(response.clusterRecord);
     put(directory.config, configText('stockade join', joiningNode.name, addresses, foreignKeys));
   } catch (cause) {

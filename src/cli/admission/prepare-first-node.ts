@@ -17,9 +17,9 @@ import { adminName, newAdministrator, nodeConfigText } from '#cli/initial-files.
 import { addressText } from '#config/config.ts';
 import {
   bootstrapFileName,
-  bootstrapText,
   identityFileName,
   identityText,
+  memberListText,
 } from '#data-directory/identity-file.ts';
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
@@ -113,7 +113,7 @@ const fill = (
     peerAddress: addresses.peerAddress,
     apiUrl: `https://${addresses.httpAddress}`,
   };
-  write(join(directory.data, bootstrapFileName), bootstrapText([member]));
+  write(join(directory.data, bootstrapFileName), memberListText([member]));
   return cluster;
 };
 

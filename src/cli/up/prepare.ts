@@ -18,9 +18,10 @@ import {
 import { adminName, newAdministrator, nodeConfigText } from '#cli/initial-files.ts';
 import {
   bootstrapFileName,
-  bootstrapText,
   identityFileName,
   identityText,
+  memberListText,
+  seedsFileName,
 } from '#data-directory/identity-file.ts';
 import { type ClusterId, clusterIdFromBytes, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
@@ -103,9 +104,8 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
     };
   });
   // Only the first node bootstraps the cluster. The others wait to hear from it.
-  const [creator] = layout.nodes;
-  if (creator !== undefined) {
-    write(join(creator.data, bootstrapFileName), bootstrapText(members));
+  for (const [at, node] of layout.nodes.entries()) {
+    write(join(node.data, at === 0 ? bootstrapFileName : seedsFileName), memberListText(members));
   }
   write(layout.mark, markText({ nodes: layout.nodes.length, portBase: options.portBase }));
 };

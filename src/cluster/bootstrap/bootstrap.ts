@@ -4,8 +4,12 @@
 
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { writeBootstrap } from '#data-directory/node-files.ts';
+import {
+  bootstrapFileName,
+  type DirectoryIdentity,
+  seedsFileName,
+} from '#data-directory/identity-file.ts';
+import { writeMemberList } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -113,16 +117,19 @@ class Bootstrap {
   }
 
   async run(): Promise<readonly MemberRecord[] | undefined> {
-    const { log } = this.#options;
+    const { config, effects, log } = this.#options;
     for (;;) {
       await this.#poll();
       const decision = decide(this.#view);
       switch (decision.kind) {
         case 'refuse':
           throw new CodedError('config_invalid', decision.why, { hint: decision.hint });
-        case 'follow':
+        case 'follow': {
+          const seeds = othersOf(this.#view).map(initialMemberOf);
+          writeMemberList(config.node.data, seedsFileName, seeds, effects);
           log.info({ by: decision.by }, 'the cluster exists, and this node is a member');
           return undefined;
+        }
         case 'create': {
           const why = await this.#collectCommitments(decision.initialMembers, decision.digest);
           if (why === undefined) return this.#create(decision.initialMembers);
@@ -288,7 +295,7 @@ class Bootstrap {
         apiUrl,
       }),
     );
-    writeBootstrap(config.node.data, members, effects);
+    writeMemberList(config.node.data, bootstrapFileName, members, effects);
     log.info({ members: members.map(({ name }) => name) }, 'this node creates the cluster');
     return members;
   }

@@ -119,7 +119,7 @@ export class Members {
 
   /** The members that have the role `voter` on this node's record, without this node. */
   get otherVoters(): readonly NodeName[] {
-    return this.all
+    return this.contacts
       .filter(({ name, readReplica }) => name !== this.#self && readReplica !== true)
       .map(({ name }) => nodeNameFrom(name));
   }
@@ -129,6 +129,11 @@ export class Members {
     for (const record of records) {
       if (record.readReplica !== true) this.#introduced.set(record.name, record);
     }
+  }
+
+  /** All records. While the log is empty, the voters that were introduced instead. */
+  get contacts(): readonly MemberRecord[] {
+    return this.#byName.size > 0 ? this.all : [...this.#introduced.values()];
   }
 
   /** The role of the holder of a key. {@link admit} also checks its disk and the deny-list. */

@@ -33,7 +33,7 @@ export class Introductions {
   /** The other voters that are connected. */
   get known(): readonly NodeName[] {
     const { self, members, transport } = this.#context;
-    return members.all.flatMap(({ name, keyPin }) => {
+    return members.contacts.flatMap(({ name, keyPin }) => {
       if (!isNodeName(name) || name === self || transport()?.isUp(name) !== true) return [];
       return peerPermissions.claims.otherMembers.includes(members.roleOf({ name, keyPin }))
         ? [name]

@@ -164,7 +164,7 @@ export class PeerGate implements PeerPolicy {
     const { raft, members, monotonicMs, log, trustedVoters } = this.#options;
     const { role, leader } = raft.softState;
     // A node that replays the log passes through records from before its leader joined.
-    if (leader === nodeId(name) || members.all.length === 0) return true;
+    if (leader === nodeId(name)) return true;
     const transport = this.#options.transport();
     if (role === 'leader' || transport === undefined) return false;
     const isIsolated =

@@ -84,10 +84,9 @@ const claims: Rows<'newerTerm' | 'removal' | 'otherMembers'> = {
 export const peerPermissions = { hello, frames, calls, claims } as const;
 
 /**
- * The exceptions to the table. A node with an empty log knows no voter, and accepts these frames
- * from any connected peer. A node whose known voters were all replaced while it was down (Raft
- * dissertation, 4.1) accepts them from the peers that the operator names. Isolation alone is not
- * enough, because an attacker can cause it.
+ * The exception to the table. A node whose known voters were all replaced while it was down (Raft
+ * dissertation, 4.1) accepts these frames from the peers that the operator names. Isolation alone
+ * is not enough, because an attacker can cause it.
  */
 export const framesWhileIsolated: readonly FrameName[] = [
   'append',

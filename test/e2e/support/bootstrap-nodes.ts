@@ -40,6 +40,7 @@ export class BootstrapNodes {
     });
     const nodes = new BootstrapNodes(directory, portBase);
     rmSync(join(nodes.data(0), 'bootstrap.json'));
+    for (let at = 1; at < count; at++) rmSync(join(nodes.data(at), 'seeds.json'));
     return nodes;
   }
 

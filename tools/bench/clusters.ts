@@ -1,4 +1,4 @@
-// Starts the three-node clusters that the benchmark compares. Both use TLS and passwords.
+// Starts the clusters that the benchmark compares. Both use TLS and passwords.
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -14,6 +14,8 @@ export interface BenchCluster {
   /** The password of the user `admin`. */
   readonly password: string;
   readonly pids: readonly number[];
+  /** @throws AssertionError if a statement fails */
+  readonly execute: (statements: readonly string[]) => Promise<void>;
 }
 
 /** All started servers, for the caller to stop. */
@@ -25,33 +27,53 @@ const startServer = (command: string, args: readonly string[]): number => {
   return server.pid ?? assert.fail(`${command} cannot be started`);
 };
 
-/** Waits for a leader, fills the database and returns the leader's port. */
-const prepare = async (portBase: number, ca: string, password: string): Promise<number> => {
+/** Waits for a leader and fills the database. */
+const prepare = async (
+  portBase: number,
+  ca: string,
+  password: string,
+  pids: readonly number[],
+): Promise<BenchCluster> => {
   const agent = new Agent({ ca: readFileSync(ca) });
   const user = { name: 'admin', password };
   const port = await eventually('a leader is elected', async () => {
     const response = await sendRequest(agent, portBase, '/leader', { user }).catch(() => undefined);
     return Number(/"api_addr":\s*"[^"]*:(\d+)"/.exec(response?.text ?? '')?.[1]) || undefined;
   });
-  const body = JSON.stringify(setupStatements);
-  const { status, text } = await sendRequest(agent, port, '/db/execute', { user, body });
-  assert.ok(status === 200 && !text.includes('"error"'), text);
-  return port;
+  const execute = async (statements: readonly string[]): Promise<void> => {
+    const body = JSON.stringify(statements);
+    const { status, text } = await sendRequest(agent, port, '/db/execute', { user, body });
+    assert.ok(status === 200 && !text.includes('"error"'), text);
+  };
+  await execute(setupStatements);
+  return { port, password, pids, execute };
 };
 
 /** @param program the bundled main program of `stockade` */
-export const startStockade = async (program: string, directory: string): Promise<BenchCluster> => {
-  const portBase = await freePortBase(3);
-  startServer(process.execPath, [program, 'up', '--data', directory, '--port-base', `${portBase}`]);
+export const startStockade = async (
+  program: string,
+  directory: string,
+  count: number,
+): Promise<BenchCluster> => {
+  const portBase = await freePortBase(count);
+  startServer(process.execPath, [
+    program,
+    'up',
+    '--data',
+    directory,
+    `--port-base=${portBase}`,
+    `--nodes=${count}`,
+  ]);
   const path = join(directory, 'cluster.json');
   await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));
   const { ca, admin, nodes }: ClusterFile = JSON.parse(readFileSync(path, 'utf8'));
   const password = readFileSync(admin.passwordFile, 'utf8').trim();
-  return {
-    port: await prepare(portBase, ca, password),
+  return prepare(
+    portBase,
+    ca,
     password,
-    pids: nodes.map(({ pid }) => pid),
-  };
+    nodes.map(({ pid }) => pid),
+  );
 };
 
 export const startRqlite = async (program: string, directory: string): Promise<BenchCluster> => {
@@ -86,5 +108,5 @@ export const startRqlite = async (program: string, directory: string): Promise<B
       join(directory, `${port}`),
     ]),
   );
-  return { port: await prepare(portBase, certificate, password), password, pids };
+  return prepare(portBase, certificate, password, pids);
 };

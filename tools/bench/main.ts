@@ -1,93 +1,155 @@
-// Measures a local three-node cluster with wrk, alternating with rqlite if its path is given, and
-// prints a Markdown table. Linux only. See docs/performance.md.
-import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdtempSync } from 'node:fs';
+// Measures local clusters with wrk and prints Markdown tables. Linux only. See docs/performance.md.
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { program } from 'commander';
 import { removeDirectory } from '#test/e2e/support/cluster.ts';
 import { ended } from '#test/e2e/support/run-node.ts';
 import { bundlePrograms } from '../bundle.mjs';
 import { root } from '../find-node.mjs';
+import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
-import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
-import { rows, type Workload, workloads } from './workloads.ts';
+import { memoryMiBOf } from './process-tree.ts';
+import { distinctTexts, documents, variants, workloads } from './workloads.ts';
+import { alternate, runWrk } from './wrk.ts';
 
-const options = program
-  .name('npm run bench --')
-  .option('--rqlited <path>', 'compare with this rqlite server')
-  .option('--seconds <n>', 'length of a measurement, and of the warm-up before it', '5')
-  .option('--only <regex>', 'run the workloads whose names match', '')
-  .parse()
-  .opts<{ rqlited?: string; seconds: string; only: string }>();
+interface Options {
+  readonly rqlited?: string;
+  readonly chart?: string;
+  readonly idle: number;
+  readonly seconds: number;
+  readonly only: string;
+}
 
-if (spawnSync('wrk', ['--version']).error !== undefined) program.error('Install wrk first.');
+const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
 
-const runWrk = ({ port, password, pids }: BenchCluster, workload: Workload) => {
-  const headers = [
-    'Content-Type: application/json',
-    `Authorization: Basic ${btoa(`admin:${password}`)}`,
-    ...(workload.newConnections ? ['Connection: close'] : []),
-  ];
-  const args = [
-    '--threads=1',
-    '--timeout=30',
-    `--connections=${workload.clients}`,
-    `--duration=${options.seconds}`,
-    `--script=${join(import.meta.dirname, 'request.lua')}`,
-    ...headers.map((header) => `--header=${header}`),
-    `https://127.0.0.1:${port}`,
-    `${rows}`,
-    ...workload.requests.flat(),
-  ];
-  const cpuBefore = cpuMicrosecondsOf(pids);
-  const output = execFileSync('wrk', args, { encoding: 'utf8' });
-  const { requests, failed, seconds, p99Ms } = JSON.parse(output.slice(output.lastIndexOf('{')));
-  if (failed > 0) {
-    process.stderr.write(`${workload.name}: ${failed} of ${requests} requests failed\n`);
-    process.exitCode = 1;
-  }
-  const cpu = (cpuMicrosecondsOf(pids) - cpuBefore) / requests;
-  return { rate: (requests - failed) / seconds, p99Ms: Number(p99Ms), cpu };
-};
-
-const measure = (cluster: BenchCluster, workload: Workload) => {
-  runWrk(cluster, workload);
-  return runWrk(cluster, workload);
+const start = async (nodes: number): Promise<BenchCluster> => {
+  if (spawnSync('wrk', ['--version']).error !== undefined) program.error('Install wrk first.');
+  const programs = join(root, 'build', 'programs');
+  await bundlePrograms(programs);
+  return startStockade(join(programs, 'src/cli/main.js'), join(directory, 'stockade'), nodes);
 };
 
 const printRow = (...cells: readonly (string | number)[]): void => {
-  process.stdout.write(`| ${cells.join(' | ')} |\n`);
-};
-
-const compare = (stockade: BenchCluster, rqlite: BenchCluster | undefined): void => {
-  const perNode = ({ pids }: BenchCluster) => `${Math.round(memoryMiBOf(pids) / pids.length)} MiB`;
-  const memory = () => `${perNode(stockade)}${rqlite ? ` (rqlite: ${perNode(rqlite)})` : ''}`;
-  const memoryBefore = memory();
-  const ratios = ['throughput ratio', 'p99 ratio', 'CPU per request ratio'];
-  const headings = ['workload', 'clients', 'requests/s', 'p99 (ms)', ...ratios];
-  printRow(...headings);
-  printRow(...headings.map(() => '---'));
-  for (const workload of workloads.filter(({ name }) => new RegExp(options.only).test(name))) {
-    const own = measure(stockade, workload);
-    const other = rqlite === undefined || workload.libsql ? undefined : measure(rqlite, workload);
-    const cells = (['rate', 'p99Ms', 'cpu'] as const).map((key) =>
-      other === undefined ? '-' : (own[key] / other[key]).toFixed(2),
-    );
-    printRow(workload.name, workload.clients, Math.round(own.rate), own.p99Ms.toFixed(1), ...cells);
-  }
-  process.stdout.write(`\nMemory per node (PSS): ${memoryBefore} before, ${memory()} after.\n`);
-};
-
-const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
-try {
-  const programs = join(root, 'build', 'programs');
-  await bundlePrograms(programs);
-  const { rqlited } = options;
-  compare(
-    await startStockade(join(programs, 'src/cli/main.js'), join(directory, 'stockade')),
-    rqlited === undefined ? undefined : await startRqlite(rqlited, join(directory, 'rqlite')),
+  const texts = cells.map((cell) =>
+    typeof cell === 'string' ? cell : Math.round(cell).toLocaleString('en'),
   );
+  process.stdout.write(`| ${texts.join(' | ')} |\n`);
+};
+
+const printHeadings = (...headings: readonly string[]): void => {
+  process.stdout.write('\n');
+  printRow(...headings);
+  printRow(...headings.map((_, at) => (at === 0 ? '---' : '--:')));
+};
+
+const ratio = (own: number, other: number | undefined): string =>
+  other === undefined ? '-' : (own / other).toFixed(2);
+
+const memoryPerNode = ({ pids }: BenchCluster): number => memoryMiBOf(pids) / pids.length;
+
+const compareServers = (clusters: readonly BenchCluster[], options: Options): void => {
+  const bars: Bar[] = [];
+  printHeadings(
+    'Workload',
+    'Clients',
+    'Requests/s',
+    'p99 (ms)',
+    'Throughput ratio',
+    'p99 ratio',
+    'CPU ratio',
+  );
+  for (const workload of workloads.filter(({ name }) => name.match(options.only))) {
+    const { name, clients } = workload;
+    const [own, other] = alternate(
+      clusters.map((cluster) => [cluster, workload]),
+      options.seconds,
+    );
+    assert.ok(own);
+    const ratios = (['rate', 'p99Ms', 'cpu'] as const).map((key) => ratio(own[key], other?.[key]));
+    printRow(name, clients, own.rate, own.p99Ms.toFixed(1), ...ratios);
+    const label = `${name}, ${clients} ${clients === 1 ? 'client' : 'clients'}`;
+    if (other !== undefined) bars.push({ label, ratio: own.rate / other.rate });
+  }
+  if (options.chart !== undefined) writeFileSync(options.chart, chartOf(bars));
+};
+
+const compareVariants = (stockade: BenchCluster, options: Options): void => {
+  printHeadings('Workload', 'Clients', 'Requests/s', 'Ratio to `/db/request` with parameters');
+  for (const pair of variants.filter(([{ name }]) => name.match(options.only))) {
+    const [own, base] = alternate(
+      pair.map((workload) => [stockade, workload]),
+      options.seconds,
+    );
+    assert.ok(own);
+    printRow(pair[0].name, pair[0].clients, own.rate, ratio(own.rate, base?.rate));
+  }
+};
+
+const throughput = async (options: Options): Promise<void> => {
+  const stockade = await start(3);
+  const clusters = [stockade];
+  if (options.rqlited !== undefined) {
+    clusters.push(await startRqlite(options.rqlited, join(directory, 'rqlite')));
+  }
+  await delay(options.idle * 1000);
+  const idle = clusters.map(memoryPerNode);
+  compareVariants(stockade, options);
+  compareServers(clusters, options);
+  const memory = { idle, 'after load': clusters.map(memoryPerNode) };
+  printHeadings('Memory per node (PSS)', 'Stockade (MiB)', 'rqlite (MiB)', 'Ratio');
+  for (const [when, [own = 0, other]] of Object.entries(memory)) {
+    printRow(when, own, other ?? '-', ratio(own, other));
+  }
+};
+
+const soak = async ({ minutes }: { readonly minutes: number }): Promise<void> => {
+  const stockade = await start(3);
+  printHeadings('Minute', 'Requests/s', 'Memory per node (MiB)');
+  for (let minute = 1; minute <= minutes; minute++) {
+    printRow(minute, runWrk(stockade, distinctTexts, 60).rate, memoryPerNode(stockade));
+  }
+};
+
+const size = async ({ megabytes }: { readonly megabytes: number }): Promise<void> => {
+  const stockade = await start(1);
+  await stockade.execute([documents.create]);
+  printHeadings('Table (MB)', 'Median (ms)', 'p99 (ms)', 'Memory (MiB)');
+  let keys = 0;
+  for (const target of [10, megabytes]) {
+    for (; keys < target * 1000; keys += 10_000) await stockade.execute([documents.append(10_000)]);
+    runWrk(stockade, documents.read, 10, keys);
+    const { p50Ms, p99Ms } = runWrk(stockade, documents.read, 10, keys);
+    printRow(target, p50Ms.toFixed(2), p99Ms.toFixed(2), memoryPerNode(stockade));
+  }
+};
+
+program.name('npm run bench --');
+program
+  .command('throughput', { isDefault: true })
+  .description('throughput, latency, CPU time and memory of three nodes')
+  .option('--rqlited <path>', 'compare with this rqlite server')
+  .option('--chart <file>', 'draw the comparison as SVG')
+  .option('--seconds <n>', 'length of each run', Number, 3)
+  .option('--idle <seconds>', 'pause before idle memory is measured', Number, 0)
+  .option('--only <regex>', 'run the workloads whose names match', '')
+  .action(throughput);
+program
+  .command('soak')
+  .description('memory of three nodes while every SQL text is different')
+  .option('--minutes <n>', 'length of the run', Number, 30)
+  .action(soak);
+program
+  .command('size')
+  .description('read latency and memory of one node, with 10 MB and with a large database')
+  .option('--megabytes <n>', 'size of the large database', Number, 10_000)
+  .action(size);
+
+try {
+  await program.parseAsync();
 } finally {
   await Promise.all(servers.map((server) => ended(server, 'SIGTERM')));
   removeDirectory(directory);

@@ -26,6 +26,7 @@ function response(status, _, body)
 end
 
 function done(summary, latency)
-  print(string.format('{"requests":%d,"failed":%d,"seconds":%f,"p99Ms":%f}',
-    summary.requests, worker:get("failed"), summary.duration / 1e6, latency:percentile(99) / 1e3))
+  print(string.format('{"requests":%d,"failed":%d,"seconds":%f,"p50Ms":%f,"p99Ms":%f}',
+    summary.requests, worker:get("failed"), summary.duration / 1e6,
+    latency:percentile(50) / 1e3, latency:percentile(99) / 1e3))
 end

@@ -20,8 +20,6 @@ export interface Workload {
   /** Sent in rotation. */
   readonly requests: readonly Request[];
   readonly newConnections?: boolean;
-  /** rqlite does not serve it. */
-  readonly libsql?: boolean;
 }
 
 const insertSql = "INSERT INTO event (item, note) VALUES (?, 'note')";
@@ -61,35 +59,66 @@ const workload = (name: string, clients: number, ...requests: Request[]): Worklo
   requests,
 });
 
-const libsql = (name: string, clients: number, request: Request): Workload => ({
-  ...workload(`libSQL: ${name}`, clients, request),
-  libsql: true,
-});
+const literalRead = workload('read, value in the SQL text', 16, [
+  '/db/query',
+  '["SELECT * FROM item WHERE id = @"]',
+]);
+const literalUpdate = workload('update, values in the SQL text', 16, [
+  '/db/execute',
+  '["UPDATE item SET amount = @ WHERE id = @"]',
+]);
+const bulkInsert: Request = ['/db/execute?transaction', bulk];
 
+/** The workloads that both Stockade and rqlite serve. */
 export const workloads: readonly Workload[] = [
+  literalRead,
+  literalUpdate,
   ...[1, 64].map((clients) => workload('read by key', clients, read)),
-  libsql('read by key', 64, pipeline(execute(withKey(readSql)))),
   ...[1, 64].map((clients) => workload('insert', clients, insert)),
-  libsql('insert', 64, pipeline(execute(withKey(insertSql)))),
   ...[1, 64].map((clients) => workload('half reads, half updates', clients, read, update)),
-  workload('read, value in the SQL text', 16, ['/db/query', `["${readSql.replace('?', '@')}"]`]),
-  workload('update, values in the SQL text', 16, [
-    '/db/execute',
-    '["UPDATE item SET amount = @ WHERE id = @"]',
-  ]),
   workload('update with a join', 16, ['/db/execute', `[["${join}", @]]`]),
   { ...workload('read, a new connection each time', 16, read), newConnections: true },
+  workload('100 inserts in a transaction', 4, bulkInsert),
   workload('read of 1,000 rows', 16, [
     '/db/query',
     '[["SELECT * FROM item WHERE id > ? / 2 LIMIT 1000", @]]',
   ]),
-  workload('100 inserts in a transaction', 4, ['/db/execute?transaction', bulk]),
-  libsql('100 inserts in a batch', 4, libsqlBatch(100)),
-  libsql(
-    'BEGIN, read, insert, COMMIT',
-    4,
-    pipeline(
-      ...[{ sql: 'BEGIN' }, withKey(readSql), withKey(insertSql), { sql: 'COMMIT' }].map(execute),
-    ),
+];
+
+const against = (variant: Workload, [path, body]: Request): readonly [Workload, Workload] => [
+  variant,
+  { ...variant, requests: [[path.replace(/query|execute/, 'request'), body]] },
+];
+
+const transaction = [{ sql: 'BEGIN' }, withKey(readSql), withKey(insertSql), { sql: 'COMMIT' }];
+
+/** Pairs of a workload and the same work sent to /db/request with parameters. */
+export const variants = [
+  against(literalRead, read),
+  against(literalUpdate, update),
+  against(workload('libSQL: read by key', 16, pipeline(execute(withKey(readSql)))), read),
+  against(workload('libSQL: insert', 16, pipeline(execute(withKey(insertSql)))), insert),
+  against(workload('libSQL: batch of 100 inserts', 4, libsqlBatch(100)), bulkInsert),
+  against(
+    workload('libSQL: BEGIN, read, insert, COMMIT', 4, pipeline(...transaction.map(execute))),
+    ['/db/request?transaction', `[["${readSql}", @], ["${insertSql}", @]]`],
   ),
 ];
+
+/** Half of these texts differ in their values, and half in an identifier too. */
+export const distinctTexts = workload(
+  'distinct texts',
+  16,
+  ['/db/query', '["SELECT * FROM item WHERE id = @ AND amount <> @"]'],
+  ...literalUpdate.requests,
+  ['/db/query', '["SELECT name AS n@_@ FROM item WHERE id = @"]'],
+  ['/db/execute', '["UPDATE item AS t@_@ SET amount = @ WHERE id = @"]'],
+);
+
+/** A table with rows of 1 kB. */
+export const documents = {
+  create: 'CREATE TABLE document (id INTEGER PRIMARY KEY, body TEXT)',
+  append: (count: number): string =>
+    `INSERT INTO document (body) SELECT hex(zeroblob(495)) || id FROM item LIMIT ${count}`,
+  read: workload('read by key', 1, ['/db/query', '[["SELECT * FROM document WHERE id = ?", @]]']),
+};

@@ -1,0 +1,67 @@
+// Runs one workload against one cluster with wrk.
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import type { BenchCluster } from './clusters.ts';
+import { cpuMicrosecondsOf } from './process-tree.ts';
+import { rows, type Workload } from './workloads.ts';
+
+export interface Measurement {
+  /** Successful requests per second. */
+  readonly rate: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  /** Microseconds of CPU time per request, over all processes of all nodes. */
+  readonly cpu: number;
+}
+
+/** Draws keys from 1 to `keys`. Failed requests are reported and set the exit status. */
+export const runWrk = (
+  { port, password, pids }: BenchCluster,
+  workload: Workload,
+  duration: number,
+  keys = rows,
+): Measurement => {
+  const headers = [
+    'Content-Type: application/json',
+    `Authorization: Basic ${btoa(`admin:${password}`)}`,
+    ...(workload.newConnections ? ['Connection: close'] : []),
+  ];
+  const args = [
+    '--threads=1',
+    '--timeout=30',
+    `--connections=${workload.clients}`,
+    `--duration=${duration}s`,
+    `--script=${join(import.meta.dirname, 'request.lua')}`,
+    ...headers.map((header) => `--header=${header}`),
+    `https://127.0.0.1:${port}`,
+    `${keys}`,
+    ...workload.requests.flat(),
+  ];
+  const cpuBefore = cpuMicrosecondsOf(pids);
+  const output = execFileSync('wrk', args, { encoding: 'utf8' });
+  const { requests, failed, seconds, p50Ms, p99Ms } = JSON.parse(
+    output.slice(output.lastIndexOf('{')),
+  );
+  if (failed > 0) {
+    process.stderr.write(`${workload.name}: ${failed} of ${requests} requests failed\n`);
+    process.exitCode = 1;
+  }
+  const cpu = (cpuMicrosecondsOf(pids) - cpuBefore) / requests;
+  return { rate: (requests - failed) / seconds, p50Ms, p99Ms, cpu };
+};
+
+/** Warms up each subject, measures them in turn three times, and returns each one's median run. */
+export const alternate = (
+  subjects: readonly (readonly [BenchCluster, Workload])[],
+  seconds: number,
+): readonly Measurement[] => {
+  const round = () => subjects.map((subject) => runWrk(...subject, seconds));
+  round();
+  const rounds = [round(), round(), round()];
+  return subjects.flatMap((_, at) =>
+    rounds
+      .flatMap((results) => results[at] ?? [])
+      .sort((a, b) => a.rate - b.rate)
+      .slice(1, 2),
+  );
+};

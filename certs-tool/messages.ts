@@ -5,8 +5,8 @@ export class SafetyCheckError extends Error {
   override readonly name = 'SafetyCheckError';
   readonly hint: string;
 
-  constructor(why: string, hint: string) {
-    super(why);
+  constructor(message: string, hint: string) {
+    super(message);
     this.hint = hint;
   }
 }

@@ -41,9 +41,9 @@ export interface ProgramContext {
 }
 
 interface Failure {
-  readonly code: ErrorCode | 'guard';
-  readonly why: string;
-  readonly next: string | undefined;
+  readonly code: ErrorCode | 'safety_check';
+  readonly message: string;
+  readonly hint: string | undefined;
   readonly exit: number;
 }
 
@@ -57,26 +57,26 @@ const exitCodes: Partial<Record<ErrorCode, number>> = {
 
 const failureFrom = (error: unknown): Failure => {
   if (error instanceof SafetyCheckError) {
-    return { code: 'guard', why: error.message, next: error.hint, exit: 5 };
+    return { code: 'safety_check', message: error.message, hint: error.hint, exit: 5 };
   }
   if (!(error instanceof CodedError)) throw error;
   const { code, message, details } = error;
-  return { code, why: message, next: details.hint, exit: exitCodes[code] ?? 1 };
+  return { code, message, hint: details.hint, exit: exitCodes[code] ?? 1 };
 };
 
 const printError = (
-  what: string,
+  summary: string,
   failure: Failure,
   json: boolean,
   { err }: ProgramContext,
 ): number => {
-  const { code, why, next, exit } = failure;
+  const { code, message, hint, exit } = failure;
   if (json) {
-    err(JSON.stringify({ error: { code, what, why, next } }));
+    err(JSON.stringify({ error: { code, summary, message, hint } }));
     return exit;
   }
-  err(`${programName}: ${what}: ${why}`);
-  if (next !== undefined) err(`  hint: ${next}`);
+  err(`${programName}: ${summary}: ${message}`);
+  if (hint !== undefined) err(`  hint: ${hint}`);
   return exit;
 };
 

@@ -88,8 +88,8 @@ const textBytesMax = 8 * 1024 * 1024;
 
 const storageError = (what: string, cause: unknown): CodedError => {
   const code = cause instanceof Error && 'code' in cause ? String(cause.code) : 'unknown';
-  const why = code === 'ENOENT' ? 'no such file or directory' : code;
-  return new CodedError('storage_failed', `${what}: ${why}`, {
+  const message = code === 'ENOENT' ? 'no such file or directory' : code;
+  return new CodedError('storage_failed', `${what}: ${message}`, {
     cause,
     hint: 'check the path, its permissions and the free disk space',
   });

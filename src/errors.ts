@@ -2,7 +2,7 @@
 // are never reused. HTTP statuses and exit codes are mapped elsewhere.
 
 /** Every error code and what it means. */
-export const errorMeanings = {
+export const errorDescriptions = {
   // The request itself.
   bad_request: 'The body, a parameter or a header is invalid.',
   body_too_large: 'The body exceeds the limit.',
@@ -61,10 +61,11 @@ export const errorMeanings = {
 } as const;
 
 /** A code of the catalogue. */
-export type ErrorCode = keyof typeof errorMeanings;
+export type ErrorCode = keyof typeof errorDescriptions;
 
 /** Whether a text is one of the codes. */
-export const isErrorCode = (text: string): text is ErrorCode => Object.hasOwn(errorMeanings, text);
+export const isErrorCode = (text: string): text is ErrorCode =>
+  Object.hasOwn(errorDescriptions, text);
 
 /** Whether the request's changes were applied. */
 export type Applied = 'no' | 'unknown' | 'yes';

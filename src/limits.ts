@@ -80,16 +80,16 @@ export const handshakeGraceMs = 1000;
  * Retention of idempotency keys, by log time and size; the oldest are evicted first. These limits
  * affect replicated state, so changing one requires a new command format.
  */
-export const keptMs = 3_600_000;
-export const keptRowsMax = 1_000_000;
+export const idempotencyRetentionMs = 3_600_000;
+export const idempotencyRowsMax = 1_000_000;
 /** About 200,000 requests of one statement. */
-export const keptBytesMax = 64 * mib;
+export const idempotencyBytesMax = 64 * mib;
 
 /** Default of `db.transactionTotalMs`, and the shortest time that an idle libSQL stream is kept. */
 export const transactionTotalMs = 120_000;
 /**
  * Number of committed transactions remembered so that a commit can be retried (about 12 MiB). They
- * expire after `keptMs`, and like that limit this one affects replicated state.
+ * expire after `idempotencyRetentionMs`, and like that limit this one affects replicated state.
  */
 export const endedTransactionsMax = 100_000;
 
@@ -97,4 +97,4 @@ export const endedTransactionsMax = 100_000;
 export const visibleWaitMs = 5000;
 
 /** How long weak reads on a new leader wait for entries of earlier terms to be applied. */
-export const takingLeadershipMs = 3000;
+export const leadershipTransferMs = 3000;

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { type SqlStatement, splitSql } from '#cli/shell/split-sql.ts';
-import { type Answer, ask, type ServerTarget, targetFrom } from './server-target.ts';
+import { ask, type Reply, type ServerTarget, targetFrom } from './server-target.ts';
 
 const help = `usage: node tools/run.mjs tools/load-sql.ts FILE [options]
 
@@ -53,7 +53,7 @@ const triesMax = 10;
 const pauseMs = 500;
 
 /** Safe to retry: nothing was applied, or the idempotency key prevents a duplicate. */
-const mayBeSentAgain = ({ status, body }: Answer): boolean => {
+const mayBeSentAgain = ({ status, body }: Reply): boolean => {
   if (status !== 503 && status !== 504 && status !== 429) return false;
   try {
     const { applied } = JSON.parse(body.toString('utf8')) as { readonly applied?: unknown };
@@ -63,7 +63,7 @@ const mayBeSentAgain = ({ status, body }: Answer): boolean => {
   }
 };
 
-const sent = async (target: ServerTarget, path: string, body: string): Promise<Answer> => {
+const sent = async (target: ServerTarget, path: string, body: string): Promise<Reply> => {
   const headers = { 'idempotency-key': randomUUID() };
   for (let tries = 1; ; tries++) {
     const response = await ask(target, 'POST', path, body, headers);

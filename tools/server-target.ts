@@ -18,7 +18,7 @@ export interface ServerTarget {
   readonly agent?: http.Agent;
 }
 
-export interface Answer {
+export interface Reply {
   readonly status: number;
   readonly body: Buffer;
 }
@@ -46,7 +46,7 @@ export const ask = (
   path: string,
   body?: string,
   headers: Readonly<Record<string, string>> = {},
-): Promise<Answer> =>
+): Promise<Reply> =>
   new Promise((done, failed) => {
     const secure = target.url.protocol === 'https:';
     const request = (secure ? https : http).request(

@@ -28,7 +28,7 @@ export const threats = [
   t(
     'TLS-04',
     'a reload that downgrades the port',
-    'the same options for a listener, its later contexts and its diallers',
+    'the same options for a listener, its later contexts and its dialers',
   ),
   t(
     'TLS-05',

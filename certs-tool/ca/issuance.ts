@@ -150,8 +150,8 @@ export const refuseExistingLeaf = (
   withKey: boolean,
   { files }: Machine,
 ): void => {
-  const taken = (withKey ? [key, certificate] : [certificate]).find(
+  const existing = (withKey ? [key, certificate] : [certificate]).find(
     (path) => files.stateOf(path) !== undefined,
   );
-  if (taken !== undefined) throw alreadyExists(taken);
+  if (existing !== undefined) throw alreadyExists(existing);
 };

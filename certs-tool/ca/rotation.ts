@@ -37,7 +37,7 @@ export const activeHolders = (
 /** A holder that is not ready for the next stage. */
 export interface BlockingHolder {
   readonly holder: string;
-  readonly why: string;
+  readonly message: string;
 }
 
 const fingerprints = (views: readonly ParsedCertificate[]): ReadonlySet<string> =>
@@ -103,13 +103,13 @@ export const blockingHolders = (
   ]);
   return activeHolders(directory, kind, machine).flatMap(({ holder, generation }) => {
     if (stage === 'reissue' && generation !== state.issuing) {
-      return [{ holder, why: 'has no certificate from the new CA' }];
+      return [{ holder, message: 'has no certificate from the new CA' }];
     }
     if (ready.has(holder)) return [];
-    const why =
+    const message =
       stage === 'reissue'
         ? 'is not known to use its new certificate'
         : 'is not known to trust the new CA';
-    return [{ holder, why }];
+    return [{ holder, message }];
   });
 };

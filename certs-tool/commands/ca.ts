@@ -223,10 +223,11 @@ const begin = (
   const sealed = isSealedKey(
     machine.files.readSecret(keyPath(directory.path, kind, state.issuing)),
   );
-  const ask = passphraseFrom(input, machine);
+  const readPassphrase = passphraseFrom(input, machine);
   // The new key inherits the passphrase. Decrypting the old key proves that it was not mistyped.
-  if (sealed) signingAuthority(directory, kind, state.issuing, ask, machine);
-  const passphrase = sealed || input.text('passphrase-file') !== undefined ? ask() : undefined;
+  if (sealed) signingAuthority(directory, kind, state.issuing, readPassphrase, machine);
+  const passphrase =
+    sealed || input.text('passphrase-file') !== undefined ? readPassphrase() : undefined;
   const requested = { kind, generation, validDays: daysFrom(input), passphrase };
   writeGeneration(
     directory,
@@ -238,7 +239,7 @@ const begin = (
   const after = saveState(directory, kind, { ...state, trusted, latest: generation }, machine);
   // A verifier that checks CRLs rejects all certificates of a CA that has none.
   if (machine.files.stateOf(crlPath(directory, kind)) !== undefined) {
-    writeCrls(after, { kind, validDays: undefined, passphrase: ask }, machine);
+    writeCrls(after, { kind, validDays: undefined, passphrase: readPassphrase }, machine);
   }
   return openAuthorityDirectory(directory.path, machine);
 };
@@ -252,7 +253,7 @@ const requireReadyHolders = (
   const missing = blockingHolders(directory, kind, evidenceFrom(input), machine);
   if (missing.length === 0 || input.flag('force')) return;
   throw new SafetyCheckError(
-    missing.map(({ holder, why }) => `${holder} ${why}`).join('; '),
+    missing.map(({ holder, message }) => `${holder} ${message}`).join('; '),
     'update these holders, then pass --directory or --confirm for each; --force continues and locks them out',
   );
 };

@@ -232,7 +232,7 @@ export const sign: Command = {
     if (result.kind === 'refused') {
       throw new CodedError(
         'certificate_invalid',
-        `the request is refused (${result.reason}): ${result.why}`,
+        `the request is refused (${result.reason}): ${result.message}`,
         {
           hint: 'ask for a new request created with `stockade-certs csr`, and compare the key pins',
         },

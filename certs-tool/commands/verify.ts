@@ -32,20 +32,20 @@ const keyProblems = (
   machine: Machine,
 ): readonly Problem[] => {
   const state = machine.files.stateOf(path);
-  if (state === undefined) return [{ code: 'key_missing', why: `${path} does not exist` }];
+  if (state === undefined) return [{ code: 'key_missing', message: `${path} does not exist` }];
   try {
     const key = createPrivateKey(machine.files.readSecret(path));
     return view.certificate.checkPrivateKey(key)
       ? []
-      : [{ code: 'key_mismatch', why: `${path} does not match the certificate` }];
+      : [{ code: 'key_mismatch', message: `${path} does not match the certificate` }];
   } catch (error) {
     const exposed = error instanceof CodedError && error.code === 'file_permissions';
     const irregular = state.kind !== 'file';
     if (exposed || irregular) {
-      const why = irregular ? `${path} is not a regular file` : reasonOf(error);
-      return [{ code: 'key_exposed', why }];
+      const message = irregular ? `${path} is not a regular file` : reasonOf(error);
+      return [{ code: 'key_exposed', message }];
     }
-    return [{ code: 'unreadable', why: `${path} cannot be read as a key` }];
+    return [{ code: 'unreadable', message: `${path} cannot be read as a key` }];
   }
 };
 
@@ -74,8 +74,8 @@ const expectedKinds: Readonly<Record<string, Holder['kind']>> = {
 const fileNameProblems = (path: string, holder: Holder): readonly Problem[] => {
   const requested = expectedKinds[basename(path)];
   if (requested === undefined || requested === holder.kind) return [];
-  const why = `expected a ${requested} certificate in this file, found ${formatHolder(holder)}`;
-  return [{ code: 'wrong_place', why }];
+  const message = `expected a ${requested} certificate in this file, found ${formatHolder(holder)}`;
+  return [{ code: 'wrong_place', message }];
 };
 
 /** Uses only the trust file that a node would read, ignoring other CAs in the directory. */
@@ -93,7 +93,7 @@ const chainProblems = (
   return missing
     ? [
         ...problems.filter(({ code }) => code !== 'unknown_issuer'),
-        { code: 'trust_missing', why: `the trust file ${trust} does not exist` },
+        { code: 'trust_missing', message: `the trust file ${trust} does not exist` },
       ]
     : problems;
 };
@@ -103,7 +103,7 @@ const leafFinding = (path: string, machine: Machine): Finding | undefined => {
   try {
     [view] = parseCertificates(machine.files.readText(path));
   } catch (error) {
-    return { path, problems: [{ code: 'unreadable', why: reasonOf(error) }] };
+    return { path, problems: [{ code: 'unreadable', message: reasonOf(error) }] };
   }
   if (view === undefined || view.extensions.authority) return undefined;
   const holder = holderOf(view)?.holder;
@@ -140,7 +140,7 @@ const directoryFinding = (
   machine: Machine,
 ): Finding => {
   const mode = machine.files.stateOf(path)?.mode ?? 0;
-  const exposed: Problem = { code: 'directory_exposed', why: 'it is writable by other users' };
+  const exposed: Problem = { code: 'directory_exposed', message: 'it is writable by other users' };
   const keys = names
     .filter((name) => name.endsWith('.key'))
     .map((name) => join(path, name))
@@ -151,7 +151,7 @@ const directoryFinding = (
       ...((mode & 0o022) === 0 ? [] : [exposed]),
       ...keys.map((key) => ({
         code: 'authority_key_present' as const,
-        why: `${key} is a CA key and must not be stored on a server`,
+        message: `${key} is a CA key and must not be stored on a server`,
       })),
     ],
   };
@@ -182,7 +182,7 @@ const runVerify = (input: CommandInput, machine: Machine): Report => {
     data: findings,
     lines: findings.flatMap(({ path, holder, problems }) => [
       [path, holder, problems.length === 0 ? 'ok' : undefined].filter(Boolean).join('  '),
-      ...problems.map(({ code, why }) => `  ${code}: ${why}`),
+      ...problems.map(({ code, message }) => `  ${code}: ${message}`),
     ]),
     exit: findings.some(({ problems }) => problems.length > 0) ? 1 : 0,
   };

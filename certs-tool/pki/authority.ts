@@ -84,13 +84,13 @@ export const createAuthority = (request: AuthorityRequest): Authority => {
   const random = request.randomBytes ?? randomBytes;
   const name = authorityName(cluster, `${cluster} ${kind} CA g${generation}`);
   const { key, publicKey } = newKeyPair();
-  const life = lifetimeMs(authorityLifetime, request.validDays, random);
+  const validityMs = lifetimeMs(authorityLifetime, request.validDays, random);
   const certificate = buildCertificate(
     {
       serial: newSerial(random),
       issuer: name,
       notBefore: new Date(now.getTime() - backdateMs),
-      notAfter: new Date(now.getTime() + life),
+      notAfter: new Date(now.getTime() + validityMs),
       subject: name,
       publicKey,
       extensions: [
@@ -223,8 +223,8 @@ const issueLeaf = (profile: LeafProfile, request: IssueRequest): Issued => {
   const { now = new Date(), cluster } = request;
   const random = request.randomBytes ?? randomBytes;
   const authority = openAuthority(request.authority, { kind: profile.kind, cluster }, now);
-  const life = lifetimeMs(profile.lifetime, request.validDays, random);
-  const end = Math.min(now.getTime() + life, authority.view.notAfter.getTime());
+  const validityMs = lifetimeMs(profile.lifetime, request.validDays, random);
+  const end = Math.min(now.getTime() + validityMs, authority.view.notAfter.getTime());
   const { publicKey, key } = holderKey(request);
   const certificate = buildCertificate(
     {

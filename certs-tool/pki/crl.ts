@@ -92,13 +92,13 @@ const entry = ({ serial, revokedAt, reason }: Revocation): DerValue =>
 export const createRevocationList = (request: RevocationListRequest): string => {
   const { now = new Date(), revoked } = request;
   const { key, keyId, view } = openAuthority(request.authority, request, now);
-  const life = lifetimeMs(revocationListLifetime, request.validDays, randomBytes);
+  const validityMs = lifetimeMs(revocationListLifetime, request.validDays, randomBytes);
   const toBeSigned = sequence(
     smallInteger(1),
     signatureAlgorithm(),
     copyOf(view.subject.node),
     time(new Date(now.getTime() - backdateMs)),
-    time(new Date(now.getTime() + life)),
+    time(new Date(now.getTime() + validityMs)),
     revoked.length === 0 ? undefined : sequence(...revoked.map(entry)),
     extensionsUnder(0, [authorityKeyIdentifier(keyId), crlNumber(request.number)]),
   );

@@ -62,7 +62,7 @@ export type CsrValidation =
       readonly keyPin: string;
       readonly hosts: readonly string[];
     }
-  | { readonly kind: 'refused'; readonly reason: RequestRefusal; readonly why: string };
+  | { readonly kind: 'refused'; readonly reason: RequestRefusal; readonly message: string };
 
 export interface NewRequest {
   readonly cluster: ClusterId;
@@ -92,10 +92,10 @@ export const createRequest = (requested: NewRequest): { request: string; key: st
   return { request: encodePem('CERTIFICATE REQUEST', signed(info, privateKey)), key };
 };
 
-const refused = (reason: RequestRefusal, why: string): CsrValidation => ({
+const refused = (reason: RequestRefusal, message: string): CsrValidation => ({
   kind: 'refused',
   reason,
-  why,
+  message,
 });
 
 interface ParsedCsr {

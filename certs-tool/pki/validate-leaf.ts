@@ -29,7 +29,7 @@ export type ProblemCode =
 
 export interface Problem {
   readonly code: ProblemCode;
-  readonly why: string;
+  readonly message: string;
 }
 
 const purposesOf = ({ kind }: Holder): readonly string[] => {
@@ -59,20 +59,20 @@ const issuerProblem = (
       view.certificate.verify(certificate.publicKey),
   );
   if (issuer === undefined) {
-    return { code: 'unknown_issuer', why: 'it is not signed by a CA in the trust file' };
+    return { code: 'unknown_issuer', message: 'it is not signed by a CA in the trust file' };
   }
   const identity = authorityIdentityOf(issuer);
   if (identity !== undefined && identity.kind !== authorityKindOf(found.holder)) {
     return {
       code: 'wrong_authority',
-      why: `the ${identity.kind} CA must not issue this type of certificate`,
+      message: `the ${identity.kind} CA must not issue this type of certificate`,
     };
   }
   if (identity !== undefined && (found.cluster ?? identity.cluster) !== identity.cluster) {
-    return { code: 'other_cluster', why: 'it belongs to a different cluster than its CA' };
+    return { code: 'other_cluster', message: 'it belongs to a different cluster than its CA' };
   }
   return issuer.notAfter <= now
-    ? { code: 'authority_expired', why: 'the CA that signed it has expired' }
+    ? { code: 'authority_expired', message: 'the CA that signed it has expired' }
     : undefined;
 };
 
@@ -84,21 +84,21 @@ export const leafProblems = (
 ): readonly Problem[] => {
   const found = holderOf(view);
   if (found === undefined) {
-    return [{ code: 'no_identity', why: 'it does not identify a node, user or HTTPS server' }];
+    return [{ code: 'no_identity', message: 'it does not identify a node, user or HTTPS server' }];
   }
   const { keyUsage, purposes } = view.extensions;
   const problems: (Problem | false | undefined)[] = [
     !same(keyUsage, ['digitalSignature']) && {
       code: 'wrong_usage',
-      why: 'its key usage must be exactly digitalSignature',
+      message: 'its key usage must be exactly digitalSignature',
     },
     !same(purposes, purposesOf(found.holder)) && {
       code: 'wrong_purpose',
-      why: `its extended key usage is wrong for a ${found.holder.kind} certificate`,
+      message: `its extended key usage is wrong for a ${found.holder.kind} certificate`,
     },
-    !isP256(view.certificate.publicKey) && { code: 'key_type', why: 'its key is not P-256' },
-    now < view.notBefore && { code: 'not_yet_valid', why: 'it is not valid yet' },
-    now >= view.notAfter && { code: 'expired', why: 'it has expired' },
+    !isP256(view.certificate.publicKey) && { code: 'key_type', message: 'its key is not P-256' },
+    now < view.notBefore && { code: 'not_yet_valid', message: 'it is not valid yet' },
+    now >= view.notAfter && { code: 'expired', message: 'it has expired' },
     issuerProblem(view, found, trust, now),
   ];
   return problems.filter((problem) => problem !== false && problem !== undefined);

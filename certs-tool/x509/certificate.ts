@@ -176,8 +176,8 @@ export const parseCertificates = (pem: string): readonly ParsedCertificate[] => 
     try {
       return parseFields(bytes);
     } catch (cause) {
-      const why = cause instanceof Error ? cause.message : String(cause);
-      throw new CodedError('certificate_invalid', `a certificate cannot be read: ${why}`, {
+      const message = cause instanceof Error ? cause.message : String(cause);
+      throw new CodedError('certificate_invalid', `a certificate cannot be read: ${message}`, {
         cause,
       });
     }

@@ -16,8 +16,8 @@ export type Host =
   | { readonly kind: 'dns'; readonly text: string }
   | { readonly kind: 'ip'; readonly text: string; readonly bytes: Uint8Array };
 
-const refuse = (text: string, why: string): never => {
-  throw new CodedError('config_invalid', `invalid host ${JSON.stringify(text)}: ${why}`, {
+const refuse = (text: string, message: string): never => {
+  throw new CodedError('config_invalid', `invalid host ${JSON.stringify(text)}: ${message}`, {
     hint: 'use a DNS name such as n1.example.com or an IP address, without a port or brackets',
   });
 };

@@ -97,7 +97,7 @@ export class AuditLog {
   }
 
   /** Raises alarms for failures from now on. */
-  alarmBy(alarms: Pick<Alarms, 'raise' | 'clear'>): void {
+  attachAlarms(alarms: Pick<Alarms, 'raise' | 'clear'>): void {
     this.#alarms = alarms;
   }
 

@@ -8,7 +8,7 @@ import type { AuditBatch, AuditThreadStart, AuditWritten } from './audit-log.ts'
 import { AuditWriter, auditFaultOf } from './audit-writer.ts';
 
 /** The maximum number of buffered events. */
-const keptMax = 10_000;
+const backlogMax = 10_000;
 const retryMs = 1000;
 
 const start = workerData as AuditThreadStart;
@@ -39,10 +39,10 @@ const write = (): void => {
     report({ fault: '', head: writer.head });
   } catch (error) {
     // The file stays open, so that the next attempt overwrites the partial write.
-    const tooMany = Math.max(0, waiting.length - keptMax);
+    const tooMany = Math.max(0, waiting.length - backlogMax);
     lost += tooMany;
     lostInAll += tooMany;
-    waiting = waiting.slice(0, keptMax);
+    waiting = waiting.slice(0, backlogMax);
     report({ fault: auditFaultOf(error), head: writer.head });
     timer = setTimeout(write, retryMs);
   }

@@ -105,8 +105,9 @@ class ChainWriter {
     const time = new Date(this.#options.clock.wallMs()).toISOString();
     const origin = { node: this.#options.node, time };
     // Old files are removed only after a durable line has announced it.
-    const aged = this.#bytes === 0 ? this.#expiredFiles() : { tooOld: [], keptFrom: 1 };
-    const first = aged.tooOld.length === 0 ? origin : { ...origin, keptFrom: aged.keptFrom };
+    const aged = this.#bytes === 0 ? this.#expiredFiles() : { tooOld: [], retainedFrom: 1 };
+    const first =
+      aged.tooOld.length === 0 ? origin : { ...origin, retainedFrom: aged.retainedFrom };
     let head = this.#head;
     const texts: string[] = [];
     for (const [at, event] of events.entries()) {
@@ -216,12 +217,12 @@ class ChainWriter {
   }
 
   /** Files beyond the retention count, and the first line that remains without them. */
-  #expiredFiles(): { readonly tooOld: readonly string[]; readonly keptFrom: number } {
+  #expiredFiles(): { readonly tooOld: readonly string[]; readonly retainedFrom: number } {
     const { path, files, filesMax } = this.#options;
     const older = olderFiles(path, files);
     const tooOld = older.slice(0, Math.max(0, older.length - (filesMax - 1)));
     const oldest = older[tooOld.length];
-    return { tooOld, keptFrom: oldest === undefined ? this.#first : firstOf(oldest) };
+    return { tooOld, retainedFrom: oldest === undefined ? this.#first : firstOf(oldest) };
   }
 }
 

@@ -28,7 +28,7 @@ const hashMark = ',"hash":"';
 export const nextLine = (
   head: ChainHead,
   event: AuditEvent,
-  origin: { readonly node: string; readonly time: string; readonly keptFrom?: number },
+  origin: { readonly node: string; readonly time: string; readonly retainedFrom?: number },
 ): { readonly text: string; readonly head: ChainHead } => {
   const sequence = head.sequence + 1;
   const fields = { v: auditVersion, seq: sequence, ...origin, ...event, prev: head.hash };
@@ -43,7 +43,7 @@ export type ReadLine =
       readonly kind: 'line';
       readonly head: ChainHead;
       readonly previous: string;
-      readonly keptFrom: number;
+      readonly retainedFrom: number;
     }
   | { readonly kind: 'fault'; readonly reason: string };
 
@@ -58,14 +58,14 @@ export const readLine = (text: string): ReadLine => {
   if (hash('sha256', body) !== own || !text.endsWith('"}')) return fault('it was changed');
   const fields: unknown = JSON.parse(`${body}}`);
   if (typeof fields !== 'object' || fields === null) return fault('it is not an object');
-  const { v, seq, prev, keptFrom } = fields as Readonly<Record<string, unknown>>;
+  const { v, seq, prev, retainedFrom } = fields as Readonly<Record<string, unknown>>;
   if (v !== auditVersion) return fault(`it is of version ${String(v)}`);
   if (typeof seq !== 'number' || typeof prev !== 'string') return fault('it lacks seq or prev');
   return {
     kind: 'line',
     head: { sequence: seq, hash: own },
     previous: prev,
-    keptFrom: typeof keptFrom === 'number' ? keptFrom : 1,
+    retainedFrom: typeof retainedFrom === 'number' ? retainedFrom : 1,
   };
 };
 
@@ -122,7 +122,7 @@ export const verifyAudit = (
   expected?: ChainHead,
 ): AuditReport => {
   let head: ChainHead = emptyHead;
-  let [lines, first, tornBytes, keptFrom] = [0, 0, 0, 1];
+  let [lines, first, tornBytes, retainedFrom] = [0, 0, 0, 1];
   let seen = expected === undefined;
   const faulty = (file: string, line: number, reason: string): AuditReport => ({
     lines,
@@ -149,7 +149,7 @@ export const verifyAudit = (
       }
       head = read.head;
       lines += 1;
-      keptFrom = Math.max(keptFrom, read.keptFrom);
+      retainedFrom = Math.max(retainedFrom, read.retainedFrom);
       if (expected?.sequence !== sequence) continue;
       if (hash !== expected.hash)
         return faulty(path, line, `line ${sequence} is not the expected one`);
@@ -161,5 +161,5 @@ export const verifyAudit = (
     const last = paths.at(-1) ?? '';
     return faulty(last, lines + 1, `line ${expected.sequence} is missing: the end was cut off`);
   }
-  return { lines, first, head, fault: undefined, tornBytes, isBeginningCut: first > keptFrom };
+  return { lines, first, head, fault: undefined, tornBytes, isBeginningCut: first > retainedFrom };
 };

@@ -21,7 +21,7 @@ export interface AuthFileSupervisorOptions {
   /** Gives the text to all API servers, or to none. */
   readonly apply: (text: string) => Promise<UsersReply>;
   /** Called after every reload, for the audit log. */
-  readonly onReloaded: (why: string, reply: UsersReply, requestId: string | undefined) => void;
+  readonly onReloaded: (reason: string, reply: UsersReply, requestId: string | undefined) => void;
   readonly log: Logger;
 }
 
@@ -55,8 +55,8 @@ export class AuthFileWatcher {
   }
 
   /** Reloads now. Calls are serialized, so the last one sees the latest text. */
-  reload(why: string, requestId?: string): Promise<UsersReply> {
-    const result = this.#last.then(() => this.#reloadNow(why, requestId));
+  reload(reason: string, requestId?: string): Promise<UsersReply> {
+    const result = this.#last.then(() => this.#reloadNow(reason, requestId));
     this.#last = result;
     return result;
   }
@@ -80,24 +80,24 @@ export class AuthFileWatcher {
     }
   }
 
-  async #reloadNow(why: string, requestId: string | undefined): Promise<UsersReply> {
+  async #reloadNow(reason: string, requestId: string | undefined): Promise<UsersReply> {
     const { path, log } = this.#options;
     const result = await this.#apply();
     if (result.kind === 'reloaded') {
       const { added, removed, changed, revoked } = result.reload;
       const { cutOff } = result;
       log.info(
-        { why, requestId, added, removed, changed, revoked, cutOff },
+        { reason, requestId, added, removed, changed, revoked, cutOff },
         'the auth file was reloaded',
       );
     } else {
       const { message } = result;
       log.error(
-        { why, requestId, path, message },
+        { reason, requestId, path, message },
         'THE AUTH FILE IS REFUSED: the users of the last good one stay in force',
       );
     }
-    this.#options.onReloaded(why, result, requestId);
+    this.#options.onReloaded(reason, result, requestId);
     return result;
   }
 
@@ -107,7 +107,7 @@ export class AuthFileWatcher {
       text = this.#options.read();
     } catch (error) {
       this.#tried = messageOf(error);
-      return keptFor(error);
+      return failedReload(error);
     }
     this.#tried = text;
     try {
@@ -115,7 +115,7 @@ export class AuthFileWatcher {
       if (result.kind === 'reloaded') this.#text = text;
       return result;
     } catch (error) {
-      return keptFor(error);
+      return failedReload(error);
     }
   }
 }
@@ -124,7 +124,7 @@ const messageOf = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);
 
 /** Converts an error into the reply of a failed reload. */
-export const keptFor = (error: unknown): Extract<UsersReply, { kind: 'kept' }> => ({
+export const failedReload = (error: unknown): Extract<UsersReply, { kind: 'kept' }> => ({
   kind: 'kept',
   code: error instanceof CodedError ? error.code : 'internal',
   message: messageOf(error),

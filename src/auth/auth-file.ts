@@ -381,7 +381,7 @@ export const authReloadOf = (before: Users, after: Users): AuthReload => {
 };
 
 /** Whether the change invalidated the credential of `login`. */
-export const isTakenAway = (login: Login, reload: AuthReload): boolean => {
+export const isLoginRevoked = (login: Login, reload: AuthReload): boolean => {
   const { name } = login.principal;
   if (reload.removed.includes(name)) return true;
   if (login.by === 'token') return reload.revoked.includes(login.tokenId);

@@ -46,7 +46,7 @@ export interface AuthOptions extends AuthFileRules {
  * user, because an unknown name may be a misplaced password. `reason` must not reach the client.
  */
 export type AuthDecision =
-  | { readonly kind: 'proved'; readonly login: Login }
+  | { readonly kind: 'authenticated'; readonly login: Login }
   | { readonly kind: 'rejected'; readonly reason: string; readonly user: string }
   | { readonly kind: 'wait'; readonly seconds: number; readonly user: string };
 
@@ -54,7 +54,7 @@ export type AuthDecision =
 interface Proof {
   readonly user: string;
   readonly stored: string;
-  readonly provedMs: number;
+  readonly verifiedMs: number;
   usedMs: number;
 }
 
@@ -117,12 +117,12 @@ export class Auth {
 
   /**
    * The synchronous path for tokens and cached passwords. If it returns undefined, the caller must
-   * call {@link prove}, which counts the guess.
+   * call {@link authenticate}, which counts the guess.
    */
   remembered(header: string, address: string, connection?: Connection): Login | undefined {
     if (isBearer(header)) {
       const decision = this.#byToken(header, address);
-      return decision.kind === 'proved' ? decision.login : undefined;
+      return decision.kind === 'authenticated' ? decision.login : undefined;
     }
     const digest = this.#digest(header);
     const own = connection && this.#connectionProofs.get(connection)?.get(digest);
@@ -133,7 +133,7 @@ export class Auth {
   }
 
   /** Authenticates a header. Calls `onDecision` once, synchronously or many seconds later. */
-  prove(
+  authenticate(
     header: string,
     address: string,
     onDecision: (decision: AuthDecision) => void,
@@ -188,9 +188,12 @@ export class Auth {
     const { token, principal } = known;
     const hasExpired = (): boolean => this.#options.wallMs() >= token.expiresMs;
     if (hasExpired()) return this.#reject(principal.name, 'the token has expired');
-    if (!principal.mayComeFrom(address))
+    if (!principal.allowsAddress(address))
       return this.#reject(principal.name, 'not from this address');
-    return { kind: 'proved', login: { principal, by: 'token', tokenId: token.id, hasExpired } };
+    return {
+      kind: 'authenticated',
+      login: { principal, by: 'token', tokenId: token.id, hasExpired },
+    };
   }
 
   #attemptFrom(
@@ -224,9 +227,9 @@ export class Auth {
     }
     const login = this.#fromCache(attempt);
     const decision: AuthDecision =
-      login === undefined ? await this.#verify(attempt) : { kind: 'proved', login };
+      login === undefined ? await this.#verify(attempt) : { kind: 'authenticated', login };
     // A full hasher counts as a failure too: the cache miss has already told the client something.
-    turn.finish(decision.kind !== 'proved');
+    turn.finish(decision.kind !== 'authenticated');
     return decision;
   }
 
@@ -250,8 +253,8 @@ export class Auth {
     const stored = storedPassword(credential);
     if (result === 'match' && stored !== undefined) {
       const nowMs = this.#options.nowMs();
-      const login = this.#accept(attempt, { user, stored, provedMs: nowMs, usedMs: nowMs });
-      if (login !== undefined) return { kind: 'proved', login };
+      const login = this.#accept(attempt, { user, stored, verifiedMs: nowMs, usedMs: nowMs });
+      if (login !== undefined) return { kind: 'authenticated', login };
     }
     await padding;
     if (result === 'busy' || result === 'failed') return this.#defer(user, busySeconds);
@@ -291,7 +294,7 @@ export class Auth {
     const proof = this.#proofs.get(this.#hasher.isFull ? addressKey(attempt) : attempt.digest);
     if (proof === undefined) return undefined;
     const nowMs = this.#options.nowMs();
-    if (nowMs - proof.usedMs > proofIdleMs || nowMs - proof.provedMs > proofAgeMsMax)
+    if (nowMs - proof.usedMs > proofIdleMs || nowMs - proof.verifiedMs > proofAgeMsMax)
       return undefined;
     return this.#accept(attempt, proof);
   }
@@ -313,7 +316,7 @@ export class Auth {
   #loginBy(proof: Proof, address: string): Login | undefined {
     if (storedPassword(this.#users.get(proof.user)?.credential) !== proof.stored) return undefined;
     const principal = this.principal(proof.user);
-    if (principal?.mayComeFrom(address) !== true) return undefined;
+    if (principal?.allowsAddress(address) !== true) return undefined;
     proof.usedMs = this.#options.nowMs();
     return { principal, by: 'password', tokenId: '' };
   }

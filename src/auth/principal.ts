@@ -67,7 +67,7 @@ export class Principal {
   }
 
   /** Whether this user may connect from a socket's remote address. */
-  mayComeFrom(address: string): boolean {
+  allowsAddress(address: string): boolean {
     return this.#allowFrom === undefined || inRanges(address, this.#allowFrom);
   }
 
@@ -142,7 +142,7 @@ export class TableRules {
   }
 
   /** The first forbidden action, such as "read the table t", or undefined if all are allowed. */
-  lackedBy({ access, reads, writes }: Reached): string | undefined {
+  deniedAction({ access, reads, writes }: Reached): string | undefined {
     // A trigger or view would run with the rights of other users.
     if (access === 'schema') return 'change the schema';
     const write = writes.find((name) => !this.#has(this.#write, name));

@@ -7,7 +7,7 @@ import { makeDump } from '#db/backup/make-dump.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
-import { type BackupOrder, beginBackup, nextChunk } from './backup-rpc.ts';
+import { type BackupJob, beginBackup, nextChunk } from './backup-rpc.ts';
 
 const chunkBytes = 1024 * 1024;
 
@@ -36,13 +36,13 @@ const channel = serveJob(async () => {
 
 lowerPriority();
 
-const sourceOf = ({ directory, prefix }: BackupOrder) => ({
+const sourceOf = ({ directory, prefix }: BackupJob) => ({
   dataDirectory: directory,
   prefix,
   ...systemEffects,
 });
 
-const fileChunks = async (request: BackupOrder): Promise<Chunks> => {
+const fileChunks = async (request: BackupJob): Promise<Chunks> => {
   const backup = await makeBackup(sourceOf(request), request.vacuum);
   let position = 0;
   return {
@@ -75,12 +75,12 @@ const compressed = (source: Chunks): Output => {
   };
 };
 
-const open = async (request: BackupOrder): Promise<Output> => {
+const open = async (request: BackupJob): Promise<Output> => {
   const source = await uncompressed(request);
   return request.compress ? compressed(source) : passThrough(source);
 };
 
-const uncompressed = async (request: BackupOrder): Promise<Chunks> => {
+const uncompressed = async (request: BackupJob): Promise<Chunks> => {
   if (request.format === 'file') return fileChunks(request);
   const dump = await makeDump(sourceOf(request), request.tables);
   return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };

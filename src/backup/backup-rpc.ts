@@ -17,13 +17,13 @@ export interface BackupRequest {
   readonly compress: boolean;
 }
 
-export interface BackupOrder extends BackupRequest {
+export interface BackupJob extends BackupRequest {
   /** The name prefix of the process's temporary files. */
   readonly prefix: string;
 }
 
 /** `bytes` is the total size, if it is known in advance. */
-export type BackupBegun =
+export type BackupStarted =
   | { readonly kind: 'begun'; readonly bytes: number | undefined }
   | JobFailure;
 
@@ -57,7 +57,7 @@ const chunkCodec: ChannelCodec<BackupChunk> = {
 };
 
 /** Called once, before `nextChunk`. */
-export const beginBackup: Method<BackupOrder, BackupBegun> = {
+export const beginBackup: Method<BackupJob, BackupStarted> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),

@@ -22,8 +22,8 @@ export interface FetchedContent extends FileContent {
   readonly bytes: number;
 }
 
-const invalid = (why: string): CodedError =>
-  new CodedError('backup_invalid', `the backup ${why}`, {
+const invalid = (reason: string): CodedError =>
+  new CodedError('backup_invalid', `the backup ${reason}`, {
     hint: 'Use another backup. To list them, run stockade backups --store FILE.',
   });
 

@@ -79,9 +79,9 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
   }
 
   const givenSettings = new Map<string, string>();
-  for (const { key, meaning } of command.takesSettings ? settings : []) {
-    const description = `${meaning} (${environmentNameOf(key)})`;
-    parser.addOption(new Option(`--${key} <VALUE>`, description).helpGroup('Settings:'));
+  for (const { key, description } of command.takesSettings ? settings : []) {
+    const help = `${description} (${environmentNameOf(key)})`;
+    parser.addOption(new Option(`--${key} <VALUE>`, help).helpGroup('Settings:'));
     parser.on(`option:${key}`, (text: string) => givenSettings.set(key, text));
   }
 

@@ -4,8 +4,8 @@
 import { resolve } from 'node:path';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { epochOf } from '#data-directory/epoch.ts';
+import { hasSegments } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
-import { hasSegments } from '#data-directory/store-memory.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { neutralize, planNeutralize } from '#server/recovery/neutralize.ts';

@@ -75,7 +75,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
   reload = () => void node.reload();
   if (isReloadPending) reload();
   await waitForStop(input.flag('supervised'));
-  log.info('stopping: running requests finish, leadership is handed over');
+  log.info('stopping: running requests finish, leadership is transferred');
   void notify('STOPPING=1');
   process.once('SIGTERM', () => exitNow(exitCodes.failed));
   process.once('SIGINT', () => exitNow(exitCodes.failed));

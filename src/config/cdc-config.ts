@@ -1,6 +1,6 @@
 // The settings of change data capture.
 
-import { keptEventBytesDefault, keptEventBytesMin } from '#db/changes/limits.ts';
+import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
 import type { Setting } from './settings.ts';
 import { type WebhookSettings, webhookFrom, webhookSettings } from './webhook-config.ts';
 
@@ -15,17 +15,17 @@ export const cdcSettings: readonly Setting[] = [
   {
     key: 'cdc.enabled',
     kind: 'flag',
-    standard: 'false',
-    meaning:
+    defaultValue: 'false',
+    description:
       'Capture what writes change (docs/guides/change-capture.md): GET /db/changes. Each entry is then applied in a transaction of its own.',
   },
   {
     key: 'cdc.retentionBytes',
-    kind: 'whole',
-    standard: String(keptEventBytesDefault),
-    min: keptEventBytesMin,
+    kind: 'integer',
+    defaultValue: String(retentionBytesDefault),
+    min: retentionBytesMin,
     max: 1024 ** 4,
-    meaning: 'Bytes of captured changes that this node keeps; the oldest are dropped first.',
+    description: 'Bytes of captured changes that this node keeps; the oldest are dropped first.',
   },
   ...webhookSettings,
 ];

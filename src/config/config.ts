@@ -21,10 +21,10 @@ import {
 } from './backup-config.ts';
 import { type CdcConfig, cdcConfigFrom } from './cdc-config.ts';
 import { type ClusterConfig, clusterConfigFrom } from './cluster-config.ts';
-import { nearestOf } from './nearest.ts';
 import { nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import type { QueueSettings } from './queue-config.ts';
 import { environmentNameOf, type Setting, settings } from './settings.ts';
+import { closestName } from './spelling.ts';
 
 export interface Address {
   readonly host: string;
@@ -140,7 +140,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
   const values = valuesFrom(sources);
   const base = sources.file === undefined ? process.cwd() : dirname(resolve(sources.file.path));
   const text = (key: string): string => checked(settingOf(key), values.get(key) ?? '', base);
-  const whole = (key: string): number => Number(text(key));
+  const integer = (key: string): number => Number(text(key));
   const address = (key: string): Address => addressFrom(key, text(key));
   const advertised = (key: string, listen: string): Address =>
     addressFrom(key, text(key) === '' ? text(listen) : text(key));
@@ -165,7 +165,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       data: text('node.data'),
       logLevel: text('node.log.level'),
       logFormat: text('node.log.format'),
-      drainMs: whole('node.drainMs'),
+      drainMs: integer('node.drainMs'),
     },
     http: {
       listen: own.http,
@@ -175,7 +175,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       clientCa: optional('http.clientCa'),
       verifyClient,
       certificateUser,
-      bodyBytesMax: whole('http.limits.bodyBytes'),
+      bodyBytesMax: integer('http.limits.bodyBytes'),
       allowOrigins: originsFrom('http.allowOrigins', text('http.allowOrigins')),
       allowHosts: hostsFrom('http.allowHosts', text('http.allowHosts')),
       proxyProtocolFrom: rangesFrom('http.proxyProtocolFrom', text('http.proxyProtocolFrom')),
@@ -195,16 +195,16 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
     audit: {
       file: optional('audit.file') ?? join(text('node.data'), 'audit', 'audit.log'),
       refuses: text('audit.onFailure') === 'refuse',
-      fileBytes: whole('audit.fileBytes'),
-      filesMax: whole('audit.files'),
+      fileBytes: integer('audit.fileBytes'),
+      filesMax: integer('audit.files'),
     },
     cluster: clusterConfigFrom(text, advertised('peer.advertise', 'peer.listen').host),
     raft: {
-      heartbeatMs: whole('raft.heartbeatMs'),
-      electionMs: whole('raft.electionMs'),
-      segmentBytes: whole('raft.segmentBytes'),
-      trailingEntries: whole('raft.trailingEntries'),
-      trailingBytes: whole('raft.trailingBytes'),
+      heartbeatMs: integer('raft.heartbeatMs'),
+      electionMs: integer('raft.electionMs'),
+      segmentBytes: integer('raft.segmentBytes'),
+      trailingEntries: integer('raft.trailingEntries'),
+      trailingBytes: integer('raft.trailingBytes'),
     },
     db: {
       foreignKeys: text('db.foreignKeys') === 'true',
@@ -212,29 +212,29 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
         vacuum: durationMsOf(text('db.autoVacuum')),
         optimize: durationMsOf(text('db.autoOptimize')),
       },
-      readers: whole('db.readers'),
-      statementDeadlineMs: whole('db.statementDeadlineMs'),
-      writeTimeoutMs: whole('db.writeTimeoutMs'),
-      schemaTimeoutMs: whole('db.schemaTimeoutMs'),
-      writeMemoryBytes: whole('db.writeMemoryBytes'),
-      readMemoryBytes: whole('db.readMemoryBytes'),
-      readTempBytes: whole('db.readTempBytes'),
-      transactionIdleMs: whole('db.transactionIdleMs'),
-      transactionTotalMs: whole('db.transactionTotalMs'),
-      transactionBlockMs: whole('db.transactionBlockMs'),
-      slowStatementMs: whole('db.slowStatementMs'),
-      rowsMax: whole('db.maxRows'),
-      bytesMax: whole('db.maxBytes'),
-      quotaBytes: whole('db.quotaBytes'),
+      readers: integer('db.readers'),
+      statementDeadlineMs: integer('db.statementDeadlineMs'),
+      writeTimeoutMs: integer('db.writeTimeoutMs'),
+      schemaTimeoutMs: integer('db.schemaTimeoutMs'),
+      writeMemoryBytes: integer('db.writeMemoryBytes'),
+      readMemoryBytes: integer('db.readMemoryBytes'),
+      readTempBytes: integer('db.readTempBytes'),
+      transactionIdleMs: integer('db.transactionIdleMs'),
+      transactionTotalMs: integer('db.transactionTotalMs'),
+      transactionBlockMs: integer('db.transactionBlockMs'),
+      slowStatementMs: integer('db.slowStatementMs'),
+      rowsMax: integer('db.maxRows'),
+      bytesMax: integer('db.maxBytes'),
+      quotaBytes: integer('db.quotaBytes'),
     },
     cdc: cdcConfigFrom(text),
     backup: backupConfigFrom(text),
     restore: restoreConfigFrom(text),
-    consistency: { checkHours: whole('consistency.checkHours') },
+    consistency: { checkHours: integer('consistency.checkHours') },
     queue: {
-      depth: whole('queue.depth'),
-      batch: whole('queue.batch'),
-      timeoutMs: whole('queue.timeoutMs'),
+      depth: integer('queue.depth'),
+      batch: integer('queue.batch'),
+      timeoutMs: integer('queue.timeoutMs'),
       transaction: text('queue.transaction') === 'true',
     },
     compat: {
@@ -253,14 +253,14 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
 const settingOf = (key: string): Setting => {
   const setting = byKey.get(key);
   if (setting !== undefined) return setting;
-  const nearest = nearestOf(key, [...byKey.keys()]);
+  const nearest = closestName(key, [...byKey.keys()]);
   throw invalid(`there is no setting ${key}`, `Did you mean ${nearest}?`);
 };
 
 const valuesFrom = (sources: ConfigSources): Map<string, string> => {
   const values = new Map<string, string>();
   for (const setting of settings) {
-    if (setting.standard !== undefined) values.set(setting.key, setting.standard);
+    if (setting.defaultValue !== undefined) values.set(setting.key, setting.defaultValue);
   }
   if (sources.file !== undefined) {
     for (const [key, value] of fileValues(sources.file.path, sources.file.text)) {
@@ -324,7 +324,7 @@ const environmentValues = (environment: Environment): [string, string][] => {
   if (misspelt !== undefined) {
     throw invalid(
       `the environment variable ${misspelt} does not match any setting`,
-      `Did you mean ${nearestOf(misspelt, known)}?`,
+      `Did you mean ${closestName(misspelt, known)}?`,
     );
   }
   return [...keysByVariable].flatMap(([name, key]): [string, string][] => {
@@ -348,7 +348,7 @@ const checked = (setting: Setting, text: string, base: string): string => {
     case 'choice':
       if (setting.choices?.includes(text) === true) return text;
       throw invalid(`${key} is ${JSON.stringify(text)}`, `Use ${setting.choices?.join(', ')}.`);
-    case 'whole': {
+    case 'integer': {
       const [min, max] = [setting.min ?? 0, setting.max ?? Number.MAX_SAFE_INTEGER];
       if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return text;
       throw invalid(`${key} is ${JSON.stringify(text)}`, `Use a whole number, ${min} to ${max}.`);

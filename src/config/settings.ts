@@ -15,55 +15,55 @@ import { cdcSettings } from './cdc-config.ts';
 import { queueDefaults } from './queue-config.ts';
 
 /** How a value is parsed. Paths are relative to the directory of the configuration file. */
-export type SettingKind = 'text' | 'path' | 'address' | 'whole' | 'flag' | 'choice' | 'duration';
+export type SettingKind = 'text' | 'path' | 'address' | 'integer' | 'flag' | 'choice' | 'duration';
 
-/** One setting. `standard` is its default; without one the setting is required. */
+/** One setting. `defaultValue` is its default; without one the setting is required. */
 export interface Setting {
   readonly key: string;
   readonly kind: SettingKind;
-  readonly standard: string | undefined;
-  readonly meaning: string;
+  readonly defaultValue: string | undefined;
+  readonly description: string;
   /** Inclusive bounds of an integer, or of a duration in milliseconds. */
   readonly min?: number;
   readonly max?: number;
   readonly choices?: readonly string[];
 }
 
-const whole = (
+const integer = (
   key: string,
-  standard: number,
+  defaultValue: number,
   min: number,
   max: number,
-  meaning: string,
+  description: string,
 ): Setting => ({
   key,
-  kind: 'whole',
-  standard: String(standard),
+  kind: 'integer',
+  defaultValue: String(defaultValue),
   min,
   max,
-  meaning,
+  description,
 });
 
-const path = (key: string, meaning: string, standard?: string): Setting => ({
+const path = (key: string, description: string, defaultValue?: string): Setting => ({
   key,
   kind: 'path',
-  standard,
-  meaning,
+  defaultValue,
+  description,
 });
 
 /** A string setting that defaults to empty. */
-const text = (key: string, meaning: string): Setting => ({
+const text = (key: string, description: string): Setting => ({
   key,
   kind: 'text',
-  standard: '',
-  meaning,
+  defaultValue: '',
+  description,
 });
 
-const flag = (key: string, standard: boolean, meaning: string): Setting => ({
+const flag = (key: string, defaultValue: boolean, description: string): Setting => ({
   key,
   kind: 'flag',
-  standard: String(standard),
-  meaning,
+  defaultValue: String(defaultValue),
+  description,
 });
 
 /** A shorter time would remove nodes that are only restarting. */
@@ -73,19 +73,19 @@ const yearMs = 365 * 24 * 3_600_000;
 const reapAfter = (key: string, who: string, limit: string): Setting => ({
   key,
   kind: 'duration',
-  standard: 'off',
+  defaultValue: 'off',
   min: reapMsMin,
   max: yearMs,
-  meaning: `${who} that is unreachable for this long (for example 30m or 24h) is removed permanently${limit}. \`off\` disables removal.`,
+  description: `${who} that is unreachable for this long (for example 30m or 24h) is removed permanently${limit}. \`off\` disables removal.`,
 });
 
 const maintainedEvery = (key: string, what: string): Setting => ({
   key,
   kind: 'duration',
-  standard: 'off',
+  defaultValue: 'off',
   min: 1000,
   max: yearMs,
-  meaning: `Interval between runs of ${what}. Runs on all nodes, for databases of up to 256 MiB. \`off\` disables it.`,
+  description: `Interval between runs of ${what}. Runs on all nodes, for databases of up to 256 MiB. \`off\` disables it.`,
 });
 
 /** All settings, in the order in which the documentation shows them. */
@@ -93,25 +93,25 @@ export const settings: readonly Setting[] = [
   {
     key: 'node.name',
     kind: 'text',
-    standard: undefined,
-    meaning: 'The name of this node; it is in its certificate and never changes.',
+    defaultValue: undefined,
+    description: 'The name of this node; it is in its certificate and never changes.',
   },
   path('node.data', 'The data directory (mode 0700).'),
   {
     key: 'node.log.level',
     kind: 'choice',
-    standard: 'info',
+    defaultValue: 'info',
     choices: ['debug', 'info', 'warn', 'error'],
-    meaning: 'Minimum level of log messages.',
+    description: 'Minimum level of log messages.',
   },
   {
     key: 'node.log.format',
     kind: 'choice',
-    standard: 'auto',
+    defaultValue: 'auto',
     choices: ['auto', 'pretty', 'json'],
-    meaning: '`auto` is pretty on a terminal, else JSON lines.',
+    description: '`auto` is pretty on a terminal, else JSON lines.',
   },
-  whole(
+  integer(
     'node.drainMs',
     5000,
     0,
@@ -121,14 +121,14 @@ export const settings: readonly Setting[] = [
   {
     key: 'http.listen',
     kind: 'address',
-    standard: '127.0.0.1:4001',
-    meaning: 'Where the HTTPS API listens.',
+    defaultValue: '127.0.0.1:4001',
+    description: 'Where the HTTPS API listens.',
   },
   {
     key: 'http.advertise',
     kind: 'address',
-    standard: '',
-    meaning: 'API address advertised to clients and other nodes. Defaults to http.listen.',
+    defaultValue: '',
+    description: 'API address advertised to clients and other nodes. Defaults to http.listen.',
   },
   path('http.certificate', 'Certificate (PEM, with chain) of the HTTPS API.'),
   path('http.key', 'Key of the HTTPS API (mode 0600).'),
@@ -137,12 +137,12 @@ export const settings: readonly Setting[] = [
   {
     key: 'http.certificateUser',
     kind: 'choice',
-    standard: 'off',
+    defaultValue: 'off',
     choices: ['off', ...userFields],
-    meaning:
+    description:
       'Log a client in as the common name, first DNS name or first email address of its certificate.',
   },
-  whole(
+  integer(
     'http.limits.bodyBytes',
     defaultBodyBytesMax,
     1024,
@@ -161,14 +161,14 @@ export const settings: readonly Setting[] = [
   {
     key: 'peer.listen',
     kind: 'address',
-    standard: '127.0.0.1:4002',
-    meaning: 'Where other nodes connect (mutual TLS 1.3 only).',
+    defaultValue: '127.0.0.1:4002',
+    description: 'Where other nodes connect (mutual TLS 1.3 only).',
   },
   {
     key: 'peer.advertise',
     kind: 'address',
-    standard: '',
-    meaning: 'Peer address advertised to other nodes. Defaults to peer.listen.',
+    defaultValue: '',
+    description: 'Peer address advertised to other nodes. Defaults to peer.listen.',
   },
   path('peer.certificate', 'Certificate (PEM) of this node, issued by the peer CA.'),
   path('peer.key', 'Key of that certificate (mode 0600).'),
@@ -176,22 +176,22 @@ export const settings: readonly Setting[] = [
   {
     key: 'join.listen',
     kind: 'address',
-    standard: '',
-    meaning:
+    defaultValue: '',
+    description:
       'Listen address for joining nodes, open only during a grant. Defaults to the port after peer.listen.',
   },
   {
     key: 'join.advertise',
     kind: 'address',
-    standard: '',
-    meaning:
+    defaultValue: '',
+    description:
       'Join address written into tokens. Defaults to the host of peer.advertise and the port of join.listen.',
   },
   text(
     'cluster.join',
     'Comma-separated peer addresses (host:port), used to bootstrap and to find members that moved.',
   ),
-  whole(
+  integer(
     'cluster.bootstrapExpect',
     0,
     0,
@@ -201,9 +201,9 @@ export const settings: readonly Setting[] = [
   {
     key: 'cluster.discovery.mode',
     kind: 'choice',
-    standard: 'off',
+    defaultValue: 'off',
     choices: ['off', 'dns', 'dns-srv', 'consul', 'etcd'],
-    meaning: 'Where addresses of other nodes come from, in place of `cluster.join`.',
+    description: 'Where addresses of other nodes come from, in place of `cluster.join`.',
   },
   text(
     'cluster.discovery.name',
@@ -217,14 +217,14 @@ export const settings: readonly Setting[] = [
   {
     key: 'cluster.leaveOnStop',
     kind: 'flag',
-    standard: 'false',
-    meaning: 'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
+    defaultValue: 'false',
+    description: 'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
   },
   {
     key: 'cluster.replicaWrites',
     kind: 'flag',
-    standard: 'true',
-    meaning:
+    defaultValue: 'true',
+    description:
       'Accept writes that read replicas forward. Set it to false on every voter to make the key of a replica read-only.',
   },
   reapAfter('cluster.reap.voter', 'A voter', ', while three voters or more are left'),
@@ -233,9 +233,9 @@ export const settings: readonly Setting[] = [
   {
     key: 'auth.source',
     kind: 'choice',
-    standard: 'cluster',
+    defaultValue: 'cluster',
     choices: ['cluster', 'file'],
-    meaning:
+    description:
       '`cluster`: users are replicated from the first `stockade user` change on; `file`: this node always follows its own auth file.',
   },
   path(
@@ -246,42 +246,42 @@ export const settings: readonly Setting[] = [
   {
     key: 'audit.onFailure',
     kind: 'choice',
-    standard: 'refuse',
+    defaultValue: 'refuse',
     choices: ['refuse', 'alarm'],
-    meaning:
+    description:
       'If the audit log cannot be written: `refuse` rejects the action; `alarm` performs and logs it.',
   },
-  whole(
+  integer(
     'audit.fileBytes',
     64 * 1024 * 1024,
     64 * 1024,
     1024 * 1024 * 1024,
     'Size at which the audit log is rotated.',
   ),
-  whole('audit.files', 16, 2, 1000, 'How many files of the audit log are kept.'),
-  whole('raft.heartbeatMs', 100, 10, 10_000, 'Interval between leader heartbeats.'),
-  whole(
+  integer('audit.files', 16, 2, 1000, 'How many files of the audit log are kept.'),
+  integer('raft.heartbeatMs', 100, 10, 10_000, 'Interval between leader heartbeats.'),
+  integer(
     'raft.electionMs',
     600,
     100,
     60_000,
     'An election starts after one to two times this long without a leader.',
   ),
-  whole(
+  integer(
     'raft.segmentBytes',
     16 * 1024 * 1024,
     1024 * 1024,
     1024 * 1024 * 1024,
     'Size of one file of the Raft log.',
   ),
-  whole(
+  integer(
     'raft.trailingEntries',
     500_000,
     0,
     100_000_000,
     'Applied entries retained in the Raft log. A node that lags further needs a snapshot.',
   ),
-  whole(
+  integer(
     'raft.trailingBytes',
     256 * 1024 * 1024,
     1024 * 1024,
@@ -292,98 +292,99 @@ export const settings: readonly Setting[] = [
   {
     key: 'db.foreignKeys',
     kind: 'flag',
-    standard: 'false',
-    meaning: 'Enforce foreign keys. Chosen when a cluster is created; the same on all its nodes.',
+    defaultValue: 'false',
+    description:
+      'Enforce foreign keys. Chosen when a cluster is created; the same on all its nodes.',
   },
-  whole(
+  integer(
     'db.readers',
     4,
     1,
     64,
     'Maximum reader processes per API server. One user may occupy all but one.',
   ),
-  whole(
+  integer(
     'db.statementDeadlineMs',
     defaultStatementDeadlineMs,
     10,
     3_600_000,
     'A read that runs longer is killed.',
   ),
-  whole(
+  integer(
     'db.writeTimeoutMs',
     5000,
     10,
     86_400_000,
     'CPU time of one write request or transaction. All other writes wait while it runs.',
   ),
-  whole(
+  integer(
     'db.schemaTimeoutMs',
     60_000,
     10,
     86_400_000,
     'The CPU time limit for a request that changes the schema or loads SQL text.',
   ),
-  whole(
+  integer(
     'db.writeMemoryBytes',
     2 ** 30,
     2 ** 27,
     2 ** 40,
     'Memory of the writer process above which a write is stopped. Every node needs this much to spare.',
   ),
-  whole(
+  integer(
     'db.readMemoryBytes',
     readerResidentBytesMax,
     2 ** 27,
     2 ** 33,
     'Memory of a reader process above which its query is stopped.',
   ),
-  whole(
+  integer(
     'db.readTempBytes',
     readerTempBytesMax,
     2 ** 26,
     2 ** 47,
     'Size of one temporary file that a query writes, for example to sort.',
   ),
-  whole(
+  integer(
     'db.transactionIdleMs',
     30_000,
     10,
     1_800_000,
     'An interactive transaction is rolled back after this long without a request.',
   ),
-  whole(
+  integer(
     'db.transactionTotalMs',
     transactionTotalMs,
     10,
     1_800_000,
     'An interactive transaction is rolled back when it has been open this long.',
   ),
-  whole(
+  integer(
     'db.transactionBlockMs',
     5000,
     10,
     120_000,
     'An interactive transaction is rolled back when its pauses have kept other writes waiting this long.',
   ),
-  whole(
+  integer(
     'db.slowStatementMs',
     1000,
     0,
     3_600_000,
     'Log data requests that take longer than this. 0 disables the log.',
   ),
-  whole('db.maxRows', rowsMax, 1, 100_000_000, 'Maximum rows in one result.'),
+  integer('db.maxRows', rowsMax, 1, 100_000_000, 'Maximum rows in one result.'),
   maintainedEvery('db.autoVacuum', 'VACUUM, which removes free pages and preserves rowids'),
   maintainedEvery('db.autoOptimize', 'ANALYZE, which updates query planner statistics'),
-  whole('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one read.'),
-  whole(
+  integer('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one read.'),
+  integer(
     'db.quotaBytes',
     0,
     0,
     2 ** 47,
     'Database size above which the leader refuses new data. 0 disables the quota.',
   ),
-  whole(
+  integer(
     'consistency.checkHours',
     168,
     0,
@@ -399,10 +400,11 @@ export const settings: readonly Setting[] = [
   {
     key: 'backup.auto.interval',
     kind: 'duration',
-    standard: 'off',
+    defaultValue: 'off',
     min: 1000,
     max: yearMs,
-    meaning: 'Interval between backups, for example 30m or 24h. Skipped if nothing has changed.',
+    description:
+      'Interval between backups, for example 30m or 24h. Skipped if nothing has changed.',
   },
   flag('backup.auto.compress', true, 'Store backups as gzip files.'),
   flag('backup.auto.vacuum', false, 'Omit free pages. Backups are smaller but take longer.'),
@@ -411,14 +413,14 @@ export const settings: readonly Setting[] = [
     true,
     'Download each backup to verify it. Otherwise the local copy is verified.',
   ),
-  whole('backup.auto.keep', 0, 0, 100_000, 'Number of backups to keep. 0 keeps all.'),
+  integer('backup.auto.keep', 0, 0, 100_000, 'Number of backups to keep. 0 keeps all.'),
   {
     key: 'backup.auto.keepFor',
     kind: 'duration',
-    standard: 'off',
+    defaultValue: 'off',
     min: 1000,
     max: 100 * yearMs,
-    meaning: 'Delete backups older than this, except the newest. `off` disables the age limit.',
+    description: 'Delete backups older than this, except the newest. `off` disables the age limit.',
   },
   path(
     'restore.auto.store',
@@ -434,13 +436,19 @@ export const settings: readonly Setting[] = [
   {
     key: 'restore.auto.onFailure',
     kind: 'choice',
-    standard: 'refuse',
+    defaultValue: 'refuse',
     choices: ['refuse', 'continue'],
-    meaning: 'If the backup is unavailable: `refuse` does not start; `continue` starts empty.',
+    description: 'If the backup is unavailable: `refuse` does not start; `continue` starts empty.',
   },
-  whole('queue.depth', queueDefaults.depth, 1, 1_000_000, 'Maximum queued writes per API server.'),
-  whole('queue.batch', queueDefaults.batch, 1, 10_000, 'Maximum queued writes in one batch.'),
-  whole(
+  integer(
+    'queue.depth',
+    queueDefaults.depth,
+    1,
+    1_000_000,
+    'Maximum queued writes per API server.',
+  ),
+  integer('queue.batch', queueDefaults.batch, 1, 10_000, 'Maximum queued writes in one batch.'),
+  integer(
     'queue.timeoutMs',
     queueDefaults.timeoutMs,
     1,
@@ -450,8 +458,8 @@ export const settings: readonly Setting[] = [
   {
     key: 'queue.transaction',
     kind: 'flag',
-    standard: String(queueDefaults.transaction),
-    meaning: 'Execute each batch as one transaction.',
+    defaultValue: String(queueDefaults.transaction),
+    description: 'Execute each batch as one transaction.',
   },
   flag('compat.statusCodes', false, 'Respond with 401 to every denied request, as rqlite does.'),
   flag(

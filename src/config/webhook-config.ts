@@ -37,26 +37,26 @@ export interface WebhookSettings {
   readonly highWatermarkIntervalMs: number;
 }
 
-const textOf = (key: string, meaning: string): Setting => ({
+const textOf = (key: string, description: string): Setting => ({
   key,
   kind: 'text',
-  standard: '',
-  meaning,
+  defaultValue: '',
+  description,
 });
 
-const pathOf = (key: string, meaning: string): Setting => ({
+const pathOf = (key: string, description: string): Setting => ({
   key,
   kind: 'path',
-  standard: '',
-  meaning,
+  defaultValue: '',
+  description,
 });
 
 const integerOf = (
   key: string,
-  standard: number,
+  defaultValue: number,
   [min, max]: readonly [number, number],
-  meaning: string,
-): Setting => ({ key, kind: 'whole', standard: String(standard), min, max, meaning });
+  description: string,
+): Setting => ({ key, kind: 'integer', defaultValue: String(defaultValue), min, max, description });
 
 const hourMs = 3_600_000;
 
@@ -70,8 +70,8 @@ export const webhookSettings: readonly Setting[] = [
   {
     key: 'cdc.rowIdsOnly',
     kind: 'flag',
-    standard: 'false',
-    meaning: 'Post rowids without the values of rows.',
+    defaultValue: 'false',
+    description: 'Post rowids without the values of rows.',
   },
   textOf('cdc.tableFilter', 'Regular expression: only tables whose names match are posted.'),
   pathOf('cdc.tls.ca', 'CA (PEM) that verifies the receiver. Defaults to the system CAs.'),
@@ -103,9 +103,9 @@ export const webhookSettings: readonly Setting[] = [
   {
     key: 'cdc.transmitRetryPolicy',
     kind: 'choice',
-    standard: 'linear',
+    defaultValue: 'linear',
     choices: ['linear', 'exponential'],
-    meaning:
+    description:
       'Delay between attempts: `linear` always uses the minimum, `exponential` doubles it each time. Retries are unlimited.',
   },
   integerOf('cdc.transmitMinBackoffMs', 1000, [10, hourMs], 'Minimum delay between attempts.'),
@@ -140,7 +140,7 @@ export const webhookFrom = (text: (key: string) => string): WebhookSettings | un
   if (text('cdc.enabled') !== 'true') {
     throw invalid('cdc.endpoint is set, but cdc.enabled is not', 'Set cdc.enabled to true.');
   }
-  const whole = (key: string): number => Number(text(key));
+  const integer = (key: string): number => Number(text(key));
   const tableFilter = text('cdc.tableFilter');
   try {
     new RegExp(tableFilter, 'u');
@@ -156,8 +156,8 @@ export const webhookFrom = (text: (key: string) => string): WebhookSettings | un
   }
   const retry = {
     policy: text('cdc.transmitRetryPolicy') === 'exponential' ? 'exponential' : 'linear',
-    minBackoffMs: whole('cdc.transmitMinBackoffMs'),
-    maxBackoffMs: whole('cdc.transmitMaxBackoffMs'),
+    minBackoffMs: integer('cdc.transmitMinBackoffMs'),
+    maxBackoffMs: integer('cdc.transmitMaxBackoffMs'),
   } as const;
   if (retry.minBackoffMs > retry.maxBackoffMs) {
     throw invalid('cdc.transmitMinBackoffMs is above cdc.transmitMaxBackoffMs', 'Swap them.');
@@ -170,10 +170,10 @@ export const webhookFrom = (text: (key: string) => string): WebhookSettings | un
     tls: { ca: text('cdc.tls.ca'), certificate, key, serverName: text('cdc.tls.serverName') },
     signatureKeyFile: text('cdc.signatureKeyFile'),
     bearerFile: text('cdc.bearerFile'),
-    maxBatchSize: whole('cdc.maxBatchSize'),
-    maxBatchDelayMs: whole('cdc.maxBatchDelayMs'),
-    transmitTimeoutMs: whole('cdc.transmitTimeoutMs'),
+    maxBatchSize: integer('cdc.maxBatchSize'),
+    maxBatchDelayMs: integer('cdc.maxBatchDelayMs'),
+    transmitTimeoutMs: integer('cdc.transmitTimeoutMs'),
     retry,
-    highWatermarkIntervalMs: whole('cdc.highWatermarkIntervalMs'),
+    highWatermarkIntervalMs: integer('cdc.highWatermarkIntervalMs'),
   };
 };

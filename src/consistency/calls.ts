@@ -83,11 +83,11 @@ export const collectCheck: ConsistencyCall<CheckId, HashedPart> = {
 };
 
 /** Leader to a follower whose data differs: stop serving it. */
-export const orderQuarantine: ConsistencyCall<
+export const requestQuarantine: ConsistencyCall<
   { readonly reason: string; readonly index: number },
   Done
 > = {
-  method: peerCalls.orderQuarantine,
+  method: peerCalls.requestQuarantine,
   readRequest: (fields) => ({
     reason: fields.text('reason', reasonLengthMax),
     index: fields.count('index'),
@@ -96,28 +96,28 @@ export const orderQuarantine: ConsistencyCall<
 };
 
 /** Follower to leader: send a snapshot even if the log would suffice. */
-export const askForSnapshot: ConsistencyCall<Record<string, never>, Done> = {
-  method: peerCalls.askForSnapshot,
+export const requestSnapshot: ConsistencyCall<Record<string, never>, Done> = {
+  method: peerCalls.requestSnapshot,
   readRequest: () => ({}),
   readReply: readDone,
 };
 
 /** Follower to leader: return the `/consistency` report, optionally after a new check. */
-export const askForReport: ConsistencyCall<
+export const requestReport: ConsistencyCall<
   { readonly check: boolean; readonly waitMs: number },
   { readonly report: string }
 > = {
-  method: peerCalls.askForReport,
+  method: peerCalls.requestReport,
   readRequest: (fields) => ({ check: fields.flag('check'), waitMs: fields.count('waitMs') }),
   readReply: (fields) => ({ report: fields.text('report', reportMax) }),
 };
 
 /** Follower to leader: return the digests of these entries, omitting compacted ones. */
-export const askForDigests: ConsistencyCall<
+export const requestDigests: ConsistencyCall<
   { readonly from: number; readonly through: number },
   { readonly entries: readonly EntryDigest[]; readonly appliedIndex: number }
 > = {
-  method: peerCalls.askForDigests,
+  method: peerCalls.requestDigests,
   readRequest: (fields) => ({ from: fields.count('from'), through: fields.count('through') }),
   readReply: (fields) => ({
     entries: fields.list('entries', digestEntriesMax, (entry) => ({

@@ -18,13 +18,13 @@ import { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CallResponse, Transport } from '#transport/transport.ts';
 import {
-  askForDigests,
-  askForReport,
-  askForSnapshot,
   callPeer,
   collectCheck,
-  orderQuarantine,
   prepareCheck,
+  requestDigests,
+  requestQuarantine,
+  requestReport,
+  requestSnapshot,
   serveCall,
 } from './calls.ts';
 import { Comparison } from './comparison.ts';
@@ -222,20 +222,20 @@ export class ConsistencyChecker {
         done: isFromLeader && (await this.#hasher.prepare(id)),
       })) ||
       serveCall(collectCheck, method, payload, reply, ({ id }) => this.#collected(id)) ||
-      serveCall(orderQuarantine, method, payload, reply, ({ reason, index }) => {
+      serveCall(requestQuarantine, method, payload, reply, ({ reason, index }) => {
         const isNew = index > this.#knownWrong && !this.history.isHere;
         if (isFromLeader && isNew) this.#beginQuarantine(reason, index);
         return done(isFromLeader);
       }) ||
-      serveCall(askForSnapshot, method, payload, reply, () => {
+      serveCall(requestSnapshot, method, payload, reply, () => {
         const canSend = leads && this.isFit;
         if (canSend) this.#options.sendSnapshot(from);
         return done(canSend);
       }) ||
-      serveCall(askForReport, method, payload, reply, async ({ check, waitMs }) => ({
+      serveCall(requestReport, method, payload, reply, async ({ check, waitMs }) => ({
         report: leads ? await this.#ownReport(check, waitMs) : '',
       })) ||
-      serveCall(askForDigests, method, payload, reply, async ({ from: first, through }) => ({
+      serveCall(requestDigests, method, payload, reply, async ({ from: first, through }) => ({
         entries:
           leads && through - first < digestEntriesMax
             ? await digestsOf(consensus.log, first, through, this.quarantine.suspectIndex)
@@ -256,7 +256,13 @@ export class ConsistencyChecker {
       return refused('no_leader', 'there is no leader');
     }
     const deadlineMs = waitMs + callTimeoutMs;
-    const response = await callPeer(transport, leader, askForReport, { check, waitMs }, deadlineMs);
+    const response = await callPeer(
+      transport,
+      leader,
+      requestReport,
+      { check, waitMs },
+      deadlineMs,
+    );
     if (response === undefined || response.report === '') {
       return refused('unreachable', `the leader ${leader} did not respond`);
     }
@@ -312,7 +318,7 @@ export class ConsistencyChecker {
         if (
           this.quarantine.shouldRequestSnapshot(effects.clock.monotonicMs(), this.outcomes.index)
         ) {
-          void callPeer(this.#options.transport, leader, askForSnapshot, {}, callTimeoutMs);
+          void callPeer(this.#options.transport, leader, requestSnapshot, {}, callTimeoutMs);
         }
       }
     }
@@ -326,10 +332,10 @@ export class ConsistencyChecker {
     const { stuckThrough } = this.#stall;
     const { all, voters } = this.#names();
     if (this.quarantine.mark !== undefined) {
-      this.#policy.handOver(voters);
+      this.#policy.transferLeadership(voters);
     } else if (stuckThrough !== undefined) {
       const past = (name: string) => this.#comparison.appliedIndexOf(name) >= stuckThrough;
-      this.#policy.handOver(voters.filter(past));
+      this.#policy.transferLeadership(voters.filter(past));
     } else {
       const result = this.#comparison.result(self, voters, all);
       this.#policy.tick(result, consensus.raft.commitIndex);

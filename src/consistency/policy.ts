@@ -6,7 +6,7 @@ import { isNodeName } from '#identity/names.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
-import { callPeer, orderQuarantine } from './calls.ts';
+import { callPeer, requestQuarantine } from './calls.ts';
 import type { Comparison, ComparisonResult } from './comparison.ts';
 import { callTimeoutMs, ticksUntilConfirmed, ticksUntilLeaderStops } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
@@ -118,7 +118,7 @@ export class Policy {
   /**
    * Transfers leadership to the most up-to-date candidate that is reachable and not quarantined.
    */
-  handOver(candidates: readonly string[]): void {
+  transferLeadership(candidates: readonly string[]): void {
     const { raft, drain } = this.#options;
     const successor = this.#successorAmong(candidates);
     if (successor === undefined) return;
@@ -138,7 +138,7 @@ export class Policy {
     const fault = this.#ownFault;
     if (fault === undefined) return;
     fault.ticks += 1;
-    this.handOver(fault.candidates);
+    this.transferLeadership(fault.candidates);
     if (fault.ticks >= ticksUntilLeaderStops) {
       this.#options.quarantine.begin(fault.reason, fault.index);
     }
@@ -149,7 +149,7 @@ export class Policy {
     if (!isNodeName(name) || !transport.isUp(name)) return;
     const response = comparison.isQuarantined(name)
       ? { done: true }
-      : await callPeer(transport, name, orderQuarantine, order, callTimeoutMs);
+      : await callPeer(transport, name, requestQuarantine, order, callTimeoutMs);
     if (response?.done === true && this.#orders.get(name) === order) this.#orders.delete(name);
   }
 }

@@ -11,7 +11,7 @@ import { type LogIndex, logIndex } from '#raft/types.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
-import { askForDigests, callPeer, type EntryDigest } from './calls.ts';
+import { callPeer, type EntryDigest, requestDigests } from './calls.ts';
 import { callTimeoutMs, digestEntriesMax, stallMs } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
@@ -118,7 +118,7 @@ export class Stall {
     if (quarantine.mark !== undefined) return;
     this.#comparing = true;
     const [theirs, ours] = await Promise.all([
-      callPeer(transport, leader, askForDigests, { from, through }, callTimeoutMs),
+      callPeer(transport, leader, requestDigests, { from, through }, callTimeoutMs),
       digestsOf(log, from, through),
     ]);
     this.#comparing = false;

@@ -33,8 +33,8 @@ export interface DirectoryIdentity {
   readonly hasLog: boolean;
 }
 
-const foreign = (path: string, why: string): CodedError =>
-  new CodedError('data_directory_foreign', `${path} cannot be used: ${why}`, {
+const foreign = (path: string, reason: string): CodedError =>
+  new CodedError('data_directory_foreign', `${path} cannot be used: ${reason}`, {
     hint: 'Point node.data to the directory that `stockade init`, `join` or `up` made for this node.',
   });
 

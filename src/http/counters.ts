@@ -9,7 +9,7 @@ import type { RequestState } from './plugins/context.ts';
  * Why a connection was closed: a failed TLS handshake, an unacceptable certificate, a bad PROXY
  * header, or eviction by a newer connection.
  */
-export type RefusedFor = 'handshake' | 'certificate' | 'proxy' | 'displaced';
+export type RefusalCause = 'handshake' | 'certificate' | 'proxy' | 'displaced';
 
 interface RouteCounts {
   /** By status. */
@@ -20,7 +20,7 @@ interface RouteCounts {
 export class ApiServerCounters {
   readonly #routes = new Map<string, RouteCounts>();
   readonly #refusals = new Map<string, number>();
-  readonly #refusedConnections = new Map<RefusedFor, number>();
+  readonly #refusedConnections = new Map<RefusalCause, number>();
   readonly #nowMs: () => number;
   #inFlight = 0;
 
@@ -44,7 +44,7 @@ export class ApiServerCounters {
   }
 
   /** Counts a refused connection. */
-  refused(reason: RefusedFor): void {
+  refused(reason: RefusalCause): void {
     count(this.#refusedConnections, reason);
   }
 

@@ -90,7 +90,7 @@ export const queueLastTryMs = 500;
 /** The leader's time limit for one batch. */
 export const queueRunTimeoutMs = 30_000;
 /** Failures that `/status` shows. */
-export const queueFailuresKept = 16;
+export const queueFailuresMax = 16;
 
 /** The retry delay of a write while a load holds the write lock. */
 export const lockedRetryMs = 250;

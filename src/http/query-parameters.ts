@@ -168,7 +168,7 @@ const readParameters = (query: string): Parameters | string => {
     vacuum: values.has('vacuum'),
     tables: tablesFrom(values.get('tables')),
     from: ownIntegerFrom(values.get('from')),
-    trailingLogs: wholeFrom(values.get('trailing_logs')),
+    trailingLogs: integerFrom(values.get('trailing_logs')),
   };
 };
 
@@ -197,13 +197,13 @@ const tablesFrom = (text: string | undefined): readonly string[] =>
     .map((name) => name.trim())
     .filter((name) => name !== '');
 
-const wholeFrom = (text: string | undefined): number =>
+const integerFrom = (text: string | undefined): number =>
   Math.min(Math.max(0, Number(text ?? 0)), Number.MAX_SAFE_INTEGER);
 
 /** For a parameter unknown to rqlite. An invalid value must not fail routes that ignore it. */
 const ownIntegerFrom = (text: string | undefined): number | undefined => {
   if (text === undefined) return undefined;
-  return isInteger(text) ? wholeFrom(text) : Number.NaN;
+  return isInteger(text) ? integerFrom(text) : Number.NaN;
 };
 
 const durationKeys = ['timeout', 'freshness', 'db_timeout', 'linearizable_timeout'] as const;

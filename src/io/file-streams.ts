@@ -69,7 +69,7 @@ export const openStream = async (
  * Resolves symbolic links in `path`, appends `suffix` and returns that file's first byte: 0 if it
  * is missing or empty, 1 if it is unreadable.
  */
-export const firstByteBeside = async (path: string, suffix: string): Promise<number> => {
+export const firstByteOfSidecar = async (path: string, suffix: string): Promise<number> => {
   const beside = (await realpath(path).catch(() => path)) + suffix;
   const status = await stat(beside).catch(() => undefined);
   if (status?.isFile() !== true || status.size === 0) return 0;

@@ -8,7 +8,7 @@ const syncEveryBytes = mib;
 const dropEveryBytes = 4 * mib;
 
 /** Wraps a file to sync after every MiB. The caller must do the final sync. */
-export const syncedAsWritten = (file: OpenFile): OpenFile => {
+export const withPeriodicSync = (file: OpenFile): OpenFile => {
   let unsynced = 0;
   return {
     ...file,

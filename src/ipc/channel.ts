@@ -176,8 +176,8 @@ export class Channel {
   }
 
   /** Calls `done` once the data left over by {@link flush} has been written. */
-  whenTaken(done: () => void): void {
-    this.#link.whenTaken(done);
+  whenDrained(done: () => void): void {
+    this.#link.whenDrained(done);
   }
 
   /** Closes the channel immediately. */

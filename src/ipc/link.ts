@@ -48,7 +48,7 @@ const lengthBytes = 4;
 const headerBytes = 9;
 const initialBytes = 64 * 1024;
 /** A buffer that grew beyond this size is released after the write. */
-const keptBytesMax = 1024 * 1024;
+const reusedBytesMax = 1024 * 1024;
 
 /** Limits of `gathers`: about 100 small commands, and a number of turns. */
 const gatheredBytesMax = 12 * 1024;
@@ -71,8 +71,8 @@ export class Link {
   /** True while the stream signals backpressure. */
   #blocked = false;
   /** The number of incomplete writes. */
-  #untaken = 0;
-  #onTaken: (() => void) | undefined;
+  #pendingWrites = 0;
+  #onDrained: (() => void) | undefined;
 
   constructor(stream: ByteStream, options: LinkOptions) {
     this.#stream = stream;
@@ -134,7 +134,7 @@ export class Link {
     // The stream retains the buffer until it is written, so pass an exact-size copy. Allocating a
     // full-size buffer every turn would add GC pressure.
     let bytes: Buffer;
-    if (this.#out.length > keptBytesMax) {
+    if (this.#out.length > reusedBytesMax) {
       bytes = this.#out.subarray(0, this.#outLength);
       this.#out = Buffer.allocUnsafeSlow(initialBytes);
     } else {
@@ -142,14 +142,14 @@ export class Link {
       this.#out.copy(bytes, 0, 0, this.#outLength);
     }
     this.#outLength = 0;
-    this.#untaken += 1;
+    this.#pendingWrites += 1;
     if (!this.#stream.write(bytes, this.#taken)) this.#blocked = true;
     return this.#stream.writableLength === 0;
   }
 
   /** Calls `done` once the data left over by {@link flush} has been written. */
-  whenTaken(done: () => void): void {
-    this.#onTaken = done;
+  whenDrained(done: () => void): void {
+    this.#onDrained = done;
   }
 
   /** Closes the link immediately, discarding unflushed frames. */
@@ -168,10 +168,10 @@ export class Link {
   };
 
   readonly #taken = (): void => {
-    this.#untaken -= 1;
-    if (this.#untaken > 0) return;
-    const done = this.#onTaken;
-    this.#onTaken = undefined;
+    this.#pendingWrites -= 1;
+    if (this.#pendingWrites > 0) return;
+    const done = this.#onDrained;
+    this.#onDrained = undefined;
     done?.();
   };
 

@@ -18,7 +18,7 @@ export interface RecoveredLog {
 
 /** The changes of one append, applied in this order. */
 export interface LogAppend {
-  /** An adopted snapshot. The log is emptied and continues after this entry. */
+  /** An installed snapshot. The log is emptied and continues after this entry. */
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
   /** Removes any entries from this index on. Must be above the commit index. */
   readonly truncateFrom: LogIndex | undefined;

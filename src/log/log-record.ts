@@ -194,4 +194,5 @@ const numbersFrom = (reader: WireReader): Record<number, number> => {
 
 const bytesTag = (field: number): number => field * 8 + wireType.bytes;
 const varintTag = (field: number): number => field * 8 + wireType.varint;
-const broken = (why: string): CodedError => new CodedError('bad_request', `broken log: ${why}`);
+const broken = (reason: string): CodedError =>
+  new CodedError('bad_request', `broken log: ${reason}`);

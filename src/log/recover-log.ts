@@ -36,8 +36,8 @@ export interface RecoveredSegments {
 }
 
 /** Builds the error for a log that has lost acknowledged data. */
-export const damaged = (where: string, why: string): CodedError =>
-  new CodedError('log_damaged', `The Raft log is damaged at ${where}: ${why}.`, {
+export const damaged = (where: string, reason: string): CodedError =>
+  new CodedError('log_damaged', `The Raft log is damaged at ${where}: ${reason}.`, {
     hint:
       'Nothing was changed. If the cluster is still available, remove this node and let it join again ' +
       'with an empty directory: see "Replacing a node" in docs/guides/recovery.md. Never restore an older ' +

@@ -35,7 +35,7 @@ export interface Execution {
   readonly foreignKeys: boolean;
   readonly failures: readonly RecordedFailure[];
   /** What to store under the idempotency key, if followers cannot compute it: they skip reads. */
-  readonly kept: KeptOutcome | undefined;
+  readonly stored: StoredOutcome | undefined;
 }
 
 /**
@@ -49,7 +49,7 @@ export interface RecordedFailure {
 }
 
 /** The response to a repeated request. */
-export interface KeptOutcome {
+export interface StoredOutcome {
   /** An error of the request as a whole; otherwise empty. */
   readonly error: string;
   /** The elements of `results`; undefined if they were too long to store. */
@@ -111,7 +111,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
   return execution === undefined ? { timeMs, seed, command } : { timeMs, seed, command, execution };
 };
 
-const writeExecution = ({ digest, cpuMs, foreignKeys, failures, kept }: Execution): void => {
+const writeExecution = ({ digest, cpuMs, foreignKeys, failures, stored }: Execution): void => {
   const start = writer.begin(4);
   if (digest.length > 0) writer.bytesField(1, digest);
   if (cpuMs !== 0) writer.varintField(2, cpuMs);
@@ -123,10 +123,10 @@ const writeExecution = ({ digest, cpuMs, foreignKeys, failures, kept }: Executio
     if (message !== '') writer.stringField(3, message);
     writer.end(failure);
   }
-  if (kept !== undefined) {
+  if (stored !== undefined) {
     const outcome = writer.begin(5);
-    if (kept.error !== '') writer.stringField(1, kept.error);
-    if (kept.results !== undefined) writer.stringField(2, kept.results);
+    if (stored.error !== '') writer.stringField(1, stored.error);
+    if (stored.results !== undefined) writer.stringField(2, stored.results);
     writer.end(outcome);
   }
   writer.end(start);
@@ -137,7 +137,7 @@ const readExecution = (reader: WireReader, before: Execution | undefined): Execu
   let digest = before?.digest ?? noBytes;
   let cpuMs = before?.cpuMs ?? 0;
   let foreignKeys = before?.foreignKeys ?? false;
-  let kept = before?.kept;
+  let stored = before?.stored;
   const failures = [...(before?.failures ?? [])];
   const outer = reader.enter();
   while (!reader.done) {
@@ -146,11 +146,11 @@ const readExecution = (reader: WireReader, before: Execution | undefined): Execu
     else if (tag === tagOf(2, varint)) cpuMs = reader.varint();
     else if (tag === tagOf(3, varint)) foreignKeys = reader.varint() !== 0;
     else if (tag === tagOf(4, bytes)) failures.push(readFailure(reader));
-    else if (tag === tagOf(5, bytes)) kept = readKept(reader, kept);
+    else if (tag === tagOf(5, bytes)) stored = readStoredOutcome(reader, stored);
     else reader.skip(tag, 5);
   }
   reader.leave(outer);
-  return { digest, cpuMs, foreignKeys, failures, kept };
+  return { digest, cpuMs, foreignKeys, failures, stored };
 };
 
 const readFailure = (reader: WireReader): RecordedFailure => {
@@ -167,7 +167,10 @@ const readFailure = (reader: WireReader): RecordedFailure => {
   return failure;
 };
 
-const readKept = (reader: WireReader, before: KeptOutcome | undefined): KeptOutcome => {
+const readStoredOutcome = (
+  reader: WireReader,
+  before: StoredOutcome | undefined,
+): StoredOutcome => {
   let error = before?.error ?? '';
   let results = before?.results;
   const outer = reader.enter();

@@ -12,13 +12,13 @@ export const noBytes: Buffer = Buffer.alloc(0);
 
 const initialBytes = 1024;
 /** A writer does not reuse a buffer that has grown beyond this size. */
-const keptBytesMax = 256 * 1024;
+const reusedBytesMax = 256 * 1024;
 /** Up to this length, copying ASCII in a loop is faster than two native calls. */
 const shortTextMax = 42;
 
 /** The error for malformed input. */
-export const malformedMessage = (why: string): CodedError =>
-  new CodedError('bad_request', `malformed message: ${why}`);
+export const malformedMessage = (reason: string): CodedError =>
+  new CodedError('bad_request', `malformed message: ${reason}`);
 
 /** The tag of a field, as `WireReader.tag` returns it. */
 export const tagOf = (field: number, type: number): number => field * 8 + type;
@@ -47,14 +47,14 @@ export class WireWriter {
   finish(): Buffer {
     const written = this.#bytes.subarray(0, this.#length);
     this.#length = 0;
-    if (this.#bytes.length <= keptBytesMax) return Buffer.from(written);
+    if (this.#bytes.length <= reusedBytesMax) return Buffer.from(written);
     this.#bytes = Buffer.allocUnsafeSlow(initialBytes);
     return written;
   }
 
   /** Like `finish` without the copy. The result is valid until the next write. */
   lend(): Buffer {
-    if (this.#bytes.length > keptBytesMax) return this.finish();
+    if (this.#bytes.length > reusedBytesMax) return this.finish();
     const written = this.#bytes.subarray(0, this.#length);
     this.#length = 0;
     return written;

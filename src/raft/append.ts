@@ -18,12 +18,12 @@ export const appendOwn = (
   invariant(entry.index >= role.barrierIndex, 'the first entry of a leadership is its barrier');
   state.log.append([entry]);
   role.uncommittedBytes += entryBytes(entry);
-  adoptConfigurations(state, [entry]);
+  applyConfigurations(state, [entry]);
   return entry;
 };
 
 /** Activates the configurations among `entries`. They take effect when appended (4.1). */
-export const adoptConfigurations = (state: RaftState, entries: readonly Entry[]): void => {
+export const applyConfigurations = (state: RaftState, entries: readonly Entry[]): void => {
   const configurations = entries.filter((entry) => entry.kind === 'configuration');
   if (configurations.length === 0) return;
   for (const entry of configurations) {

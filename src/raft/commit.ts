@@ -8,7 +8,7 @@ import { quorumReached } from './quorum.ts';
 import { type Leading, membershipOf, type RaftState } from './raft-state.ts';
 import { replicate } from './replication.ts';
 import { becomeFollower } from './role.ts';
-import { handOver } from './transfer.ts';
+import { transferBeforeLeaving } from './transfer.ts';
 import { indexAfter, type LogIndex, laterOf, logIndex } from './types.ts';
 
 /** Marks entries up to `index` as committed. */
@@ -73,6 +73,6 @@ const leaveAutomatically = (state: RaftState, role: Leading): void => {
 const stepDownRemoved = (state: RaftState, role: Leading): void => {
   invariant(state.history.latest.index <= state.commitIndex, 'the removal is committed');
   replicate(state, role);
-  handOver(state, role);
+  transferBeforeLeaving(state, role);
   becomeFollower(state, state.term, undefined);
 };

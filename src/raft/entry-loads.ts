@@ -44,7 +44,7 @@ const withinBytes = (entries: readonly Entry[], bytesMax: number): readonly Entr
 };
 
 /** Caches loaded entries. Drops those that were not requested or are no longer in the log. */
-export const takeLoaded = (loads: EntryLoads, log: LogView, entries: readonly Entry[]): void => {
+export const cacheLoaded = (loads: EntryLoads, log: LogView, entries: readonly Entry[]): void => {
   const first = entries[0];
   if (first === undefined || !loads.wanted.has(first.index)) return;
   for (const [position, entry] of entries.entries()) {

@@ -40,7 +40,7 @@ export interface Persistence {
   truncatedFrom(index: LogIndex): void;
   pendingSnapshotReset(index: LogIndex, term: Term): void;
   /** Whether there is state that has not yet been passed to the driver for writing. */
-  isOwed(log: LogView, hardState: HardState): boolean;
+  hasUnwrittenState(log: LogView, hardState: HardState): boolean;
   /** Returns all unwritten state as the next batch. */
   take(log: LogView, hardState: HardState): Batch;
   /** Marks the batches up to `sequence` as durable. */
@@ -100,7 +100,7 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
       lower(indexZero);
     },
 
-    isOwed: (log, hardState) =>
+    hasUnwrittenState: (log, hardState) =>
       snapshot !== undefined ||
       truncateFrom !== undefined ||
       submittedIndex < log.lastIndex ||

@@ -174,10 +174,10 @@ export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
 };
 
 /**
- * Backs off after the follower rejected the entry at `rejected`. `meetAt` is the last index that
+ * Backs off after the follower rejected the entry at `rejected`. `matchHint` is the last index that
  * may match. Returns false for a stale rejection (3.5).
  */
-export const retreat = (progress: Progress, rejected: LogIndex, meetAt: LogIndex): boolean => {
+export const retreat = (progress: Progress, rejected: LogIndex, matchHint: LogIndex): boolean => {
   if (progress.state === 'snapshot') return false;
   if (progress.state === 'replicate') {
     if (rejected <= progress.match) return false;
@@ -187,7 +187,7 @@ export const retreat = (progress: Progress, rejected: LogIndex, meetAt: LogIndex
   }
   if (progress.next !== rejected + 1) return false;
   // Retry after the hint. Go back at least one entry, but stay above `match`.
-  progress.next = laterOf(earlierOf(indexAfter(meetAt), rejected), indexAfter(progress.match));
+  progress.next = laterOf(earlierOf(indexAfter(matchHint), rejected), indexAfter(progress.match));
   progress.probeSent = false;
   progress.probeEnd = indexAfter(progress.next, -1);
   return true;

@@ -77,7 +77,7 @@ export interface Ready {
   readonly truncateFrom: LogIndex | undefined;
   readonly entries: readonly Entry[];
   readonly hardState: HardState | undefined;
-  /** An adopted snapshot. Reset the log to it before persisting anything else. */
+  /** An installed snapshot. Reset the log to it before persisting anything else. */
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
   /** Whether there is state to persist, which requires a call to `durable`. */
   readonly mustSync: boolean;

@@ -3,7 +3,7 @@
 import { invariant } from '#invariant.ts';
 import { maybeCommit } from './commit.ts';
 import { countOwnVote } from './election.ts';
-import { takeLoaded } from './entry-loads.ts';
+import { cacheLoaded } from './entry-loads.ts';
 import { becomeProbe, probeSent } from './progress.ts';
 import type { RaftState } from './raft-state.ts';
 import { maybeSendTimeoutNow } from './transfer.ts';
@@ -29,12 +29,12 @@ export const reportApplied = (state: RaftState, index: LogIndex): void => {
 
 /** Completes a LoadRequest. */
 export const reportLoaded = (state: RaftState, entries: readonly Entry[]): void => {
-  if (state.role.kind === 'leader') takeLoaded(state.role.loads, state.log, entries);
+  if (state.role.kind === 'leader') cacheLoaded(state.role.loads, state.log, entries);
 };
 
 /** Records that the log on disk now starts after `index`. */
 export const reportCompacted = (state: RaftState, index: LogIndex): void => {
-  // A newly adopted snapshot may already have moved the start of the log further.
+  // A newly installed snapshot may already have moved the start of the log further.
   if (index <= state.log.compactedIndex) return;
   invariant(index <= state.appliedIndex, 'only applied entries are compacted');
   invariant(index <= state.persistence.durableIndex, 'only durable entries are compacted');

@@ -22,7 +22,7 @@ export const step = (state: RaftState, message: Message): void => {
   }
   if (message.term > state.term) {
     if (message.kind === 'vote-request' && !message.transfer && hasRecentLeader(state)) return;
-    if (bringsTerm(message)) becomeFollower(state, message.term, undefined);
+    if (advancesTerm(message)) becomeFollower(state, message.term, undefined);
   }
   if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);
   else receive(state, message);
@@ -36,7 +36,7 @@ const hasRecentLeader = (state: RaftState): boolean =>
   leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;
 
 /** PreVote requests and grants name a future term and do not advance the current one (9.6). */
-const bringsTerm = (message: Message): boolean => {
+const advancesTerm = (message: Message): boolean => {
   if (message.kind === 'vote-request') return !message.preVote;
   if (message.kind === 'vote-reply') return !(message.preVote && message.granted);
   return true;

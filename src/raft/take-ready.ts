@@ -34,7 +34,7 @@ export const hasReady = (state: RaftState): boolean => {
   const { outbox } = state;
   return (
     outbox.messagesNow.length > 0 ||
-    state.persistence.isOwed(state.log, hardStateOf(state)) ||
+    state.persistence.hasUnwrittenState(state.log, hardStateOf(state)) ||
     (outbox.messagesAfterSync.length > 0 && restsOnNothing(state)) ||
     currentSoftState(state) !== state.softStateReported ||
     applicableIndex(state) > state.commitIndexReported ||
@@ -51,7 +51,9 @@ export const takeReady = (state: RaftState): Ready => {
   checkState(state);
   const { outbox, persistence, log } = state;
   const hardState = hardStateOf(state);
-  const batch = persistence.isOwed(log, hardState) ? persistence.take(log, hardState) : undefined;
+  const batch = persistence.hasUnwrittenState(log, hardState)
+    ? persistence.take(log, hardState)
+    : undefined;
   const softState = currentSoftState(state);
   const commitIndex = applicableIndex(state);
   invariant(commitIndex <= state.commitIndex, 'only what is committed may be applied');

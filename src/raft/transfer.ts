@@ -52,7 +52,7 @@ export const tickTransfer = (state: RaftState, role: Leading): void => {
  * Sends TimeoutNow to one eligible voter, preferring the target of a pending transfer. Two would
  * split the vote.
  */
-export const handOver = (state: RaftState, role: Leading): void => {
+export const transferBeforeLeaving = (state: RaftState, role: Leading): void => {
   const { transfer } = role;
   if (transfer?.timeoutNowSent === true) return;
   const wanted = transfer === undefined ? [] : [transfer.to];

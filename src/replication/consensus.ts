@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
 import { termFloorAt } from '#data-directory/epoch.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { rememberLog, requireLog } from '#data-directory/store-memory.ts';
+import { recordLogExists, requireLog } from '#data-directory/lost-log.ts';
 import { withSettings } from '#db/storage/cluster-settings.ts';
 import type { Clock } from '#io/clock.ts';
 import { closingOnFailure, type FileSystem } from '#io/file-system.ts';
@@ -87,7 +87,7 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
   return closingOnFailure(
     () => log.close(),
     async () => {
-      rememberLog(config.node.data, identity, { files, random });
+      recordLogExists(config.node.data, identity, { files, random });
       const consensus = await openCore(options, log, (listener) => {
         durable = listener;
       });

@@ -1,7 +1,7 @@
 // Estimates the staleness of this node's data from its own monotonic clock: the time since the last
 // leader contact, and since the leader last reported a commit index that is now applied here.
 // `freshness` and `weak` reads depend on it; consensus does not.
-import { takingLeadershipMs } from '#limits.ts';
+import { leadershipTransferMs } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 
@@ -82,7 +82,7 @@ export class LeaderContact {
       this.#reachedMs = this.#newest.atMs;
       this.#awaited = this.#newest;
     }
-    const isNew = role === 'leader' && nowMs - this.#leadership.atMs < takingLeadershipMs;
+    const isNew = role === 'leader' && nowMs - this.#leadership.atMs < leadershipTransferMs;
     return {
       atMs: nowMs,
       leaderContactMs: Math.min(nowMs - this.#contactMs, Number.MAX_SAFE_INTEGER),

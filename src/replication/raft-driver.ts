@@ -16,7 +16,7 @@ export interface DriverEvents {
   /** Called when entries are appended, before they are durable. */
   readonly onAppend: (entries: readonly Entry[]) => void;
   readonly onSnapshotRequest: (request: SnapshotRequest) => void;
-  /** The core has adopted a snapshot; the record in the log is about to be written. */
+  /** The core has installed a snapshot; the record in the log is about to be written. */
   readonly onSnapshot: (snapshot: { readonly index: LogIndex; readonly term: Term }) => void;
   /** That record is durable. */
   readonly onSnapshotDurable: () => void;
@@ -43,7 +43,7 @@ export class RaftDriver {
   #stopped = false;
   #commitIndex: LogIndex;
   #softState: SoftState;
-  /** The batch with the record of an adopted snapshot, while it is not durable. */
+  /** The batch with the record of an installed snapshot, while it is not durable. */
   #snapshotSequence: number | undefined;
 
   constructor(

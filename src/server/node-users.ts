@@ -14,7 +14,7 @@ import {
   restrictAnonymous,
   usersDigest,
 } from '#auth/auth-file.ts';
-import { AuthFileWatcher, keptFor, type UsersReply } from '#auth/auth-file-watcher.ts';
+import { AuthFileWatcher, failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
@@ -76,7 +76,7 @@ export class NodeUsers {
       path: config.auth.file,
       read: () => readPrivateText(config.auth.file, effects.files),
       apply: (text) => this.#applyFile(text),
-      onReloaded: (why, reply, requestId) => this.#record(why, reply, requestId),
+      onReloaded: (reason, reply, requestId) => this.#record(reason, reply, requestId),
       log,
     });
     if (config.auth.replicate) this.#replicated = node.members.committed.users;
@@ -131,8 +131,8 @@ export class NodeUsers {
   }
 
   /** Reads the auth file now. */
-  reload(why: string): Promise<UsersReply> {
-    return this.#file.reload(why);
+  reload(reason: string): Promise<UsersReply> {
+    return this.#file.reload(reason);
   }
 
   close(): void {
@@ -233,7 +233,7 @@ export class NodeUsers {
   }
 
   async #send(text: string): Promise<UsersReply> {
-    const reply = await this.#apiServers?.replaceUsers(text).catch(keptFor);
+    const reply = await this.#apiServers?.replaceUsers(text).catch(failedReload);
     return reply ?? { kind: 'kept', code: 'not_ready', message: 'the node is starting' };
   }
 
@@ -270,13 +270,13 @@ export class NodeUsers {
     return files.status(this.#markerPath) && readPrivateText(this.#markerPath, files);
   }
 
-  #record(why: string, reply: UsersReply, requestId?: string): void {
+  #record(reason: string, reply: UsersReply, requestId?: string): void {
     const { audit, node } = this.#options;
     audit.record([
-      { ...reloadEvent(why, reply), ...(requestId === undefined ? {} : { requestId }) },
+      { ...reloadEvent(reason, reply), ...(requestId === undefined ? {} : { requestId }) },
     ]);
     if (reply.kind === 'reloaded')
-      node.transactions.endThoseOf([...reply.reload.removed, ...reply.reload.changed]);
+      node.transactions.rollBackForUsers([...reply.reload.removed, ...reply.reload.changed]);
   }
 
   /** The leader compares its users with every member's, and the others with the leader's. */

@@ -15,7 +15,7 @@ import { readMemberList } from '#data-directory/node-files.ts';
 import { closingOnFailure } from '#io/file-system.ts';
 import { refused } from '#protocol/write-request.ts';
 import { openConsensus } from '#replication/consensus.ts';
-import { recoverAdoption } from '#snapshot/snapshots.ts';
+import { recoverInstallation } from '#snapshot/snapshots.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';
@@ -30,7 +30,8 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
   const consensus = await openConsensus({
     config,
     identity,
-    database: (log) => recoverAdoption(log, database, supervisor, config.node.data, effects.files),
+    database: (log) =>
+      recoverInstallation(log, database, supervisor, config.node.data, effects.files),
     bootstrap,
     ...effects,
     onDurable: (sequence) => node?.onDurable(sequence),
@@ -89,12 +90,12 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         listenPort: config.peer.listen.port,
         material: options.material,
         keyHistory: () => ownKey.history,
-        denied: (proved) => members.denial(proved),
+        denied: (authenticated) => members.denial(authenticated),
         admit: (peer) => gate.admit(peer),
         policy: gate,
-        onIntroduction: (socket, proved) => {
+        onIntroduction: (socket, authenticated) => {
           if (addressRefresh === undefined) socket.destroy();
-          else addressRefresh.respond(socket, proved);
+          else addressRefresh.respond(socket, authenticated);
         },
         onMessages: (_from, messages) => node?.onMessages(messages),
         onCall: (from, method, payload, reply) => {
@@ -115,10 +116,10 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
             );
           }
         },
-        onRefused: (address, reason, why) => {
+        onRefused: (address, reason, cause) => {
           if (options.probes.isRefusalOf(address)) return;
-          node?.onRefused(why);
-          throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
+          node?.onRefused(cause);
+          throttled.warn(cause, { address, reason }, 'a connection to the peer port was refused');
         },
         monotonicMs: () => effects.clock.monotonicMs(),
         wallMs: () => effects.clock.wallMs(),

@@ -10,7 +10,11 @@ import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import type { MembershipMaintenance } from '#cluster/membership/membership-maintenance.ts';
-import { type HandOver, handOver, stepDown } from '#cluster/membership/step-down.ts';
+import {
+  stepDown,
+  type TransferContext,
+  transferBeforeShutdown,
+} from '#cluster/membership/step-down.ts';
 import type { OwnKey } from '#cluster/peers/own-key.ts';
 import { handlePeerCall, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
@@ -62,7 +66,7 @@ import { linkFields } from '#transport/link-fields.ts';
 import type { ProbeTracker } from '#transport/tls-self-test.ts';
 import type {
   IncomingSnapshot,
-  RefusedFor,
+  RefusalCause,
   SnapshotAnnouncement,
   Transport,
   TransportOptions,
@@ -136,7 +140,7 @@ export class RaftNode {
   /** Unix time. */
   readonly startedMs: number;
   /** Counts of refused peer connections, by reason. */
-  readonly refusedPeers = new Map<RefusedFor, number>();
+  readonly refusedPeers = new Map<RefusalCause, number>();
   lastSyncMicroseconds = 0;
   /** Undefined until `attachApiServers`, as is `audit`. */
   apiServers: ApiServers | undefined;
@@ -199,7 +203,7 @@ export class RaftNode {
     return this.raft.softState.role === 'leader';
   }
 
-  get transferContext(): HandOver {
+  get transferContext(): TransferContext {
     const { raft, driver, transport } = this;
     return { raft, driver, transport, self: this.#self, clock: this.options.effects.clock };
   }
@@ -248,7 +252,7 @@ export class RaftNode {
         !contact.isReturning,
       quarantined: checker.quarantine.mark !== undefined || checker.history.isHere,
       catchingUp: this.catchUp.isBehind,
-      generation: this.supervisor.adoptions,
+      generation: this.supervisor.installCount,
     };
   }
 
@@ -263,7 +267,7 @@ export class RaftNode {
     this.#users = users;
     const { replicaWrites } = this.options.config.cluster;
     this.#forwarded = new ForwardedWrites(this.members, audit, replicaWrites);
-    audit.alarmBy(this.alarms);
+    audit.attachAlarms(this.alarms);
     this.#pushView();
     this.#timers.push(setInterval(() => this.#pushView(), viewEveryMs));
   }
@@ -274,7 +278,7 @@ export class RaftNode {
 
   /** Transfers leadership if another voter is reachable. The node keeps running. */
   async resign(): Promise<void> {
-    await handOver(this.transferContext);
+    await transferBeforeShutdown(this.transferContext);
   }
 
   /** Transfers leadership, stops the components, then closes the transport and the log. */
@@ -354,8 +358,8 @@ export class RaftNode {
     this.raftMetrics.synced(microseconds);
   }
 
-  onRefused(why: RefusedFor): void {
-    this.refusedPeers.set(why, (this.refusedPeers.get(why) ?? 0) + 1);
+  onRefused(reason: RefusalCause): void {
+    this.refusedPeers.set(reason, (this.refusedPeers.get(reason) ?? 0) + 1);
   }
 
   /** Handles Raft messages from one peer, in order. */
@@ -524,13 +528,13 @@ export class RaftNode {
         this.#restarted(snapshot);
       },
       isQuarantined: () => this.checker.differs,
-      isKept: () => this.checker.history.isHere,
+      mustPreserveDatabase: () => this.checker.history.isHere,
       alarms: this.alarms,
       onDamaged: (damage) => this.checker.damaged(damage),
       repairs: {
         isWanted: () => this.checker.quarantine.maySnapshot,
         compactedIndex: () => this.compactor.compactedIndex,
-        onTaken: (index) => {
+        onInstalled: (index) => {
           this.checker.quarantine.snapshotTaken(index);
           this.writes.sequencer.outcomesUnknown(index);
         },

@@ -219,8 +219,8 @@ const startRaftNode = async (
   onFailure.defer(() => deregister(discovery, log));
 
   if (effects.files.status(peersFilePath(config.node.data)) !== undefined) {
-    const { takePeersFile } = await import('#server/recovery/peers-file.ts');
-    await takePeersFile(config.node.data, identity, database, effects, log);
+    const { applyPeersFile } = await import('#server/recovery/peers-file.ts');
+    await applyPeersFile(config.node.data, identity, database, effects, log);
   }
   const isEmpty = !identity.hasLog && database.appliedIndex === 0;
   let bootstrap = readMemberList(config.node.data, bootstrapFileName, effects.files);
@@ -231,7 +231,7 @@ const startRaftNode = async (
       certificates: peerExpiries(material()),
       openAudit: () => openAudit(config, log),
     });
-    const onWaiting = (why: string): void => api.setReason(why);
+    const onWaiting = (reason: string): void => api.setReason(reason);
     bootstrap = await formCluster({
       config,
       effects,

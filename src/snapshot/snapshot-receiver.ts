@@ -20,7 +20,7 @@ import {
   intakeStartMs,
   type SnapshotFinished,
   startIntake,
-  takeBytes,
+  writeSnapshotChunk,
 } from './snapshot-rpc.ts';
 
 /** Lets a snapshot replace diverged data without changing the log. */
@@ -29,7 +29,7 @@ export interface SnapshotRepairs {
   readonly isWanted: () => boolean;
   /** Entries up to here are no longer in the log. */
   readonly compactedIndex: () => number;
-  readonly onTaken: (index: number) => void;
+  readonly onInstalled: (index: number) => void;
 }
 
 export interface SnapshotReceiverOptions {
@@ -45,7 +45,7 @@ export interface SnapshotReceiverOptions {
   readonly onRestart: (received: ReceivedSnapshot) => void;
   readonly repairs: SnapshotRepairs;
   /** The local data may be the only copy of acknowledged writes, and must not be replaced. */
-  readonly isKept: () => boolean;
+  readonly mustPreserveDatabase: () => boolean;
   /** The new database cannot be opened. The process must exit; the next start retries. */
   readonly onFailed: (error: Error) => void;
 }
@@ -59,7 +59,7 @@ export class SnapshotReceiver {
   /** The snapshot that Raft is deciding on. */
   #deciding: ReceivedSnapshot | undefined;
   /** Accepted by Raft, and waiting for its log record or the new writer. */
-  #adopting: ReceivedSnapshot | undefined;
+  #installing: ReceivedSnapshot | undefined;
 
   constructor(options: SnapshotReceiverOptions) {
     this.#options = options;
@@ -77,7 +77,7 @@ export class SnapshotReceiver {
     if (received.index <= raft.commitIndex && !this.#options.repairs.isWanted()) {
       // The sender's view of this node is stale. Raft's response corrects it.
       this.#step(from, received, raft.membership);
-      incoming.taken();
+      incoming.complete();
       return;
     }
     log.info({ from, ...received }, 'receiving a snapshot');
@@ -87,7 +87,9 @@ export class SnapshotReceiver {
       offer: received,
       incoming,
       onFinished: (finished) => {
-        const end = this.#options.isKept() ? ({ kind: 'failed', reason: kept } as const) : finished;
+        const end = this.#options.mustPreserveDatabase()
+          ? ({ kind: 'failed', reason: kept } as const)
+          : finished;
         this.#finished(from, received, incoming, intake, end);
       },
     });
@@ -101,7 +103,7 @@ export class SnapshotReceiver {
   restarted(snapshot: { readonly index: number }): void {
     const received = this.#deciding;
     invariant(received?.index === snapshot.index, 'Raft accepts only the snapshot it was offered');
-    this.#adopting = received;
+    this.#installing = received;
     // The old database must not be written to from now on.
     this.#options.supervisor.retire();
     this.#options.onRestart(received);
@@ -109,15 +111,15 @@ export class SnapshotReceiver {
 
   /** Called when the log record is durable. Any restart now completes the installation. */
   durable(): void {
-    const received = this.#adopting;
+    const received = this.#installing;
     invariant(received !== undefined, 'a snapshot is being installed');
-    this.#options.supervisor.adopt(received.generation).then(
+    this.#options.supervisor.install(received.generation).then(
       () => {
         this.#options.log.info(
           { index: received.index, term: received.term },
           'snapshot installed',
         );
-        this.#adopting = undefined;
+        this.#installing = undefined;
       },
       (error: unknown) => {
         this.#options.onFailed(error instanceof Error ? error : new Error(String(error)));
@@ -131,10 +133,10 @@ export class SnapshotReceiver {
   }
 
   #refusalOf(from: NodeName, received: SnapshotAnnouncement): string | undefined {
-    if (this.#intake !== undefined || this.#adopting !== undefined) {
+    if (this.#intake !== undefined || this.#installing !== undefined) {
       return 'another snapshot is being received';
     }
-    if (this.#options.isKept()) return kept;
+    if (this.#options.mustPreserveDatabase()) return kept;
     if (received.formatVersion !== snapshotFormatVersion) {
       return `this node reads snapshots of version ${snapshotFormatVersion}`;
     }
@@ -166,22 +168,22 @@ export class SnapshotReceiver {
       this.#options.log.info({ active }, 'snapshot has triggers, views or virtual tables');
     if (this.#mayRepair(finished)) {
       intake.release();
-      incoming.taken();
+      incoming.complete();
       this.#repair(finished);
       return;
     }
     this.#deciding = finished;
     this.#step(from, offer, membershipFrom(finished.membership));
     this.#deciding = undefined;
-    if (this.#adopting === finished) {
+    if (this.#installing === finished) {
       intake.release();
-      incoming.taken();
+      incoming.complete();
       return;
     }
     intake.discard();
     // Either the entries arrived meanwhile, or the sender was rejected.
-    if (this.#options.raft.commitIndex >= offer.index) incoming.taken();
-    else incoming.refuse('it was not adopted');
+    if (this.#options.raft.commitIndex >= offer.index) incoming.complete();
+    else incoming.refuse('it was not installed');
   }
 
   /** The log holds all that follows the snapshot, so only the database changes. */
@@ -192,13 +194,13 @@ export class SnapshotReceiver {
 
   #repair(received: ReceivedSnapshot): void {
     const { supervisor, log, repairs, onFailed } = this.#options;
-    this.#adopting = received;
-    repairs.onTaken(received.index);
+    this.#installing = received;
+    repairs.onInstalled(received.index);
     supervisor.retire();
-    supervisor.adopt(received.generation).then(
+    supervisor.install(received.generation).then(
       () => {
         log.info({ index: received.index }, 'snapshot replaced diverged data');
-        this.#adopting = undefined;
+        this.#installing = undefined;
       },
       (error: unknown) => onFailed(error instanceof Error ? error : new Error(String(error))),
     );
@@ -239,7 +241,7 @@ export class SnapshotIntakeProcess implements SnapshotSink {
 
   constructor(options: SnapshotIntakeOptions) {
     this.#options = options;
-    this.#process = startJob(new URL('./intake-main.ts', import.meta.url), 'stockade-intake', {
+    this.#process = startJob(new URL('./receive-main.ts', import.meta.url), 'stockade-intake', {
       onLost: () => this.#fail(gone),
     });
     this.ended = this.#process.ended;
@@ -254,7 +256,7 @@ export class SnapshotIntakeProcess implements SnapshotSink {
   }
 
   onChunk(bytes: Buffer): void {
-    this.#process.channel.call(takeBytes, bytes, (response) => {
+    this.#process.channel.call(writeSnapshotChunk, bytes, (response) => {
       if (response.kind === 'gone' || this.#finished) return;
       if (response.reply.reason !== '') {
         this.#fail(response.reply.reason);

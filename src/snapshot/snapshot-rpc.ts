@@ -10,7 +10,7 @@ export interface SnapshotFailed {
 }
 
 /** A created snapshot is readable for as long as its process lives. */
-export type SnapshotMade =
+export type SnapshotCreated =
   | { readonly kind: 'made'; readonly offer: SnapshotOffer; readonly readMs: number }
   | SnapshotFailed;
 
@@ -27,7 +27,7 @@ export interface SnapshotIntakeStart {
 }
 
 /** The result of receiving and validating a snapshot. */
-export type SnapshotFinished = ({ readonly kind: 'taken' } & ReceivedSnapshot) | SnapshotFailed;
+export type SnapshotFinished = ({ readonly kind: 'complete' } & ReceivedSnapshot) | SnapshotFailed;
 
 /** Two little-endian doubles. */
 export const chunkRangeCodec: ChannelCodec<ChunkRange> = {
@@ -41,13 +41,13 @@ export const chunkRangeCodec: ChannelCodec<ChunkRange> = {
 };
 
 /** The data directory to copy. With `checks`, the copy's pages are verified. */
-export interface SnapshotOrder {
+export interface SnapshotJob {
   readonly directory: string;
   readonly checks: boolean;
 }
 
 /** Creates a snapshot of the committed state. Called once per process. */
-export const makeSnapshotOf: Method<SnapshotOrder, SnapshotMade> = {
+export const makeSnapshotOf: Method<SnapshotJob, SnapshotCreated> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
@@ -68,7 +68,7 @@ export const startIntake: Method<SnapshotIntakeStart, { readonly reason: string 
 };
 
 /** Appends a chunk, and responds once it is written. */
-export const takeBytes: Method<Uint8Array, { readonly reason: string }> = {
+export const writeSnapshotChunk: Method<Uint8Array, { readonly reason: string }> = {
   kind: 4,
   request: { encode: (bytes) => bytes, decode: (bytes) => bytes },
   reply: jsonCodec(),
@@ -89,7 +89,7 @@ export const discardIntake: Method<undefined, undefined> = {
 };
 
 /** Concurrent outgoing transfers. Each costs the leader CPU and bandwidth. */
-export const snapshotsOutMax = 2;
+export const outgoingSnapshotsMax = 2;
 
 /** Long enough to create a snapshot of a very large database on a slow disk. */
 export const makeDeadlineMs = 30 * 60_000;
@@ -101,7 +101,7 @@ export const retryMaxMs = 60_000;
 /** The third consecutive failure raises an alarm. */
 export const alarmFromPauseMs = 4 * retryFirstMs;
 /** The alarm clears this long after the last failure, as the follower may be gone. */
-export const alarmLastsMs = 10 * 60_000;
+export const alarmDurationMs = 10 * 60_000;
 
 /** Startup timeout of the intake process, which blocks other snapshots while it lives. */
 export const intakeStartMs = 60_000;

@@ -8,16 +8,16 @@ import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { SnapshotEnd, Transport } from '#transport/transport.ts';
 import {
+  alarmDurationMs,
   alarmFromPauseMs,
-  alarmLastsMs,
   makeDeadlineMs,
   makeSnapshotOf,
+  outgoingSnapshotsMax,
   readSnapshot,
   retryFirstMs,
   retryMaxMs,
-  type SnapshotMade,
-  type SnapshotOrder,
-  snapshotsOutMax,
+  type SnapshotCreated,
+  type SnapshotJob,
 } from './snapshot-rpc.ts';
 
 export interface SnapshotSenderOptions {
@@ -94,7 +94,7 @@ export class SnapshotSender {
 
   #next(): void {
     for (const [to, appliedIndex] of this.#waiting) {
-      if (this.#running.size >= snapshotsOutMax) return;
+      if (this.#running.size >= outgoingSnapshotsMax) return;
       this.#waiting.delete(to);
       const transfer = {
         maker: this.#makerFor(appliedIndex, this.#retries.has(to)),
@@ -148,7 +148,7 @@ export class SnapshotSender {
       if (this.#maker === maker) this.#maker = undefined;
     }
     if (this.#stopped) return;
-    if (end.kind === 'taken') {
+    if (end.kind === 'complete') {
       this.#retries.delete(to);
       if (this.#alarm?.to === to) this.#clearAlarm();
       this.#options.log.info({ to }, 'snapshot sent');
@@ -172,7 +172,7 @@ export class SnapshotSender {
     const advice = 'see "A follower gets no snapshot" in docs/guides/recovery.md';
     this.#options.alarms.raise('snapshot_failed', `${to} cannot catch up: ${reason}; ${advice}`);
     clearTimeout(this.#alarm?.timer);
-    this.#alarm = { to, timer: setTimeout(() => this.#clearAlarm(), alarmLastsMs).unref() };
+    this.#alarm = { to, timer: setTimeout(() => this.#clearAlarm(), alarmDurationMs).unref() };
   }
 
   #clearAlarm(): void {
@@ -187,7 +187,7 @@ const gone = new Error('the snapshot is gone');
 /** The process that creates one snapshot and serves it to all transfers that share it. */
 class SnapshotMaker {
   /** Never rejects. */
-  readonly made: Promise<SnapshotMade>;
+  readonly made: Promise<SnapshotCreated>;
   /** Resolves when its process is gone, and its files with it. */
   readonly ended: Promise<unknown>;
   #process: Job | undefined;
@@ -195,11 +195,11 @@ class SnapshotMaker {
   readonly #log: Logger;
 
   /** Starts after `previous` has ended, because they share a directory. */
-  constructor(order: SnapshotOrder, previous: Promise<unknown>, log: Logger) {
+  constructor(order: SnapshotJob, previous: Promise<unknown>, log: Logger) {
     this.#log = log;
     const started = previous.then(() => {
       if (this.#released) return undefined;
-      this.#process = startJob(new URL('./maker-main.ts', import.meta.url), 'stockade-snapshot');
+      this.#process = startJob(new URL('./create-main.ts', import.meta.url), 'stockade-snapshot');
       return this.#process;
     });
     this.ended = started.then((running) => running?.ended);
@@ -221,11 +221,11 @@ class SnapshotMaker {
     this.#process?.release();
   }
 
-  async #make({ channel }: Job, order: SnapshotOrder): Promise<SnapshotMade> {
+  async #make({ channel }: Job, order: SnapshotJob): Promise<SnapshotCreated> {
     const timer = setTimeout(() => this.release(), makeDeadlineMs);
     const made = await channel
       .request(makeSnapshotOf, order)
-      .catch((): SnapshotMade => ({ kind: 'failed', reason: 'the snapshot process exited' }));
+      .catch((): SnapshotCreated => ({ kind: 'failed', reason: 'the snapshot process exited' }));
     clearTimeout(timer);
     if (made.kind === 'made') {
       this.#log.info({ ...made.offer, readMs: Math.round(made.readMs) }, 'snapshot created');

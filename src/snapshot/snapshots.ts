@@ -32,7 +32,7 @@ export interface SnapshotsOptions {
   readonly onRestart: (snapshot: ReceivedSnapshot) => void;
   readonly repairs: SnapshotRepairs;
   readonly isQuarantined: () => boolean;
-  readonly isKept: () => boolean;
+  readonly mustPreserveDatabase: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly onDamaged: (follower: NodeName) => void;
   readonly onFailed: (error: Error) => void;
@@ -108,7 +108,7 @@ export class Snapshots {
  * Returns the writer to start with. If the log begins after the applied index, the node stopped
  * while installing a snapshot, and that snapshot's generation is made current now.
  */
-export const recoverAdoption = async (
+export const recoverInstallation = async (
   log: RecoveredLog,
   found: OpenWriter,
   supervisor: WriterSupervisor,
@@ -120,5 +120,5 @@ export const recoverAdoption = async (
   // Startup then fails, because the log and the database do not match.
   if (!hasGeneration(directory, generation, files)) return found;
   supervisor.retire();
-  return supervisor.adopt(generation);
+  return supervisor.install(generation);
 };

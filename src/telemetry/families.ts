@@ -27,7 +27,7 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_queue_failures_total: counter('Queued writes that failed in whole or in part.'),
 
   stockade_changes_stored_index: gauge('The last entry whose changes are captured.'),
-  stockade_changes_kept_bytes: gauge('Size of the retained changes.'),
+  stockade_changes_retained_bytes: gauge('Size of the retained changes.'),
   stockade_changes_gaps_total: counter('Gaps in the change stream.'),
   stockade_cdc_high_water_index: gauge('The last entry acknowledged by the webhook receiver.'),
   stockade_cdc_lag_entries: gauge('On the leader: entries whose changes are not posted.'),

@@ -18,7 +18,7 @@ import {
 import { type CertificateId, marksOf } from './deny-list.ts';
 import { type introductionAlpn, joinAlpn, peerAlpn } from './tls-options.ts';
 
-export interface HandshakeFacts {
+export interface HandshakeDetails {
   /** The chain leads to our peer CA and is within its dates. */
   readonly authorized: boolean;
   readonly alpnProtocol: string | false | null;
@@ -53,7 +53,7 @@ export interface AuthenticatedNode extends CertificateId {
 /** Returns the node that a certificate identifies, or the reason for rejecting it. */
 export const peerIdentityOf = (
   certificate: X509Certificate | undefined,
-  facts: HandshakeFacts,
+  facts: HandshakeDetails,
   expected: ExpectedPeer,
 ): AuthenticatedNode | Refused => {
   if (!facts.authorized) return refusedFor('not_authorized');
@@ -100,7 +100,7 @@ export interface JoinServer {
 }
 
 /** A client of the join listener. Its first connection presents no key. */
-export type Applicant =
+export type JoiningPeer =
   | { readonly kind: 'anonymous' }
   | { readonly kind: 'key'; readonly keyPin: string };
 
@@ -122,7 +122,7 @@ export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinS
 };
 
 /** Identifies a joining node. Its self-signed certificate proves only possession of the key. */
-export const identifyApplicant = (socket: TLSSocket): Applicant | Refused => {
+export const identifyJoiningPeer = (socket: TLSSocket): JoiningPeer | Refused => {
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return { kind: 'anonymous' };

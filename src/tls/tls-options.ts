@@ -74,7 +74,7 @@ const join = { ...peer, ALPNProtocols: [joinAlpn] } as const;
 
 /**
  * Server options of the join listener. A joining node's certificate is self-signed, so its chain is
- * not verified. See `identifyApplicant`.
+ * not verified. See `identifyJoiningPeer`.
  */
 export const joinServerOptions = (material: PeerMaterial): TlsOptions => ({
   ...peerServerOptions(material),

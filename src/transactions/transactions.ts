@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
-import { keptMs, transactionTotalMs } from '#limits.ts';
+import { idempotencyRetentionMs, transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
@@ -92,7 +92,7 @@ const idBytes = 16;
 /** The reasons of this many lost transactions are kept for their clients' next steps. */
 const reasonsMax = 1024;
 /** The record of committed transactions is not relied on shortly before it expires. */
-const rememberedMs = keptMs - 10 * 60_000;
+const rememberedMs = idempotencyRetentionMs - 10 * 60_000;
 
 /** After these the API server asks the next leader, provided that `applied` is `no`. */
 const leadershipCodes = new Set(['no_leader', 'not_leader', 'leadership_lost']);
@@ -101,7 +101,7 @@ const noSuch = refused(
   'transaction_ended',
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
 );
-const stepUnderWay = refused(
+const stepInProgress = refused(
   'queue_full',
   'another step of this transaction is running; send one at a time',
 );
@@ -155,14 +155,14 @@ export class Transactions {
     } else if (step.kind === 'rollback') {
       this.#writes.sequencer.rollBackHeld(byClient);
       done({ kind: 'rolled-back' });
-    } else if (open.busy) done(stepUnderWay);
+    } else if (open.busy) done(stepInProgress);
     else if (step.kind === 'run') this.#run(open, step, done);
     else if (step.kind === 'commit') this.#commit(step, done);
     else done({ kind: 'state', revision: open.revision, prefix: open.prefix });
   }
 
   /** Rolls back the open transaction if it belongs to one of these users. */
-  endThoseOf(users: readonly string[]): void {
+  rollBackForUsers(users: readonly string[]): void {
     if (this.#open === undefined || !users.includes(this.#open.user)) return;
     this.#writes.sequencer.rollBackHeld(userChanged);
   }
@@ -203,7 +203,7 @@ export class Transactions {
 
   #run(open: OpenTransaction, step: StepOf<'run'>, done: Done): void {
     if (step.revision !== open.revision) {
-      done(stepUnderWay);
+      done(stepInProgress);
       return;
     }
     clearTimeout(open.timer);

@@ -72,18 +72,18 @@ export class Dialer {
       servername,
     });
     this.#socket = socket;
-    let why = 'the connection was closed in the handshake';
+    let reason = 'the connection was closed in the handshake';
     const overdue = (): void => {
-      why = 'no handshake in time';
+      reason = 'no handshake in time';
       socket.destroy();
     };
     socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, overdue));
     const onError = (error: Error): void => {
       // Prefer the code: Node's message for certificate errors advises trusting the system CAs.
       const { authorizationError } = socket;
-      why = authorizationError ? String(authorizationError) : error.message;
+      reason = authorizationError ? String(authorizationError) : error.message;
     };
-    const onClose = (): void => this.#failed(why);
+    const onClose = (): void => this.#failed(reason);
     socket.on('error', onError);
     socket.on('close', onClose);
     socket.once('secureConnect', () => {
@@ -96,9 +96,10 @@ export class Dialer {
   /** The peer may still reject this node. The connection is ready only after its hello. */
   #onSecure(socket: TLSSocket): void {
     const { name, kind, owner } = this.#options;
-    const proved = identifyPeer(socket, { cluster: owner.options.cluster, name });
-    const refusal = proved.kind === 'refused' ? proved.reason : owner.options.denied(proved);
-    if (proved.kind === 'refused' || refusal !== undefined) {
+    const authenticated = identifyPeer(socket, { cluster: owner.options.cluster, name });
+    const refusal =
+      authenticated.kind === 'refused' ? authenticated.reason : owner.options.denied(authenticated);
+    if (authenticated.kind === 'refused' || refusal !== undefined) {
       const reason = refusal ?? 'refused';
       const remote = `${socket.remoteAddress}:${socket.remotePort}`;
       owner.options.onRefused(remote, reason, 'certificate');
@@ -106,7 +107,7 @@ export class Dialer {
       this.#failed(reason);
       return;
     }
-    this.#connection = new PeerConnection(socket, proved, kind, {
+    this.#connection = new PeerConnection(socket, authenticated, kind, {
       ...owner,
       onReady: (connection, peer) => {
         this.#readySinceMs = owner.options.monotonicMs();

@@ -18,7 +18,7 @@ export interface FrameLinkOptions {
   /** Called after the last complete frame of each chunk. */
   readonly onChunkEnd: () => void;
   /** Called for an invalid frame length. The owner must close the stream. */
-  readonly onBroken: (why: string) => void;
+  readonly onBroken: (reason: string) => void;
   readonly monotonicMs: () => number;
 }
 

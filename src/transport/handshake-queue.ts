@@ -94,7 +94,7 @@ export interface HandshakeQueueOptions {
   /** Hands a socket to the TLS server. Its first bytes are buffered in it. */
   readonly startHandshake: (socket: Socket) => void;
   /** The queue is about to close this socket. */
-  readonly onDropped: (socket: Socket, reason: string, why: 'limit' | 'handshake') => void;
+  readonly onDropped: (socket: Socket, reason: string, cause: 'limit' | 'handshake') => void;
 }
 
 interface Lane {

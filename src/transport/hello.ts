@@ -96,7 +96,7 @@ export const decodeRefusal = (payload: Buffer): Decoded<string> =>
 export interface HelloContext {
   readonly cluster: ClusterId;
   readonly self: NodeName;
-  readonly proved: AuthenticatedNode;
+  readonly authenticated: AuthenticatedNode;
   /** What the connection was dialed for; undefined on the accepting side. */
   readonly dialedFor: ConnectionKind | undefined;
   readonly admit: (peer: PeerIdentity) => Admission;
@@ -110,9 +110,9 @@ const refused = (reason: string): HelloResult => ({ kind: 'refused', reason });
 
 /** Checks a hello against the certificate and the admission policy. */
 export const checkHello = (hello: Hello, context: HelloContext): HelloResult => {
-  const { proved } = context;
+  const { authenticated } = context;
   if (hello.cluster !== context.cluster) return refused('other_cluster');
-  if (hello.name !== proved.name) return refused('identity_mismatch');
+  if (hello.name !== authenticated.name) return refused('identity_mismatch');
   if (hello.name === context.self) return refused('own_name');
   if (context.dialedFor !== undefined && hello.connection !== context.dialedFor) {
     return refused('other_connection_kind');
@@ -121,15 +121,15 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
   // Verified on demand: normally the key itself is on record.
   let former: readonly string[] | undefined;
   const peer: PeerIdentity = {
-    name: proved.name,
-    keyPin: proved.keyPin,
+    name: authenticated.name,
+    keyPin: authenticated.keyPin,
     isSuccessorOf: (pin) => {
-      former ??= formerKeyPins(history, proved.name, proved.keyPin);
+      former ??= formerKeyPins(history, authenticated.name, authenticated.keyPin);
       return former.includes(pin);
     },
-    serial: proved.serial,
-    issuer: proved.issuer,
-    notAfterMs: proved.notAfterMs,
+    serial: authenticated.serial,
+    issuer: authenticated.issuer,
+    notAfterMs: authenticated.notAfterMs,
     storeId: hello.storeId,
     engine: hello.engine,
     address: hello.address,

@@ -170,7 +170,7 @@ const indexOf = (fields: WireFields, field: number): LogIndex => logIndex(fields
 const termOf = (fields: WireFields, field: number): Term => term(fields.varint(field));
 
 /** Index 0, and only index 0, has term 0. */
-const requirePlace = (index: number, itsTerm: number, latest: number): void => {
+const requirePosition = (index: number, itsTerm: number, latest: number): void => {
   if ((index === 0) !== (itsTerm === 0)) throw broken(`index ${index} with term ${itsTerm}`);
   if (itsTerm > latest) throw broken(`a log of term ${itsTerm} in a message of term ${latest}`);
 };
@@ -201,7 +201,7 @@ const decodeAppend = (payload: Buffer): Append => {
   const envelope = envelopeWithTerm(fields);
   const prevIndex = indexOf(fields, 4);
   const prevTerm = termOf(fields, 5);
-  requirePlace(prevIndex, prevTerm, envelope.term);
+  requirePosition(prevIndex, prevTerm, envelope.term);
   const parts = fields.repeated(7);
   if (!Number.isSafeInteger(prevIndex + parts.length))
     throw broken('entries beyond index 2^53 - 1');
@@ -244,7 +244,7 @@ const decodeVoteRequest = (payload: Buffer): Message => {
   const envelope = envelopeWithTerm(fields);
   const lastIndex = indexOf(fields, 6);
   const lastTerm = termOf(fields, 7);
-  requirePlace(lastIndex, lastTerm, envelope.term);
+  requirePosition(lastIndex, lastTerm, envelope.term);
   return {
     kind: 'vote-request',
     ...envelope,
@@ -282,7 +282,7 @@ const decodeSnapshot = (payload: Buffer): Snapshot => {
   const index = indexOf(fields, 4);
   const indexTerm = termOf(fields, 5);
   if (index === 0) throw broken('an empty snapshot');
-  requirePlace(index, indexTerm, envelope.term);
+  requirePosition(index, indexTerm, envelope.term);
   const membership = decodeMembership(fields.bytes(6));
   return { kind: 'snapshot', ...envelope, index, indexTerm, membership };
 };

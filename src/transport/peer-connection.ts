@@ -79,7 +79,7 @@ const frameBytesMaxOf: Readonly<Record<ConnectionKind, number>> = {
 };
 
 export class PeerConnection {
-  readonly proved: AuthenticatedNode;
+  readonly authenticated: AuthenticatedNode;
   readonly dialedFor: ConnectionKind | undefined;
   readonly remoteAddress: string;
   readonly calls = new OutstandingCalls();
@@ -101,11 +101,11 @@ export class PeerConnection {
 
   constructor(
     socket: TLSSocket,
-    proved: AuthenticatedNode,
+    authenticated: AuthenticatedNode,
     dialedFor: ConnectionKind | undefined,
     owner: ConnectionOwner,
   ) {
-    this.proved = proved;
+    this.authenticated = authenticated;
     this.dialedFor = dialedFor;
     this.#kind = dialedFor;
     this.#socket = socket;
@@ -118,7 +118,7 @@ export class PeerConnection {
       frameBytesMax: helloBytesMax,
       onFrame: (kind, payload) => this.#onFrame(kind, payload),
       onChunkEnd: () => this.#deliver(),
-      onBroken: (why) => this.#violation(why),
+      onBroken: (reason) => this.#violation(reason),
       monotonicMs: owner.options.monotonicMs,
     });
     socket.on('error', (error) => this.close(error.message));
@@ -136,7 +136,7 @@ export class PeerConnection {
 
   /** What to ask the policy about. It includes the key history once the hello is accepted. */
   get key(): PeerKey {
-    return this.#peer ?? this.proved;
+    return this.#peer ?? this.authenticated;
   }
 
   /** The peer's boot ID. Empty until the connection is ready. */
@@ -218,9 +218,9 @@ export class PeerConnection {
   #isTrusted(): boolean {
     const { ca } = this.#owner.options.material();
     if (ca === this.#trustedBy) return true;
-    const original = certificateBlocksIn(this.proved.verifiedBy ?? '');
+    const original = certificateBlocksIn(this.authenticated.verifiedBy ?? '');
     const keepsAll = original.length > 0 && original.every((block) => ca.includes(block));
-    if (!keepsAll && !isStillTrusted(this.proved.certificate, ca)) return false;
+    if (!keepsAll && !isStillTrusted(this.authenticated.certificate, ca)) return false;
     this.#trustedBy = ca;
     return true;
   }
@@ -315,7 +315,7 @@ export class PeerConnection {
       return;
     }
     const reason = decodeRefusal(payload);
-    this.close(reason.kind === 'ok' ? `refused by the peer: ${reason.value}` : reason.why);
+    this.close(reason.kind === 'ok' ? `refused by the peer: ${reason.value}` : reason.reason);
     if (reason.kind === 'ok' && this.dialedFor !== undefined) {
       policy.onDialRefused(this.key, reason.value);
     }
@@ -328,12 +328,12 @@ export class PeerConnection {
     }
     const hello = decodeHello(payload);
     if (hello.kind === 'broken') {
-      this.refuse(hello.why);
+      this.refuse(hello.reason);
       return;
     }
     const { cluster, self, admit } = this.#owner.options;
-    const { proved, dialedFor } = this;
-    const result = checkHello(hello.value, { cluster, self, proved, dialedFor, admit });
+    const { authenticated, dialedFor } = this;
+    const result = checkHello(hello.value, { cluster, self, authenticated, dialedFor, admit });
     if (result.kind === 'refused') {
       this.refuse(result.reason);
       return;
@@ -353,8 +353,8 @@ export class PeerConnection {
       return;
     }
     if (this.#snapshot !== undefined && kind !== frameKind.alive) {
-      const why = this.#snapshot.onFrame(kind, payload);
-      if (why !== undefined) this.#violation(why);
+      const reason = this.#snapshot.onFrame(kind, payload);
+      if (reason !== undefined) this.#violation(reason);
       return;
     }
     switch (kind) {
@@ -374,7 +374,7 @@ export class PeerConnection {
   #onMessage(kind: number, payload: Buffer, peer: PeerIdentity): void {
     const message = decodeMessage(kind, payload);
     if (message.kind === 'broken') {
-      this.#violation(message.why);
+      this.#violation(message.reason);
       return;
     }
     const { from, to, kind: messageKind } = message.value;
@@ -392,13 +392,13 @@ export class PeerConnection {
     if (this.#arrived.length === 0 || this.#closed) return;
     const messages = this.#arrived;
     this.#arrived = [];
-    this.#owner.options.onMessages(this.proved.name, messages);
+    this.#owner.options.onMessages(this.authenticated.name, messages);
   }
 
   #onCall(payload: Buffer, peer: PeerIdentity): void {
     const call = decodeCall(payload);
     if (call.kind === 'broken' || this.kind !== 'bulk') {
-      this.#violation(call.kind === 'broken' ? call.why : 'a call on a heartbeat connection');
+      this.#violation(call.kind === 'broken' ? call.reason : 'a call on a heartbeat connection');
       return;
     }
     const { id, method, payload: request } = call.value;
@@ -431,14 +431,14 @@ export class PeerConnection {
 
   #onReply(payload: Buffer): void {
     const reply = decodeReply(payload);
-    if (reply.kind === 'broken') this.#violation(reply.why);
+    if (reply.kind === 'broken') this.#violation(reply.reason);
     else this.calls.settle(reply.value);
   }
 
   /** Reports a protocol violation and closes. */
-  #violation(why: string): void {
+  #violation(reason: string): void {
     if (this.#closed) return;
-    this.#owner.options.onRefused(this.remoteAddress, why, 'handshake');
-    this.close(why);
+    this.#owner.options.onRefused(this.remoteAddress, reason, 'handshake');
+    this.close(reason);
   }
 }

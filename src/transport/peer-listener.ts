@@ -13,7 +13,7 @@ import {
   peerServerOptions,
 } from '#tls/tls-options.ts';
 import { HandshakeQueue, listenBacklog, priorityName } from './handshake-queue.ts';
-import type { RefusedFor } from './transport.ts';
+import type { RefusalCause } from './transport.ts';
 
 export interface PeerListenerOptions {
   readonly host: string;
@@ -21,10 +21,14 @@ export interface PeerListenerOptions {
   readonly cluster: ClusterId;
   readonly material: () => PeerMaterial;
   /** Call `identified` once the peer is known to be a member. Until then it may be evicted. */
-  readonly onProved: (socket: TLSSocket, proved: AuthenticatedNode, identified: () => void) => void;
+  readonly onAuthenticated: (
+    socket: TLSSocket,
+    authenticated: AuthenticatedNode,
+    identified: () => void,
+  ) => void;
   /** Receives a connection for an introduction. It remains subject to eviction. */
-  readonly onIntroduction: (socket: TLSSocket, proved: AuthenticatedNode) => void;
-  readonly onRefused: (remoteAddress: string, reason: string, why: RefusedFor) => void;
+  readonly onIntroduction: (socket: TLSSocket, authenticated: AuthenticatedNode) => void;
+  readonly onRefused: (remoteAddress: string, reason: string, cause: RefusalCause) => void;
   /** This node's store id. Members know it from the cluster record, and get priority with it. */
   readonly storeId: string;
 }
@@ -53,7 +57,7 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
   const handshakeCas = new WeakMap<Socket, string>();
   const queue = new HandshakeQueue({
     priorityNames: () => priorityNames,
-    onDropped: (socket, reason, why) => options.onRefused(endpointOf(socket), reason, why),
+    onDropped: (socket, reason, cause) => options.onRefused(endpointOf(socket), reason, cause),
     startHandshake: (socket) => {
       const current = options.material();
       if (current !== material) secure.setSecureContext(peerServerOptions(current));
@@ -71,8 +75,8 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
       if (secured.has(socket)) return;
       // For a rejected certificate the error is only "socket hang up".
       const { authorizationError } = socket;
-      const why = authorizationError ? 'certificate' : 'handshake';
-      options.onRefused(endpoint, String(authorizationError || error.message), why);
+      const cause = authorizationError ? 'certificate' : 'handshake';
+      options.onRefused(endpoint, String(authorizationError || error.message), cause);
       socket.destroy();
     };
     if (error.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') setTimeout(refuse, handshakeGraceMs).unref();
@@ -83,16 +87,23 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
     const tcpSocket = tcpSocketOf(socket);
     const meets = socket.alpnProtocol === introductionAlpn;
     const protocol = meets ? introductionAlpn : peerAlpn;
-    const proved = identifyPeer(socket, { cluster: options.cluster, name: undefined, protocol });
-    if (proved.kind === 'refused') {
-      options.onRefused(endpointOf(tcpSocket), proved.reason, 'certificate');
+    const authenticated = identifyPeer(socket, {
+      cluster: options.cluster,
+      name: undefined,
+      protocol,
+    });
+    if (authenticated.kind === 'refused') {
+      options.onRefused(endpointOf(tcpSocket), authenticated.reason, 'certificate');
       socket.on('error', () => undefined);
       socket.destroy();
       return;
     }
     const verifiedBy = handshakeCas.get(tcpSocket) ?? '';
-    if (meets) options.onIntroduction(socket, proved);
-    else options.onProved(socket, { ...proved, verifiedBy }, () => queue.release(tcpSocket));
+    if (meets) options.onIntroduction(socket, authenticated);
+    else
+      options.onAuthenticated(socket, { ...authenticated, verifiedBy }, () =>
+        queue.release(tcpSocket),
+      );
   });
 
   await listening(server, options);

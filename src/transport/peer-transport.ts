@@ -106,20 +106,20 @@ class OpenTransport implements Transport {
         material,
         onRefused,
         storeId,
-        onProved: (socket, proved, identified) => {
+        onAuthenticated: (socket, authenticated, identified) => {
           const onReady = (connection: PeerConnection): void => {
             if (policy.isMember(connection.key)) identified();
             this.#onReady(connection);
           };
           const owner = { ...this.#owner, onReady };
-          const connection = new PeerConnection(socket, proved, undefined, owner);
-          const denial = this.#options.denied(proved);
+          const connection = new PeerConnection(socket, authenticated, undefined, owner);
+          const denial = this.#options.denied(authenticated);
           if (denial !== undefined) connection.refuse(denial);
         },
-        onIntroduction: (socket, proved) => {
+        onIntroduction: (socket, authenticated) => {
           const { denied, onIntroduction } = this.#options;
-          if (denied(proved) === undefined && onIntroduction !== undefined)
-            onIntroduction(socket, proved);
+          if (denied(authenticated) === undefined && onIntroduction !== undefined)
+            onIntroduction(socket, authenticated);
           else hangUp(socket);
         },
       });
@@ -255,7 +255,7 @@ class OpenTransport implements Transport {
       connection.close('this node is stopping');
       return;
     }
-    const { name } = connection.proved;
+    const { name } = connection.authenticated;
     if (connection.kind === 'snapshot') {
       this.#takeSnapshot(connection, name);
       return;
@@ -280,7 +280,7 @@ class OpenTransport implements Transport {
 
   #onClosed(connection: PeerConnection, reason: string): void {
     this.#connections.delete(connection);
-    const { name } = connection.proved;
+    const { name } = connection.authenticated;
     if (this.#incoming.get(name) === connection) this.#incoming.delete(name);
     const links = this.#links.get(name);
     // The connection was never ready, or has been replaced.
@@ -330,7 +330,7 @@ class PeerLinks {
 
   /** The certificates presented on these connections. */
   get shown(): readonly CertificateId[] {
-    return [...this.#ready.values()].map(({ proved }) => proved);
+    return [...this.#ready.values()].map(({ authenticated }) => authenticated);
   }
 
   /** When a byte last arrived from this node on any connection. */

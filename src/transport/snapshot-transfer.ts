@@ -68,10 +68,10 @@ export class SnapshotSending implements SnapshotFrames {
   onFrame(kind: number, payload: Buffer): string | undefined {
     if (kind !== frameKind.snapshotProgress) return `frame kind ${kind} in response to a snapshot`;
     const progress = decodeSnapshotProgress(payload);
-    if (progress.kind === 'broken') return progress.why;
-    const { received, taken } = progress.value;
-    if (taken) {
-      this.#end({ kind: 'taken' });
+    if (progress.kind === 'broken') return progress.reason;
+    const { received, complete } = progress.value;
+    if (complete) {
+      this.#end({ kind: 'complete' });
       this.#connection?.close('the snapshot was taken');
       return undefined;
     }
@@ -177,7 +177,7 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
     this.#report(false);
   }
 
-  taken(): void {
+  complete(): void {
     this.#acknowledged = this.#snapshot?.bytes ?? 0;
     this.#report(true);
     this.#connection.close('the snapshot was taken');
@@ -190,7 +190,7 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   #onOffer(payload: Buffer): string | undefined {
     if (this.#snapshot !== undefined) return 'a second snapshot on one connection';
     const offer = decodeSnapshotOffer(payload);
-    if (offer.kind === 'broken') return offer.why;
+    if (offer.kind === 'broken') return offer.reason;
     const { key } = this.#connection;
     if (!this.#options.policy.allowsMessage(key, 'snapshotOffer', offer.value.senderTerm)) {
       this.refuse('this peer may not transfer a snapshot');
@@ -216,8 +216,8 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
     return undefined;
   }
 
-  #report(taken: boolean): void {
-    const progress = encodeSnapshotProgress({ received: this.#acknowledged, taken });
+  #report(complete: boolean): void {
+    const progress = encodeSnapshotProgress({ received: this.#acknowledged, complete });
     this.#connection.sendSnapshotFrame(frameKind.snapshotProgress, progress);
   }
 }
@@ -226,7 +226,7 @@ export interface SnapshotProgress {
   /** Bytes written to the receiver's disk. An initial 0 accepts the offer. */
   readonly received: number;
   /** The snapshot is complete, verified and accepted. */
-  readonly taken: boolean;
+  readonly complete: boolean;
 }
 
 const digestBytes = 32;
@@ -262,11 +262,11 @@ export const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnounceme
     return snapshot;
   });
 
-export const encodeSnapshotProgress = ({ received, taken }: SnapshotProgress): Buffer =>
-  encodeProto(SnapshotProgressSchema, { received: BigInt(received), taken });
+export const encodeSnapshotProgress = ({ received, complete }: SnapshotProgress): Buffer =>
+  encodeProto(SnapshotProgressSchema, { received: BigInt(received), complete });
 
 export const decodeSnapshotProgress = (payload: Buffer): Decoded<SnapshotProgress> =>
   decoded(() => {
-    const { received, taken } = decodeProto(SnapshotProgressSchema, payload);
-    return { received: Number(received), taken };
+    const { received, complete } = decodeProto(SnapshotProgressSchema, payload);
+    return { received: Number(received), complete };
   });

@@ -30,7 +30,7 @@ export interface PeerIdentity {
 }
 
 /** The category of a refusal: a TLS or protocol error, a rejected identity, or a limit. */
-export type RefusedFor = 'handshake' | 'certificate' | 'limit';
+export type RefusalCause = 'handshake' | 'certificate' | 'limit';
 
 /** Whether a peer with a valid certificate may stay connected. */
 export type Admission =
@@ -73,7 +73,7 @@ export interface SnapshotAnnouncement {
 
 /** How sending a snapshot ended. */
 export type SnapshotEnd =
-  | { readonly kind: 'taken' }
+  | { readonly kind: 'complete' }
   | { readonly kind: 'failed'; readonly reason: string };
 
 export interface OutgoingSnapshot {
@@ -88,7 +88,7 @@ export interface OutgoingSnapshot {
 export interface SnapshotSink {
   /** The receiver may keep `bytes`. The total never exceeds the announced size. */
   onChunk(bytes: Buffer): void;
-  /** Called once when the connection closes, including after `taken` and `refuse`. */
+  /** Called once when the connection closes, including after `complete` and `refuse`. */
   onClosed(reason: string): void;
 }
 
@@ -98,7 +98,7 @@ export interface IncomingSnapshot {
   /** Reports that this many more bytes are on disk, which advances the sender's window. */
   acknowledge(bytes: number): void;
   /** Reports success and closes the connection. */
-  taken(): void;
+  complete(): void;
   /** Sends the reason and closes the connection. */
   refuse(reason: string): void;
 }
@@ -118,11 +118,11 @@ export interface TransportOptions {
   /** Called for each connection. Must return the same object until the material changes. */
   readonly material: () => PeerMaterial;
   /** Returns the refusal for a denied peer. Both sides call it right after the TLS handshake. */
-  readonly denied: (proved: AuthenticatedNode) => string | undefined;
+  readonly denied: (authenticated: AuthenticatedNode) => string | undefined;
   readonly admit: (peer: PeerIdentity) => Admission;
   readonly policy: PeerPolicy;
   /** Receives connections for introductions. Without it they are closed. */
-  readonly onIntroduction?: (socket: TLSSocket, proved: AuthenticatedNode) => void;
+  readonly onIntroduction?: (socket: TLSSocket, authenticated: AuthenticatedNode) => void;
   /** A batch of messages in order. `from` is authenticated and equals each message's `from`. */
   readonly onMessages: (from: NodeName, messages: readonly Message[]) => void;
   /**
@@ -144,7 +144,7 @@ export interface TransportOptions {
   /** Reports that a peer is up or down, and each distinct reason why dialing fails. */
   readonly onLink: (name: NodeName, up: boolean, reason: string) => void;
   /** Reports a rejected connection, for logging, audit and metrics. */
-  readonly onRefused: (remoteAddress: string, reason: string, why: RefusedFor) => void;
+  readonly onRefused: (remoteAddress: string, reason: string, cause: RefusalCause) => void;
   /** A monotonic clock, milliseconds. */
   readonly monotonicMs: () => number;
   /** Milliseconds since 1970, for certificate expiry. */

@@ -8,12 +8,12 @@ import { WireReader, wireType } from '#protocol/wire.ts';
 export type FieldType = 'varint' | 'bytes' | 'repeated';
 
 /** The error for malformed input, caught by {@link decoded}. */
-export const broken = (why: string): CodedError => new CodedError('bad_request', why);
+export const broken = (reason: string): CodedError => new CodedError('bad_request', reason);
 
 /** A decoded value, or why there is none. */
 export type Decoded<T> =
   | { readonly kind: 'ok'; readonly value: T }
-  | { readonly kind: 'broken'; readonly why: string };
+  | { readonly kind: 'broken'; readonly reason: string };
 
 /** Runs a decoder and converts `bad_request` errors to a result. Other errors propagate. */
 export const decoded = <T>(decode: () => T): Decoded<T> => {
@@ -21,7 +21,7 @@ export const decoded = <T>(decode: () => T): Decoded<T> => {
     return { kind: 'ok', value: decode() };
   } catch (error) {
     if (error instanceof CodedError && error.code === 'bad_request') {
-      return { kind: 'broken', why: error.message };
+      return { kind: 'broken', reason: error.message };
     }
     throw error;
   }

@@ -91,7 +91,7 @@ test('a failing or removed log raises an alarm, and delayed events keep their ti
   const alarms = new Alarms(log, () => 0);
   const active = (): readonly string[] => alarms.active.map(({ name }) => name);
   const audit = open();
-  audit.alarmBy(alarms);
+  audit.attachAlarms(alarms);
   await recorded(audit, 'first');
   rmSync(dirname(path), { recursive: true });
   writeFileSync(dirname(path), '');

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
-import { AuthFileWatcher, keptFor } from '#auth/auth-file-watcher.ts';
+import { AuthFileWatcher, failedReload } from '#auth/auth-file-watcher.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -30,7 +30,7 @@ const opened = (context: TestContext) => {
     apply: (text) => {
       applied.push(text);
       const bad = text.includes('bad') ? new CodedError('auth_file_invalid', 'line 1') : undefined;
-      return Promise.resolve(bad === undefined ? taken : keptFor(bad));
+      return Promise.resolve(bad === undefined ? taken : failedReload(bad));
     },
     onReloaded: () => {},
     log: createLogger('silent', 'json', { node: 'n1', part: 'node' }),

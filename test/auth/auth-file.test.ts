@@ -176,7 +176,7 @@ test('AUTH-14 an invalid user rule is refused, not ignored', () => {
   const users = authFileFrom(rules(`"tokens": [${valid}], "tables": {"read": ["T"]}`), strict);
   assert.equal(users.get('u')?.tokens[0]?.expiresMs, Date.UTC(2027, 0, 31));
   assert.equal(
-    users.get('u')?.tables?.lackedBy({ access: 'read', reads: ['t'], writes: [] }),
+    users.get('u')?.tables?.deniedAction({ access: 'read', reads: ['t'], writes: [] }),
     undefined,
   );
 });

@@ -46,18 +46,18 @@ const opened = async (context: TestContext, first = fileOf(root, ada)): Promise<
 const basic = (user: string, secret: string): string =>
   `Basic ${Buffer.from(`${user}:${secret}`).toString('base64')}`;
 
-const prove = (auth: Auth, header: string, address = '192.0.2.1'): Promise<AuthDecision> =>
-  new Promise((resolve) => auth.prove(header, address, resolve));
+const authenticate = (auth: Auth, header: string, address = '192.0.2.1'): Promise<AuthDecision> =>
+  new Promise((resolve) => auth.authenticate(header, address, resolve));
 
 const kindOf = async (auth: Auth, header: string, address?: string): Promise<string> =>
-  (await prove(auth, header, address)).kind;
+  (await authenticate(auth, header, address)).kind;
 
 test('a correct password authenticates and is cached until it changes', async (context) => {
   const { auth, write } = await opened(context);
   const header = basic('ada', password);
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
-  const decision = await prove(auth, header);
-  assert.ok(decision.kind === 'proved' && decision.login.principal.name === 'ada');
+  const decision = await authenticate(auth, header);
+  assert.ok(decision.kind === 'authenticated' && decision.login.principal.name === 'ada');
   assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('query'), true);
   assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('execute'), false);
   write(fileOf(root, { ...ada, perms: [] }));
@@ -71,14 +71,14 @@ test('a correct password authenticates and is cached until it changes', async (c
 test('a cached password expires after one idle minute, and after 15 minutes at the latest', async (context) => {
   const { auth, advance } = await opened(context);
   const header = basic('ada', password);
-  await prove(auth, header);
+  await authenticate(auth, header);
   for (let minute = 0; minute < 15; minute++) {
     advance(59_000);
     assert.notEqual(auth.remembered(header, '192.0.2.1'), undefined);
   }
   advance(59_000);
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
-  await prove(auth, header);
+  await authenticate(auth, header);
   advance(60_001);
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
 });
@@ -103,7 +103,7 @@ test('AUTH-01..09 malformed Authorization headers are rejected', async (context)
   ]) {
     assert.equal(await kindOf(auth, header), 'rejected', header.slice(0, 40));
   }
-  assert.equal(await kindOf(auth, `bAsIc ${good}`), 'proved');
+  assert.equal(await kindOf(auth, `bAsIc ${good}`), 'authenticated');
 });
 
 test('AUTH-05 a 73-byte password is refused, not truncated', async (context) => {
@@ -111,7 +111,7 @@ test('AUTH-05 a 73-byte password is refused, not truncated', async (context) => 
   const user = { username: 'long', password: hashPassword(long, 10), perms: [] };
   const { auth } = await opened(context, fileOf(root, user));
   assert.equal(await kindOf(auth, basic('long', `${long}X`)), 'rejected');
-  assert.equal(await kindOf(auth, basic('long', long)), 'proved');
+  assert.equal(await kindOf(auth, basic('long', long)), 'authenticated');
   assert.throws(
     () => hashPassword(`${long}X`, 10),
     (error) => error instanceof CodedError && error.code === 'usage',
@@ -129,8 +129,8 @@ test('AUTH-06 a password that is empty or contains NUL can be neither used nor h
 test('AUTH-07 passwords match across Unicode normalization forms', async (context) => {
   const user = { username: 'uni', password: hashPassword('caf\u00e9', 10), perms: [] };
   const { auth } = await opened(context, fileOf(root, user));
-  assert.equal(await kindOf(auth, basic('uni', 'cafe\u0301')), 'proved');
-  assert.equal(await kindOf(auth, basic('uni', 'caf\u00e9')), 'proved');
+  assert.equal(await kindOf(auth, basic('uni', 'cafe\u0301')), 'authenticated');
+  assert.equal(await kindOf(auth, basic('uni', 'caf\u00e9')), 'authenticated');
 });
 
 test('no password logs in as the user *', async (context) => {
@@ -145,22 +145,22 @@ test('BF-01 after five failures the source is throttled, but other addresses are
   for (let count = 0; count < 5; count++) {
     assert.equal(await kindOf(auth, basic('ada', `wrong ${count}`)), 'rejected');
   }
-  const decision = await prove(auth, basic('ada', password));
+  const decision = await authenticate(auth, basic('ada', password));
   assert.deepEqual(decision, { kind: 'wait', seconds: 1, user: 'ada' });
-  assert.equal(await kindOf(auth, basic('ada', password), '192.0.2.2'), 'proved');
+  assert.equal(await kindOf(auth, basic('ada', password), '192.0.2.2'), 'authenticated');
 });
 
 test('BF-08 during a pause only the connection that proved the password recognizes it', async (context) => {
   const { auth } = await opened(context);
   const header = basic('ada', password);
   const own = { destroyed: false };
-  await new Promise((resolve) => auth.prove(header, '192.0.2.1', resolve, own));
+  await new Promise((resolve) => auth.authenticate(header, '192.0.2.1', resolve, own));
   for (const address of ['192.0.2.1', '192.0.2.2']) {
-    for (let n = 0; n < 5; n++) await prove(auth, basic('ada', `wrong ${n}`), address);
+    for (let n = 0; n < 5; n++) await authenticate(auth, basic('ada', `wrong ${n}`), address);
     assert.equal(auth.remembered(header, address, { destroyed: false }), undefined);
     assert.deepEqual(
-      await prove(auth, header, address),
-      await prove(auth, basic('ada', 'wrong 0'), address),
+      await authenticate(auth, header, address),
+      await authenticate(auth, basic('ada', 'wrong 0'), address),
     );
   }
   assert.equal(auth.remembered(header, '192.0.2.1', own)?.principal.name, 'ada');
@@ -177,7 +177,7 @@ test('BF-08 only five guesses of a burst are checked, even if the right one is c
     assert.equal(auth.remembered(header, address), undefined);
     assert.equal(await kindOf(auth, header, address), 'wait');
     assert.equal((await Promise.all(wrong)).filter((kind) => kind === 'rejected').length, 5);
-    assert.equal(await user, 'proved');
+    assert.equal(await user, 'authenticated');
   }
 });
 
@@ -186,11 +186,14 @@ test('BF-02 BF-09 a flood of invented names is delayed and keeps no user out, ev
   const flood = (prefix: string) =>
     Promise.all(Array.from({ length: 200 }, (_, n) => kindOf(auth, basic(`${prefix}${n}`, 'x'))));
   const first = flood('a');
-  assert.equal(await kindOf(auth, basic('ada', password)), 'proved');
+  assert.equal(await kindOf(auth, basic('ada', password)), 'authenticated');
   assert.deepEqual(new Set(await first), new Set(['rejected']));
   context.mock.timers.enable({ apis: ['setTimeout'] });
   const failures = [kindOf(auth, basic('ada', 'x')), flood('b')];
-  assert.equal(await Promise.race([...failures, kindOf(auth, basic('root', password))]), 'proved');
+  assert.equal(
+    await Promise.race([...failures, kindOf(auth, basic('root', password))]),
+    'authenticated',
+  );
   context.mock.timers.tick(2000);
   await Promise.all(failures);
 });
@@ -198,16 +201,19 @@ test('BF-02 BF-09 a flood of invented names is delayed and keeps no user out, ev
 test('BF-10 repeating a wrong password is one guess, and it works once it becomes right', async (context) => {
   const { auth, write } = await opened(context);
   for (let n = 0; n < 50; n++) assert.equal(await kindOf(auth, basic('ada', 'old')), 'rejected');
-  assert.equal(await kindOf(auth, basic('ada', password)), 'proved');
+  assert.equal(await kindOf(auth, basic('ada', password)), 'authenticated');
   write(fileOf(root, { ...ada, password: 'old' }));
   auth.reload();
-  assert.equal(await kindOf(auth, basic('ada', 'old')), 'proved');
+  assert.equal(await kindOf(auth, basic('ada', 'old')), 'authenticated');
 });
 
 test('AUD-08 the authentication result never contains an unknown user name', async (context) => {
   const { auth } = await opened(context);
   for (const sent of ['', 'a', 'b', 'c', 'd', 'e', 'throttled']) {
-    assert.doesNotMatch(JSON.stringify(await prove(auth, basic('my-secret', sent))), /my-secret/);
+    assert.doesNotMatch(
+      JSON.stringify(await authenticate(auth, basic('my-secret', sent))),
+      /my-secret/,
+    );
   }
 });
 
@@ -215,7 +221,7 @@ test('many requests with the same new credentials cost one hash', async (context
   const { auth } = await opened(context);
   const header = basic('ada', password);
   const kinds = await Promise.all(Array.from({ length: 100 }, () => kindOf(auth, header)));
-  assert.deepEqual(new Set(kinds), new Set(['proved']));
+  assert.deepEqual(new Set(kinds), new Set(['authenticated']));
 });
 
 test('AUTH-10 an invalid file leaves the previous users in force', async (context) => {
@@ -224,7 +230,7 @@ test('AUTH-10 an invalid file leaves the previous users in force', async (contex
   assert.throws(() => auth.reload(), /a user has no "perms"/);
   assert.equal(auth.principal('ada')?.name, 'ada');
   assert.equal(auth.principal('eve'), undefined);
-  assert.equal(await kindOf(auth, basic('ada', password)), 'proved');
+  assert.equal(await kindOf(auth, basic('ada', password)), 'authenticated');
 });
 
 test('a reload reports added, removed and changed users', async (context) => {
@@ -248,7 +254,7 @@ test('a reload reports added, removed and changed users', async (context) => {
 
 test('a password that is changed during its verification is rejected', async (context) => {
   const { auth, write } = await opened(context);
-  const decision = prove(auth, basic('ada', password));
+  const decision = authenticate(auth, basic('ada', password));
   // Lets the comparison start.
   await Promise.resolve();
   write(fileOf(root, { ...ada, password: hashPassword('another', 10) }));
@@ -259,7 +265,7 @@ test('a password that is changed during its verification is rejected', async (co
 
 test('plaintext passwords work if enabled, and must match exactly', async (context) => {
   const { auth } = await opened(context, fileOf(root, { ...ada, password: 'plain' }));
-  assert.equal(await kindOf(auth, basic('ada', 'plain')), 'proved');
+  assert.equal(await kindOf(auth, basic('ada', 'plain')), 'authenticated');
   assert.equal(await kindOf(auth, basic('ada', 'plain ')), 'rejected');
 });
 

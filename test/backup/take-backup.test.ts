@@ -111,7 +111,7 @@ test('a backup matches its manifest, and unchanged data is not stored again', as
   assert.equal(first.content, contentHashOf(directory));
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
   assert.deepEqual(parseBackupName(first.name), {
-    takenMs: first.lastMs,
+    createdMs: first.lastMs,
     cluster: cluster.slice(0, 8),
     index: writer.state.appliedIndex,
     compressed: true,
@@ -290,5 +290,5 @@ test('a malformed manifest is refused', async (t) => {
     writeFileSync(path, typeof content === 'string' ? content : JSON.stringify(content));
     await assert.rejects(readManifest(store, name), refusal('backup_invalid', /manifest of/));
   }
-  assert.ok(wholeSecond(Number(good['takenMs'])) === good['takenMs']);
+  assert.ok(wholeSecond(Number(good['createdMs'])) === good['createdMs']);
 });

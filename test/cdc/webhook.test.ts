@@ -16,7 +16,7 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 import { openSink, type Sink } from './sink.ts';
 
 const settingsFrom = (values: Readonly<Record<string, string>>): WebhookSettings | undefined => {
-  const all = new Map(webhookSettings.map(({ key, standard }) => [key, standard ?? '']));
+  const all = new Map(webhookSettings.map(({ key, defaultValue }) => [key, defaultValue ?? '']));
   const given = { 'cdc.enabled': 'true', 'insecure.cdcEndpoint': 'false', ...values };
   return webhookFrom((key) => new Map([...all, ...Object.entries(given)]).get(key) ?? '');
 };

@@ -30,13 +30,13 @@ export const temporaryDirectory = (context: TestContext): string => {
 
 const command = 'openssl';
 
-export interface Answer {
+export interface ProcessResult {
   readonly status: number | null;
   readonly text: string;
 }
 
 /** Runs openssl and returns stdout and stderr combined. */
-export const openssl = (...words: readonly string[]): Answer => {
+export const openssl = (...words: readonly string[]): ProcessResult => {
   const { status, stdout, stderr } = spawnSync(command, words, { encoding: 'utf8' });
   return { status, text: `${stdout}${stderr}` };
 };

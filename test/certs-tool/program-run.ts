@@ -82,8 +82,8 @@ export const workspaceWithNode = (context: TestContext): Workspace => {
 /** Runs a command that must fail and returns its exit code and error. */
 export const failure = (workspace: Workspace, ...words: readonly string[]) => {
   const { exit, err } = workspace.run(...words, '--json');
-  const { error }: { error?: { code: string; why: string } } = JSON.parse(err.join('\n'));
-  return { exit, code: error?.code, why: error?.why ?? '' };
+  const { error }: { error?: { code: string; message: string } } = JSON.parse(err.join('\n'));
+  return { exit, code: error?.code, message: error?.message ?? '' };
 };
 
 /** The problem codes that `verify` reports for a directory. */

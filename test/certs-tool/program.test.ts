@@ -69,7 +69,7 @@ test('a passphrase on standard input encrypts and decrypts the CA keys', (contex
   assert.ok(isSealedKey(text('authority/peer-ca.g1.key')));
   const without = failure(workspace, 'node', 'n1', '--host', 'n1.lan');
   assert.deepEqual([without.exit, without.code], [78, 'config_invalid']);
-  assert.match(without.why, /requires a passphrase/);
+  assert.match(without.message, /requires a passphrase/);
   assert.equal(workspace.run('node', 'n1', '--host', 'n1.lan', ...piped).exit, 0);
   workspace.standardInput = 'six other words are no use\n';
   const wrong = failure(workspace, 'node', 'n2', '--host', 'n2.lan', ...piped);
@@ -123,7 +123,7 @@ test('revoking without the passphrase records the revocation and defers the CRL'
   assert.equal(exit, 0);
   assert.match(err.join('\n'), /client-ca.crl was not updated/);
   assert.ok(!existsSync('authority/client-ca.crl'));
-  assert.equal(failure(workspace, 'renew', 'certs/ada', ...file).code, 'guard');
+  assert.equal(failure(workspace, 'renew', 'certs/ada', ...file).code, 'safety_check');
   workspace.run('crl', ...file);
   const [list] = parsePem(text('authority/client-ca.crl')).map(parseCrl);
   assert.equal(list?.serials.length, 1);
@@ -141,14 +141,14 @@ test('a wrong passphrase revokes nothing, and repeating a revocation updates a d
   assert.ok(!existsSync('authority/revoked.jsonl'));
   assert.equal(workspace.run('revoke', 'user:ada').exit, 0);
   const again = failure(workspace, 'revoke', 'user:ada');
-  assert.deepEqual([again.exit, again.code], [5, 'guard']);
-  assert.match(again.why, /was revoked on 2026-06-01/);
+  assert.deepEqual([again.exit, again.code], [5, 'safety_check']);
+  assert.match(again.message, /was revoked on 2026-06-01/);
   const { exit, err } = workspace.run('revoke', 'user:ada', ...file);
   assert.equal(exit, 0);
   assert.match(err.join('\n'), /was revoked on 2026-06-01T12:00:00Z; the CRL now includes it/);
   const [list] = parsePem(text('authority/client-ca.crl')).map(parseCrl);
   assert.equal(list?.serials.length, 1);
-  assert.equal(failure(workspace, 'revoke', 'user:ada', ...file).code, 'guard');
+  assert.equal(failure(workspace, 'revoke', 'user:ada', ...file).code, 'safety_check');
   assert.equal(text('authority/revoked.jsonl').trim().split('\n').length, 1);
 });
 
@@ -215,7 +215,7 @@ test('if one certificate cannot be renewed, no file changes', (context) => {
   const before = names.map((name) => text(join('certs/n1', name)));
   const issued = text('authority/issued.jsonl');
   const { exit, code } = failure(workspace, 'renew', 'certs/n1');
-  assert.deepEqual([exit, code], [5, 'guard']);
+  assert.deepEqual([exit, code], [5, 'safety_check']);
   assert.deepEqual(readdirSync('certs/n1'), names);
   assert.deepEqual(
     names.map((name) => text(join('certs/n1', name))),
@@ -242,9 +242,9 @@ test('a certificate that cannot be written leaves the old key and certificate as
 test('the pinned key of a node cannot be replaced', (context) => {
   const workspace = workspaceWithNode(context);
   const before = ['node.crt', 'node.key'].map((name) => text(join('certs/n1', name)));
-  const { exit, code, why } = failure(workspace, 'renew', 'certs/n1', '--new-key');
-  assert.deepEqual([exit, code], [5, 'guard']);
-  assert.match(why, /node:n1 is pinned by its cluster/);
+  const { exit, code, message } = failure(workspace, 'renew', 'certs/n1', '--new-key');
+  assert.deepEqual([exit, code], [5, 'safety_check']);
+  assert.match(message, /node:n1 is pinned by its cluster/);
   assert.deepEqual(
     ['node.crt', 'node.key'].map((name) => text(join('certs/n1', name))),
     before,
@@ -256,7 +256,7 @@ test('a new key is not generated if the old key file is absent', (context) => {
   workspace.run('client', 'ada');
   const before = text('certs/ada/user.ada.crt');
   rmSync('certs/ada/user.ada.key');
-  assert.deepEqual(failure(workspace, 'renew', 'certs/ada').code, 'guard');
+  assert.deepEqual(failure(workspace, 'renew', 'certs/ada').code, 'safety_check');
   assert.equal(text('certs/ada/user.ada.crt'), before);
   workspace.json('renew', 'certs/ada', '--reuse-key');
   assert.notEqual(text('certs/ada/user.ada.crt'), before);
@@ -308,7 +308,7 @@ test('a serial or file revokes one certificate, and a holder revokes all active 
   assert.deepEqual(revoked('first.crt'), [one]);
   assert.deepEqual(revoked(spelled), [one, two]);
   assert.deepEqual(revoked('user:ada'), [one, two, serialIn('certs/ada/user.ada.crt')]);
-  assert.equal(failure(workspace, 'revoke', 'first.crt').code, 'guard');
+  assert.equal(failure(workspace, 'revoke', 'first.crt').code, 'safety_check');
 });
 
 test('REV-06 CRL numbers always increase', (context) => {
@@ -338,8 +338,8 @@ test('the lock of a live process is respected and a stale lock is taken over', (
   const workspace = workspaceWithNode(context);
   writeFileSync('authority/lock', '4711\n');
   for (const words of [['crl'], ['revoke', 'node:n1'], ['rotate', '--kind', 'peer']]) {
-    const { exit, code, why } = failure(workspace, ...words);
-    assert.deepEqual([exit, code], [5, 'guard'], why);
+    const { exit, code, message } = failure(workspace, ...words);
+    assert.deepEqual([exit, code], [5, 'safety_check'], message);
   }
   writeFileSync('authority/lock', '4712\n');
   workspace.json('crl');
@@ -351,9 +351,9 @@ test('a truncated inventory line or an unknown version is reported', (context) =
   const good = text('authority/issued.jsonl');
   for (const bad of ['{"version":1,"serial":"4', good.replace('"version":1', '"version":2')]) {
     writeFileSync('authority/issued.jsonl', good + bad);
-    const { exit, why } = failure(workspace, 'list');
+    const { exit, message } = failure(workspace, 'list');
     assert.equal(exit, 78);
-    assert.match(why, /issued\.jsonl: line 2 is not a valid record/);
+    assert.match(message, /issued\.jsonl: line 2 is not a valid record/);
   }
 });
 
@@ -388,9 +388,9 @@ test('the two CAs of a cluster can be kept in separate directories', (context) =
   const workspace = createWorkspace(context);
   workspace.json('ca', 'new', '--kind', 'peer', '--authority', 'peer', '--cluster', cluster);
   workspace.json('ca', 'new', '--kind', 'client', '--authority', 'client', '--cluster', cluster);
-  const { exit, why } = failure(workspace, 'client', 'ada', '--authority', 'peer');
+  const { exit, message } = failure(workspace, 'client', 'ada', '--authority', 'peer');
   assert.equal(exit, 78);
-  assert.match(why, /contains no client CA/);
+  assert.match(message, /contains no client CA/);
   workspace.json('client', 'ada', '--authority', 'client');
   workspace.json('ca', 'new', '--kind', 'client', '--authority', 'peer');
 });

@@ -48,7 +48,7 @@ for (const name of readdirSync(directory)) {
 }
 
 /** Runs the console blocks of a page as one session and fills in their output. */
-const pagePlayed = (page: string, workspace: Workspace): string =>
+const runPage = (page: string, workspace: Workspace): string =>
   page.replace(/```console\n([^`]*(?:`[^`]+`[^`]*)*)```/g, (_, block: string) => {
     const lines = block.split('\n').filter((line) => line.startsWith('$ '));
     const shown = lines.flatMap((line) => {
@@ -61,7 +61,7 @@ const pagePlayed = (page: string, workspace: Workspace): string =>
 test('the output matches the examples in docs/reference/stockade-certs.md', (context) => {
   const path = join(import.meta.dirname, '..', '..', 'docs', 'reference/stockade-certs.md');
   const page = readFileSync(path, 'utf8');
-  const again = pagePlayed(page, createWorkspace(context));
+  const again = runPage(page, createWorkspace(context));
   const { STOCKADE_WRITE_SCRIPTS: write } = process.env;
   if (write === '1') writeFileSync(path, again);
   assert.ok(page.split('$ stockade-certs').length > 10);

@@ -15,7 +15,7 @@ import { userImportCommand } from '#cli/users/import-command.ts';
 import { userListCommands } from '#cli/users/list-commands.ts';
 import { userTokenCommands } from '#cli/users/token-commands.ts';
 import { CodedError } from '#errors.ts';
-import { patienceMs } from '#test/e2e/support/cluster.ts';
+import { timeoutMs } from '#test/e2e/support/cluster.ts';
 
 const userCommands = [
   ...userEditCommands,
@@ -83,7 +83,7 @@ const opened = (context: TestContext, users: readonly object[] = [root]) => {
 
 /** Runs a command in a separate process. */
 const spawned = (args: readonly string[], input = ''): Ended => {
-  const options = { input, encoding: 'utf8', timeout: patienceMs } as const;
+  const options = { input, encoding: 'utf8', timeout: timeoutMs } as const;
   const { status, stdout, stderr } = spawnSync(
     process.execPath,
     [stockadeProgram, ...args],
@@ -360,7 +360,7 @@ test('the group and each command have help, and a mistyped command gets a sugges
 /** Responds to prompts in a pseudo-terminal and prints everything that was displayed. */
 const atTerminal = `
 import json, os, pty, signal, sys
-signal.alarm(${patienceMs / 1000})
+signal.alarm(${timeoutMs / 1000})
 pid, fd = pty.fork()
 if pid == 0: os.execv(sys.argv[1], sys.argv[1:-1])
 shown, typed = b'', 0

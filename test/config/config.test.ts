@@ -109,10 +109,13 @@ test('docs/reference/configuration.md lists every setting with its default', () 
     new URL('../../docs/reference/configuration.md', import.meta.url),
     'utf8',
   );
-  for (const { key, standard } of settings) {
+  for (const { key, defaultValue } of settings) {
     const line = page.split('\n').find((row) => row.startsWith(`| \`${key}\` |`));
     assert.ok(line !== undefined, `${key} is not in the page`);
-    assert.ok(standard === undefined || standard === '' || line.includes(standard), line);
+    assert.ok(
+      defaultValue === undefined || defaultValue === '' || line.includes(defaultValue),
+      line,
+    );
   }
 });
 

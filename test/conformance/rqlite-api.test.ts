@@ -50,7 +50,7 @@ interface Difference {
 }
 
 /** An intended difference. An absent key matches anything. */
-interface Meant extends Partial<Difference> {
+interface IntendedDifference extends Partial<Difference> {
   readonly scenario: string;
   readonly step?: number;
   readonly actualPattern?: string;
@@ -87,8 +87,10 @@ const read = (path: string): unknown => JSON.parse(readFileSync(path, 'utf8'));
 const scenarios = readdirSync(directory)
   .flatMap((area) => readdirSync(join(directory, area)).map((file) => join(directory, area, file)))
   .map((path) => read(path) as Scenario);
-const meant = read(join(import.meta.dirname, 'expected-differences.json')) as readonly Meant[];
-const used = new Set<Meant>();
+const meant = read(
+  join(import.meta.dirname, 'expected-differences.json'),
+) as readonly IntendedDifference[];
+const used = new Set<IntendedDifference>();
 const advertised = '127.0.0.1:4001';
 
 interface RecordedUser {
@@ -228,13 +230,13 @@ const differencesIn = async (
   }
 };
 
-const isOf = (rule: Meant, scenario: string): boolean =>
+const isOf = (rule: IntendedDifference, scenario: string): boolean =>
   rule.scenario.endsWith('*')
     ? scenario.startsWith(rule.scenario.slice(0, -1))
     : rule.scenario === scenario;
 
 const fits = (
-  rule: Meant,
+  rule: IntendedDifference,
   scenario: string,
   step: number,
   request: string,

@@ -7,7 +7,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { eventually, patienceMs } from '#test/e2e/support/cluster.ts';
+import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import type { HttpResponse, RequestOptions } from '#test/e2e/support/request.ts';
 import { type RecordedServer, startRecorded, usersOf } from './recorded-servers.ts';
 import { type VolatileRules, withoutVolatile } from './volatile-values.ts';
@@ -53,7 +53,7 @@ interface Difference {
 }
 
 /** An intended difference, for one step or for all matching requests. */
-interface Meant {
+interface IntendedDifference {
   readonly scenario: string;
   readonly step?: number;
   /** A pattern for the request, matched against "METHOD path?query". */
@@ -70,8 +70,8 @@ const read = (path: string): unknown => JSON.parse(readFileSync(path, 'utf8'));
 const scenarios = readdirSync(directory).map((file) => read(join(directory, file)) as Scenario);
 const meant = read(
   join(import.meta.dirname, 'expected-cluster-differences.json'),
-) as readonly Meant[];
-const used = new Set<Meant>();
+) as readonly IntendedDifference[];
+const used = new Set<IntendedDifference>();
 
 /** Node indexes by current role. A node without a leader also fills the leader role. */
 const rolesOf = async ({ nodes, ask }: RecordedServer): Promise<Readonly<Record<Role, number>>> => {
@@ -188,15 +188,15 @@ const differenceIn = async (
     const place = { step: at + 1, request: `${request.method} ${request.path}` };
     const difference: Difference = { ...place, recorded, actual };
     // Allow ten times the recorded time, unless a difference is expected.
-    const isMeant = meant.some((rule) => fits(rule, scenario.name, difference));
-    const toWaitMs = (step.eventuallyMs ?? 0) * (isMeant ? 1 : 10);
-    const isLate = !isMeant && isOnlyLate(response);
-    if (performance.now() - since >= (isLate ? patienceMs : toWaitMs)) return difference;
+    const isIntended = meant.some((rule) => fits(rule, scenario.name, difference));
+    const toWaitMs = (step.eventuallyMs ?? 0) * (isIntended ? 1 : 10);
+    const isLate = !isIntended && isOnlyLate(response);
+    if (performance.now() - since >= (isLate ? timeoutMs : toWaitMs)) return difference;
     await setTimeout(100);
   }
 };
 
-const fits = (rule: Meant, scenario: string, difference: Difference): boolean => {
+const fits = (rule: IntendedDifference, scenario: string, difference: Difference): boolean => {
   const { step, request, recorded, actual } = difference;
   if (rule.scenario !== scenario && rule.scenario !== '*') return false;
   if (rule.step !== undefined && rule.step !== step) return false;
@@ -212,10 +212,10 @@ const fits = (rule: Meant, scenario: string, difference: Difference): boolean =>
 /** Also restores the recorded leader if an election has changed it. */
 const differenceUnderLeader: typeof differenceIn = async (server, scenario, at, roles) => {
   const difference = await differenceIn(server, scenario, at, roles);
-  const isMeant = meant.some((rule) => difference && fits(rule, scenario.name, difference));
+  const isIntended = meant.some((rule) => difference && fits(rule, scenario.name, difference));
   const step = scenario.steps[at];
   const mayMove = step?.changesLeader || step?.request.method === 'DELETE';
-  if (difference === undefined || isMeant || mayMove) return difference;
+  if (difference === undefined || isIntended || mayMove) return difference;
   const { leader } = await rolesOf(server);
   if (leader === roles.leader) return difference;
   await server.letLead(roles.leader);

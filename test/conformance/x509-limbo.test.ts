@@ -1,5 +1,5 @@
 // Presents the certificate paths of x509-limbo in real handshakes to the peer port, the API and the
-// dialler. None names a node or user, so none may be accepted. expected.json lists the invalid
+// dialer. None names a node or user, so none may be accepted. expected.json lists the invalid
 // paths that only the name check rejects.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
@@ -86,26 +86,26 @@ const dial = (one: LimboCase, port: number, alpn: string): TLSSocket | undefined
 
 const atPeerPort = async (one: LimboCase): Promise<Stop> => {
   const refused: string[] = [];
-  let proved = false;
+  let authenticated = false;
   const material = { ...materialOf('n1'), ca: trustOf(one) };
   const listener = await openPeerListener({
     host: '127.0.0.1',
     port: 0,
     cluster,
     material: () => material,
-    onProved: () => {
-      proved = true;
+    onAuthenticated: () => {
+      authenticated = true;
     },
     onIntroduction: (socket) => socket.destroy(),
     onRefused: (_address, reason) => refused.push(reason),
     storeId: '',
   });
   const socket = dial(one, listener.port, 'stockade-peer/1');
-  if (socket !== undefined) await until(one.id, () => proved || refused.length > 0);
+  if (socket !== undefined) await until(one.id, () => authenticated || refused.length > 0);
   socket?.destroy();
   await listener.close();
   if (socket === undefined) return 'not shown';
-  return proved ? 'nothing' : stopOf(refused[0] ?? '');
+  return authenticated ? 'nothing' : stopOf(refused[0] ?? '');
 };
 
 const atApi = async (one: LimboCase): Promise<Stop> => {
@@ -132,7 +132,7 @@ const atApi = async (one: LimboCase): Promise<Stop> => {
   return stop ?? 'nothing';
 };
 
-const atDialler = async (one: LimboCase): Promise<Stop> => {
+const atDialer = async (one: LimboCase): Promise<Stop> => {
   const material = { ...materialOf('n1'), ca: trustOf(one) };
   let received = 0;
   let server: ReturnType<typeof createTls>;
@@ -164,7 +164,7 @@ const atDialler = async (one: LimboCase): Promise<Stop> => {
 for (const [where, show] of [
   ['the peer port', atPeerPort],
   ['the API', atApi],
-  ['the peer dialler', atDialler],
+  ['the peer dialer', atDialer],
 ] as const) {
   test(`TLS-16 TLS-20 TLS-21 TLS-24 x509-limbo at ${where}: no case is accepted, and unlisted invalid paths fail before the name check`, async (t) => {
     const stops = new Map<Stop, number>();

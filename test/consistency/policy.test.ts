@@ -32,7 +32,7 @@ const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {})
 
 const transferTarget = (successors: readonly string[], how = {}): string | undefined => {
   const { policy, done } = leader(how);
-  policy.handOver(successors);
+  policy.transferLeadership(successors);
   return done[0];
 };
 
@@ -76,15 +76,15 @@ test('without a majority there is an alarm but no quarantine', () => {
 });
 
 test('a damaged leader steps down once, and only if another voter can lead', () => {
-  const givesWay = (how: Parameters<typeof leader>[0]): readonly string[] => {
+  const transferTargets = (how: Parameters<typeof leader>[0]): readonly string[] => {
     const { policy, done } = leader(how);
     policy.stepDownIfPossible(['n1', 'n2', 'n3'], 'n2', 7);
     policy.tick({ kind: 'agree' }, 7);
     policy.tickAsFollower();
     return done;
   };
-  assert.deepEqual(givesWay({}), ['n3', 'quarantine']);
+  assert.deepEqual(transferTargets({}), ['n3', 'quarantine']);
   for (const how of [{ down: 'n3' }, { behind: 'n3' }, { quarantined: 'n2' }]) {
-    assert.deepEqual(givesWay(how), [], JSON.stringify(how));
+    assert.deepEqual(transferTargets(how), [], JSON.stringify(how));
   }
 });

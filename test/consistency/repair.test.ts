@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  askForDigests,
   type ConsistencyCall,
   callPeer,
-  orderQuarantine,
+  requestDigests,
+  requestQuarantine,
 } from '#consistency/calls.ts';
 import { makeLeader, openNodePair, type PairedNode } from '#test/server/node-pair.ts';
 import { until } from '#test/transport/nodes.ts';
@@ -34,7 +34,7 @@ const acceptsOrder = async (
   leader: PairedNode,
   index: number,
 ): Promise<boolean> => {
-  const response = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
+  const response = await ask(leader, follower, requestQuarantine, { reason: 'it differs', index });
   assert.deepEqual(
     response,
     { done: true },
@@ -86,10 +86,10 @@ test('after a repair snapshot, findings about the old data are ignored', async (
     async () => {
       const range = { from: repairedIndex, through: repairedIndex + 1 };
       await second.write('INSERT INTO t VALUES (1)');
-      const [inSnapshot, behind] = (await ask(first, second, askForDigests, range))?.entries ?? [];
+      const [inSnapshot, behind] = (await ask(first, second, requestDigests, range))?.entries ?? [];
       assert.deepEqual([inSnapshot?.digest.length, behind?.digest.length], [64, 64]);
       await makeLeader(first, second);
-      const response = await ask(second, first, askForDigests, range);
+      const response = await ask(second, first, requestDigests, range);
       assert.deepEqual(response?.entries, [{ index: repairedIndex, digest: '' }, behind]);
     },
   );

@@ -29,7 +29,7 @@ export const effects = { files: systemFiles, random: cryptoRandom, clock: system
 
 /** Writer settings for change capture. A capture error fails the test. */
 export const capturing = {
-  keptBytes: 256 * 1024 * 1024,
+  retainedBytes: 256 * 1024 * 1024,
   onProblem: (error: unknown): never => {
     throw error;
   },

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { errorMeanings } from '#errors.ts';
+import { errorDescriptions } from '#errors.ts';
 
 const page = (name: string): string =>
   readFileSync(join(import.meta.dirname, '..', '..', 'docs', name), 'utf8');
@@ -24,8 +24,8 @@ const rowsOf = (text: string): readonly (readonly string[])[] =>
 test('docs/reference/errors.md lists every code of src/errors.ts once, with its sentence', () => {
   const rows = rowsOf(page('reference/errors.md'));
   assert.deepEqual(
-    rows.map(([code, , meaning]) => [code, meaning]),
-    Object.entries(errorMeanings),
+    rows.map(([code, , description]) => [code, description]),
+    Object.entries(errorDescriptions),
   );
 });
 

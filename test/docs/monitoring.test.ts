@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { errorMeanings } from '#errors.ts';
+import { errorDescriptions } from '#errors.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
 
@@ -47,7 +47,7 @@ test('every metric in an alert or panel is exported', () => {
   for (const expression of [...rules.map(({ expr }) => expr), ...expressions]) {
     for (const name of namesIn(expression)) assert.ok(name in families, `${name} in ${expression}`);
     for (const [, codes = ''] of expression.matchAll(/code=~"([^"]+)"/g)) {
-      for (const code of codes.split('|')) assert.ok(code in errorMeanings, code);
+      for (const code of codes.split('|')) assert.ok(code in errorDescriptions, code);
     }
   }
 });

@@ -43,8 +43,8 @@ const rangeOf = ({ kind, min, max, choices = [] }: Setting): string => {
 
 const settingRow = (setting: Setting): Row => [
   code(setting.key),
-  setting.standard === undefined ? 'required' : code(setting.standard),
-  setting.meaning,
+  setting.defaultValue === undefined ? 'required' : code(setting.defaultValue),
+  setting.description,
   rangeOf(setting),
 ];
 

@@ -167,7 +167,7 @@ if (process.argv[2] === 'serve') {
   const [seconds = 1, slices = 6, connections = 64] = process.argv.slice(2).map(Number);
   const children = await Promise.all(variants.map((variant) => child(variant, connections)));
   for (const { sockets } of children) await load(sockets, performance.now() + 1500);
-  const figures = new Map<Variant, Figures>();
+  const figures = new Map<Variant, ResourceSamples>();
   for (const variant of variants) figures.set(variant, { cpu: [], rate: [] });
   for (let slice = 0; slice < slices; slice++) {
     for (const { variant, sockets, cpu } of children) {
@@ -190,7 +190,7 @@ if (process.argv[2] === 'serve') {
   }
 }
 
-interface Figures {
+interface ResourceSamples {
   readonly cpu: number[];
   readonly rate: number[];
 }

@@ -59,10 +59,10 @@ test('a certificate authenticates a user with the permissions from the auth file
 
 test('a certificate of an unlisted user is refused', async (context) => {
   const { send, denials } = await opened(context);
-  assert.equal((await send('GET', '/whoami', { identity: identityOf('stranger') })).status, 401);
+  assert.equal((await send('GET', '/whoami', { identity: identityOf('outsider') })).status, 401);
   assert.deepEqual(
     denials.map(({ user }) => user),
-    ['stranger'],
+    ['outsider'],
   );
 });
 
@@ -148,7 +148,7 @@ test("a company's certificate names a user only through the configured field", a
       },
     },
   });
-  const whoIs = (subject: string, ...extensions: string[]) =>
+  const identify = (subject: string, ...extensions: string[]) =>
     send('GET', '/whoami', { identity: issue(subject, extensions) });
   const identity = issue('/CN=admin', ['extendedKeyUsage=clientAuth']);
   assert.equal((await send('GET', '/whoami', { identity })).status, 401);
@@ -156,12 +156,15 @@ test("a company's certificate names a user only through the configured field", a
   await assert.rejects(send('GET', '/whoami', { user: 'admin' }));
   await assert.rejects(send('GET', '/whoami', { identity: identityOf('admin') }));
   field = 'cn';
-  assert.match((await whoIs('/O=Shop/CN=only-query')).text, /"user":"only-query"/);
-  assert.equal((await whoIs('/CN=admin/CN=other')).status, 401);
+  assert.match((await identify('/O=Shop/CN=only-query')).text, /"user":"only-query"/);
+  assert.equal((await identify('/CN=admin/CN=other')).status, 401);
   const node = `subjectAltName=URI:spiffe://${testCluster}/node/admin`;
-  assert.equal((await whoIs('/CN=admin', node, 'extendedKeyUsage=clientAuth')).status, 401);
+  assert.equal((await identify('/CN=admin', node, 'extendedKeyUsage=clientAuth')).status, 401);
   field = 'dns';
-  assert.match((await whoIs('/CN=admin', 'subjectAltName=DNS:nothing')).text, /"user":"nothing"/);
+  assert.match(
+    (await identify('/CN=admin', 'subjectAltName=DNS:nothing')).text,
+    /"user":"nothing"/,
+  );
   denied = true;
   assert.equal((await send('GET', '/whoami', { identity, user: 'admin' })).status, 401);
 });

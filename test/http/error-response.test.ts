@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
+import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
 import { codedBody, errorResponseFrom, statusOf } from '#http/error-response.ts';
 
 test('response statuses match docs/reference/errors.md', () => {
   const page = readFileSync(new URL('../../docs/reference/errors.md', import.meta.url), 'utf8');
   const rows = [...page.matchAll(/^\| `([a-z_]+)` \| (\d+|none) \|/gm)];
-  assert.equal(rows.length, Object.keys(errorMeanings).length);
+  assert.equal(rows.length, Object.keys(errorDescriptions).length);
   for (const [, code, status] of rows) {
     const expected = status === 'none' ? 500 : Number(status);
     assert.equal(statusOf(code as ErrorCode), expected, code);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { apiServerInFlightBytesMax, headerBytesMax } from '#limits.ts';
-import { eventually, patienceMs } from '#test/e2e/support/cluster.ts';
+import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { metricOf } from './raw-client.ts';
 import {
   basic,
@@ -21,7 +21,7 @@ const inFlight = 'stockade_http_requests_in_flight';
 const exchange = (
   apiServer: TestApiServer,
   bytes: string | Buffer,
-  silentMs = patienceMs,
+  silentMs = timeoutMs,
 ): Promise<string> =>
   new Promise((resolve, reject) => {
     const { port, certificate } = apiServer;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { systemFiles } from '#io/file-system.ts';
-import { dropFile, syncedAsWritten } from '#io/large-file.ts';
+import { dropFile, withPeriodicSync } from '#io/large-file.ts';
 import { temporaryDirectory } from '../db/support.ts';
 
 const mib = 2 ** 20;
@@ -11,7 +11,7 @@ const mib = 2 ** 20;
 test('a large file is synced after each MiB and freed in steps', (t) => {
   const file = systemFiles.create(join(temporaryDirectory(t), 'large'));
   const [syncs, cuts] = [t.mock.method(file, 'syncData'), t.mock.method(file, 'truncate')];
-  const large = syncedAsWritten(file);
+  const large = withPeriodicSync(file);
   for (let at = 0; at < 10 * mib; at += mib / 2) large.write([Buffer.alloc(mib / 2)], at);
   assert.equal(syncs.mock.callCount(), 10);
   dropFile(large);

@@ -12,7 +12,7 @@ import {
   type Method,
 } from '#ipc/channel.ts';
 import { Link } from '#ipc/link.ts';
-import { watchResponses } from '#ipc/watch-responses.ts';
+import { watchLiveness } from '#ipc/liveness.ts';
 
 /** A connected pair of real sockets, destroyed after the test. */
 const socketPair = async (t: TestContext): Promise<[Socket, Socket]> => {
@@ -248,7 +248,7 @@ test('only an unresponsive child is reported, and only once', async (t) => {
   child.serve(ping, (_request, reply) => reply(undefined));
   t.mock.timers.enable({ apis: ['setInterval'] });
   const onSilent = t.mock.fn();
-  watchResponses(node, ping, 3, onSilent);
+  watchLiveness(node, ping, 3, onSilent);
   for (let poll = 0; poll < 10; poll += 1) {
     t.mock.timers.tick(1000);
     await node.request(ping, undefined);

@@ -17,14 +17,14 @@ interface Model {
   readonly base: { readonly index: number; readonly term: number };
   readonly entries: readonly Entry[];
   /** Entries up to here may be compacted. */
-  readonly trimmable: number;
+  readonly compactable: number;
 }
 
 const emptyModel: Model = {
   hardState: hardStateOf(0),
   base: { index: 0, term: 0 },
   entries: [],
-  trimmable: 0,
+  compactable: 0,
 };
 
 const lastOf = (model: Model): number => model.entries.at(-1)?.index ?? model.base.index;
@@ -57,7 +57,7 @@ const matches = (
   const { compactedIndex, compactedTerm } = recovered;
   if (
     compactedIndex < model.base.index ||
-    compactedIndex > Math.max(model.trimmable, model.base.index)
+    compactedIndex > Math.max(model.compactable, model.base.index)
   )
     return false;
   const termAtBeginning =
@@ -172,7 +172,7 @@ const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
     }
     case 'truncate': {
       const from = last - item.back;
-      const floor = Math.max(hardState.commitIndex, model.base.index, model.trimmable);
+      const floor = Math.max(hardState.commitIndex, model.base.index, model.compactable);
       if (from <= floor || from > last) return undefined;
       const entryTerm = hardState.term + 1;
       const entries = Array.from({ length: item.count }, (_, at) => entryAt(from + at, entryTerm));
@@ -191,7 +191,7 @@ const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
         hardState: hardStateOf(hardState.term + 1, hardState.commitIndex, item.name),
       });
     case 'snapshot': {
-      const index = Math.max(last - 3 + item.ahead, hardState.commitIndex, model.trimmable);
+      const index = Math.max(last - 3 + item.ahead, hardState.commitIndex, model.compactable);
       const snapshotTerm = hardState.term + 1;
       return appendOf({
         snapshot: { index: logIndex(index), term: term(snapshotTerm) },
@@ -233,7 +233,7 @@ const run = (steps: readonly Step[]): number => {
   const perform = (item: Step): void => {
     if (item.kind === 'compact') {
       const asked = Math.max(model.hardState.commitIndex - item.back, 0);
-      model = { ...model, trimmable: Math.max(model.trimmable, asked) };
+      model = { ...model, compactable: Math.max(model.compactable, asked) };
       opened.log.compact(logIndex(asked));
       return;
     }

@@ -95,7 +95,7 @@ const commandPair = pairOf({
       ([
         statements,
         [transaction, schemaIndex, changesSchema, user, requestId, foreignKeys, steps],
-        kept,
+        stored,
         held,
       ]): Command => ({
         ...statements,
@@ -105,16 +105,16 @@ const commandPair = pairOf({
         user,
         requestId,
         ...(foreignKeys === null ? {} : { foreignKeys }),
-        ...(kept === null ? {} : { idempotency: kept }),
+        ...(stored === null ? {} : { idempotency: stored }),
         ...(held === null ? {} : { interactive: steps === null ? held : { ...held, steps } }),
       }),
     ),
   encode: encodeCommand,
   decode: decodeCommand,
-  toMessage: ({ idempotency: kept, interactive: held, ...command }) =>
+  toMessage: ({ idempotency: stored, interactive: held, ...command }) =>
     create(CommandSchema, {
       ...command,
-      ...(kept === undefined ? {} : { idempotency: create(IdempotencySchema, kept) }),
+      ...(stored === undefined ? {} : { idempotency: create(IdempotencySchema, stored) }),
       ...(held === undefined
         ? {}
         : {
@@ -138,7 +138,7 @@ const commandPair = pairOf({
     changesSchema,
     user,
     requestId,
-    idempotency: kept,
+    idempotency: stored,
     interactive: held,
     foreignKeys,
   }) => ({
@@ -150,7 +150,7 @@ const commandPair = pairOf({
     changesSchema,
     user,
     requestId,
-    ...(kept === undefined ? {} : { idempotency: idempotencyFrom(kept) }),
+    ...(stored === undefined ? {} : { idempotency: idempotencyFrom(stored) }),
     ...(held === undefined
       ? {}
       : {
@@ -169,7 +169,7 @@ const executions = record({
   cpuMs: index,
   foreignKeys: fc.boolean(),
   failures: fc.array(record({ statement: fc.nat(), code: text, message: text })),
-  kept: fc.option(record({ error: text, results: fc.option(text, { nil: undefined }) }), {
+  stored: fc.option(record({ error: text, results: fc.option(text, { nil: undefined }) }), {
     nil: undefined,
   }),
 });
@@ -211,7 +211,10 @@ const proposalPair = pairOf({
           code,
           message,
         })),
-        kept: execution.kept && { error: execution.kept.error, results: execution.kept.results },
+        stored: execution.stored && {
+          error: execution.stored.error,
+          results: execution.stored.results,
+        },
       },
     }),
   }),

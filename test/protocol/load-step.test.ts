@@ -83,7 +83,7 @@ test('FRM-05 FRM-06 a truncated, oversized or unknown step is rejected', () => {
   }
   const broken = (fields: object): Buffer =>
     Buffer.from(toBinary(LoadStepSchema, create(LoadStepSchema, { format: 3, load, ...fields })));
-  for (const [why, fields] of [
+  for (const [reason, fields] of [
     ['no kind', {}],
     ['a later kind', { kind: 5 }],
     ['a short id', { kind: 4, load: Buffer.alloc(15) }],
@@ -93,6 +93,6 @@ test('FRM-05 FRM-06 a truncated, oversized or unknown step is rejected', () => {
     ['a later format', { kind: 4, format: 4 }],
     ['the format of a command with a key', { kind: 4, format: 2 }],
   ] as const) {
-    assert.throws(() => decodeLoadStep(broken(fields)), CodedError, why);
+    assert.throws(() => decodeLoadStep(broken(fields)), CodedError, reason);
   }
 });

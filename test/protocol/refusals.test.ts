@@ -156,7 +156,7 @@ test('FRM-06 a missing or unknown format number is rejected', () => {
 });
 
 test('FRM-05 FRM-06 hostile bytes inside a command are refused', () => {
-  for (const [why, rest] of [
+  for (const [reason, rest] of [
     ['field number 0', '00'],
     ['an overlong varint', `20${'80'.repeat(10)}00`],
     ['a schema index beyond 2^53', '20ffffffffffffffff7f'],
@@ -177,7 +177,7 @@ test('FRM-05 FRM-06 hostile bytes inside a command are refused', () => {
     ['an integer beyond 64 bits', `420d 120b 08${'ff'.repeat(9)}02`],
     ['a named parameter without a value', '4205 1a03 0a0161'],
   ] as const) {
-    assert.throws(() => decodeCommand(commandWith(rest)), badRequest, why);
+    assert.throws(() => decodeCommand(commandWith(rest)), badRequest, reason);
   }
   assert.equal(decodeCommand(commandWith('4200')).statements.length, 1);
 });

@@ -1,7 +1,13 @@
 // The core in a small cluster in memory: elections, replication, restart, reads.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { appliedBy, command, createCluster, createdContents, createLedCluster } from './cluster.ts';
+import {
+  appliedBy,
+  command,
+  createCluster,
+  createClusterWithLeader,
+  createdContents,
+} from './cluster.ts';
 
 test('a single voter elects itself, commits and applies what is proposed', () => {
   const cluster = createCluster();
@@ -14,7 +20,7 @@ test('a single voter elects itself, commits and applies what is proposed', () =>
 });
 
 test('three voters elect the creator, which replicates to the empty ones', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   cluster.member('a').node.raft.propose(command('x'));
   cluster.settle('a');
   cluster.deliverAll();
@@ -22,7 +28,7 @@ test('three voters elect the creator, which replicates to the empty ones', () =>
 });
 
 test('proposals of one turn share one append per follower', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   for (const text of ['x', 'y', 'z']) cluster.member('a').node.raft.propose(command(text));
   cluster.settle('a');
   assert.deepEqual(
@@ -40,7 +46,7 @@ test('an empty node never campaigns', () => {
 });
 
 test('an isolated leader steps down and the followers elect another', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   cluster.isolate('a');
   for (let count = 0; count < 60; count += 1) {
     for (const name of ['a', 'b', 'c']) cluster.tick(name);
@@ -53,7 +59,7 @@ test('an isolated leader steps down and the followers elect another', () => {
 });
 
 test('a restarted node keeps its term, vote and log', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   cluster.member('a').node.raft.propose(command('x'));
   cluster.settle('a');
   cluster.deliverAll();
@@ -66,7 +72,7 @@ test('a restarted node keeps its term, vote and log', () => {
 });
 
 test('a read index is confirmed by a quorum and not before', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   const a = cluster.member('a');
   assert.equal(a.node.raft.readIndex(7), undefined);
   assert.equal(a.node.raft.readIndex(8), undefined);
@@ -80,7 +86,7 @@ test('a read index is confirmed by a quorum and not before', () => {
 });
 
 test('a follower refuses proposals and reads and names the leader', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   const { raft } = cluster.member('b').node;
   const refusal = { kind: 'not-leader', leader: 'a' };
   assert.deepEqual(raft.propose(command('x')), { kind: 'refused', refusal });

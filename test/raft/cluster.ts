@@ -200,7 +200,7 @@ export const createCluster = (
 };
 
 /** Creates a cluster of voters, led by the first. */
-export const createLedCluster = (
+export const createClusterWithLeader = (
   names: readonly string[],
   options: Partial<RaftOptions> = {},
   learners: readonly string[] = [],

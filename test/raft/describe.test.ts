@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
-import { command, createLedCluster } from './cluster.ts';
+import { command, createClusterWithLeader } from './cluster.ts';
 import { a, b, contentsWith, createLoneNode, voteRequestTo } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 
@@ -25,13 +25,13 @@ test('rejected votes and PreVotes are marked', () => {
   const [refused] = node.receive(voteRequestTo({ term: 3, last: [1, 1] }));
   assert.ok(refused !== undefined);
   assert.equal(describeMessage(refused), 'a->b vote-reply term=3 refused');
-  const [rehearsed] = node.receive(voteRequestTo({ term: 4, last: [1, 1], preVote: true }));
-  assert.ok(rehearsed !== undefined);
-  assert.equal(describeMessage(rehearsed), 'a->b vote-reply term=3 refused pre');
+  const [preVoteReply] = node.receive(voteRequestTo({ term: 4, last: [1, 1], preVote: true }));
+  assert.ok(preVoteReply !== undefined);
+  assert.equal(describeMessage(preVoteReply), 'a->b vote-reply term=3 refused pre');
 });
 
 test('a leader shows followers that are paused or need a snapshot', () => {
-  const cluster = createLedCluster(['a', 'b', 'c'], { inFlightMessagesMax: 1 });
+  const cluster = createClusterWithLeader(['a', 'b', 'c'], { inFlightMessagesMax: 1 });
   const { node } = cluster.member('a');
   cluster.cut('b', 'a');
   cluster.cut('c', 'a');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { term } from '#raft/types.ts';
-import { createLedCluster } from './cluster.ts';
+import { createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
@@ -142,7 +142,7 @@ test('9.6 a grant from an earlier PreVote does not count in a later one', () => 
 });
 
 test('9.6 a partitioned node rejoins without deposing the leader', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   cluster.isolate('c');
   cluster.tick('c', 200);
   cluster.heal();
@@ -261,7 +261,10 @@ test('with default settings a failed leader is replaced within two seconds', () 
   const [tickMs, electionMs, heartbeatMs] = [25, 600, 100];
   const electionTicks = electionMs / tickMs;
   const names = ['a', 'b', 'c'];
-  const cluster = createLedCluster(names, { electionTicks, heartbeatTicks: heartbeatMs / tickMs });
+  const cluster = createClusterWithLeader(names, {
+    electionTicks,
+    heartbeatTicks: heartbeatMs / tickMs,
+  });
   const leaderOf = (some: readonly string[]): string | undefined =>
     some.find((name) => cluster.member(name).node.raft.softState.role === 'leader');
   const pass = (some: readonly string[]): void => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Append, Message } from '#raft/message.ts';
 import { logIndex, term } from '#raft/types.ts';
-import { appliedBy, command, createLedCluster } from './cluster.ts';
+import { appliedBy, command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
@@ -139,7 +139,10 @@ test('a non-leader refuses proposals without queueing them', () => {
 });
 
 test('entries that are no longer in memory are loaded for a slow follower', () => {
-  const cluster = createLedCluster(['a', 'b', 'c'], { cachedBytesMax: 200, appendBytesMax: 200 });
+  const cluster = createClusterWithLeader(['a', 'b', 'c'], {
+    cachedBytesMax: 200,
+    appendBytesMax: 200,
+  });
   cluster.isolate('c');
   for (let count = 0; count < 20; count += 1) {
     cluster.member('a').node.raft.propose(command(`x${count}`));

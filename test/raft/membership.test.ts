@@ -6,7 +6,7 @@ import { describeMembership } from '#raft/describe.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
 import type { Proposed } from '#raft/ready.ts';
 import { nodeId, term } from '#raft/types.ts';
-import { type Cluster, command, createLedCluster } from './cluster.ts';
+import { type Cluster, command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
@@ -70,7 +70,7 @@ test('4.1 a truncated configuration is reverted', () => {
 });
 
 test('4.1 the configuration survives a restart, applied or not', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   proposeIn(cluster, change('add-learner', 'd'));
   cluster.deliverOne();
   cluster.restart('b');
@@ -115,7 +115,7 @@ test('a learner receives the log but does not count toward a quorum', () => {
 });
 
 test('4.2.1 a learner is promoted when it is caught up, and counts from then on', () => {
-  const cluster = createLedCluster(['a'], {}, ['b']);
+  const cluster = createClusterWithLeader(['a'], {}, ['b']);
   assert.equal(proposeIn(cluster, change('add-voter', 'b')).kind, 'accepted');
   assert.equal(cluster.member('a').node.raft.commitIndex, 2, 'it needs b now');
   cluster.deliverAll();
@@ -148,7 +148,7 @@ test('4.2.2 a leader that becomes a learner steps down too', () => {
 });
 
 test('a removed follower receives the commit of its removal before it is dropped', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   proposeIn(cluster, change('remove', 'c'));
   cluster.deliverAll();
   assert.equal(inForce(cluster, 'c'), 'voters=(a b)');
@@ -160,7 +160,7 @@ test('a removed follower receives the commit of its removal before it is dropped
 });
 
 test('4.3 changing two voters uses a joint configuration that ends automatically', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   for (const name of ['d', 'e']) cluster.add(name);
   const changes = ['d', 'e'].map((name) => change('add-voter', name));
   proposeIn(cluster, ...changes, change('remove', 'b'));
@@ -203,7 +203,7 @@ test('4.3 a joint configuration elects with both majorities', () => {
 });
 
 test('4.3 a new leader leaves a joint configuration that its predecessor entered', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   for (const name of ['d', 'e']) cluster.add(name);
   proposeIn(cluster, ...['d', 'e'].map((name) => change('add-voter', name)));
   cluster.deliverOne((message) => message.kind === 'append' && message.to === 'b');
@@ -253,7 +253,7 @@ test('a malformed or invalid configuration is dropped with an alarm', () => {
 });
 
 test('6.2 a new voter has one election timeout to respond', () => {
-  const cluster = createLedCluster(['a']);
+  const cluster = createClusterWithLeader(['a']);
   cluster.add('b');
   cluster.tick('a', 9);
   proposeIn(cluster, change('add-voter', 'b'));

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { readsWaitingMax } from '#raft/limits.ts';
 import type { Message } from '#raft/message.ts';
 import { nodeId, term } from '#raft/types.ts';
-import { command, createLedCluster } from './cluster.ts';
+import { command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
@@ -247,7 +247,7 @@ test('3.10 only another voter can be the target', () => {
 });
 
 test('3.10 the target is elected in one round trip although the old leader is alive', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   cluster.member('a').node.raft.transferLeadership(b);
   cluster.settle('a');
   cluster.deliverAll();

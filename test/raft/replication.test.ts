@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Append, Message } from '#raft/message.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
-import { appliedBy, command, createLedCluster } from './cluster.ts';
+import { appliedBy, command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
@@ -220,7 +220,7 @@ test("an acknowledgement beyond the leader's log is dropped with an alarm", () =
 });
 
 test('both sides detect a rolled-back disk, and it no longer counts', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   const old = cluster.member('b').node.disk.durable;
   const before = { ...old, entries: [...old.entries] };
   for (const text of ['x', 'y']) {

@@ -4,13 +4,13 @@ import { test } from 'node:test';
 import { describeMembership } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
-import { type Cluster, command, createLedCluster } from './cluster.ts';
+import { type Cluster, command, createClusterWithLeader } from './cluster.ts';
 import { appendTo, c, contentsWith, createLoneNode, entriesOf, snapshotTo } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 
 /** Leader `a` has compacted entries that `c` missed during a partition, which has healed. */
 const compactedCluster = (): Cluster => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   cluster.isolate('c');
   for (const text of ['x', 'y', 'z']) {
     cluster.member('a').node.raft.propose(command(text));
@@ -61,7 +61,7 @@ test('5 a failed snapshot is requested again when the follower next responds', (
 });
 
 test('5 a snapshot is requested only for an active follower', () => {
-  const cluster = createLedCluster(['a', 'b', 'c']);
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
   cluster.isolate('c');
   cluster.member('a').node.raft.propose(command('x'));
   cluster.settle('a');
@@ -135,7 +135,7 @@ test('5 the response to an old snapshot carries the commit index', () => {
   assert.equal(node.raft.lastIndex, 3);
 });
 
-test('5 a snapshot from a deposed leader is adopted, and the response carries the new term', () => {
+test('5 a snapshot from a deposed leader is installed, and the response carries the new term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(appendTo({ from: c, term: 7, prev: [20, 6] }));
   node.member.node.receiveSnapshot(snapshot(9));
@@ -146,7 +146,10 @@ test('5 a snapshot from a deposed leader is adopted, and the response carries th
 });
 
 test('5 compacted entries in flight do not delay the snapshot', () => {
-  const cluster = createLedCluster(['a', 'b', 'c'], { inFlightMessagesMax: 1, appendBytesMax: 1 });
+  const cluster = createClusterWithLeader(['a', 'b', 'c'], {
+    inFlightMessagesMax: 1,
+    appendBytesMax: 1,
+  });
   cluster.cut('a', 'c');
   for (const text of ['x', 'y', 'z']) {
     cluster.member('a').node.raft.propose(command(text));
@@ -162,7 +165,7 @@ test('5 compacted entries in flight do not delay the snapshot', () => {
   assert.equal(cluster.member('a').snapshotRequests.length, 1);
 });
 
-test('a stale compaction after adopting a snapshot is ignored', () => {
+test('a stale compaction after installing a snapshot is ignored', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   node.member.node.receiveSnapshot(snapshot(9));
@@ -171,7 +174,7 @@ test('a stale compaction after adopting a snapshot is ignored', () => {
   assert.equal(node.raft.lastIndex, 9);
 });
 
-test('5 a snapshot of a second leader of the term is not adopted', () => {
+test('5 a snapshot of a second leader of the term is not installed', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.receive(appendTo({ from: c, term: 3, prev: [1, 1] }));
   node.member.node.receiveSnapshot(snapshot(9));
@@ -180,7 +183,7 @@ test('5 a snapshot of a second leader of the term is not adopted', () => {
   assert.equal(node.member.alarms[0]?.kind, 'second-leader');
 });
 
-test('5 leaders and candidates adopt no snapshot from an earlier term', () => {
+test('5 leaders and candidates install no snapshot from an earlier term', () => {
   const leader = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
   leader.lead();
   leader.sent();

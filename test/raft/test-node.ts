@@ -31,7 +31,7 @@ export interface TestNodeHooks {
   onReadState?(readState: ReadState): void;
   onSnapshotRequest?(request: SnapshotRequest): void;
   onAlarm?(alarm: Alarm): void;
-  onSnapshotAdopted?(snapshot: Database): void;
+  onSnapshotInstalled?(snapshot: Database): void;
   /** Handles a load request. By default it completes immediately. */
   onLoad?(request: LoadRequest): void;
 }
@@ -166,7 +166,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     }
   };
 
-  const adopted = (ready: Ready): Database | undefined => {
+  const installed = (ready: Ready): Database | undefined => {
     if (ready.snapshot === undefined) return undefined;
     const snapshot = snapshots.get(ready.snapshot.index);
     invariant(snapshot !== undefined, 'a snapshot is on disk before the core hears of it');
@@ -180,7 +180,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     }
     const { sequence } = ready;
     disk.write(ready);
-    held.push({ sequence, messages: ready.messagesAfterSync, snapshot: adopted(ready) });
+    held.push({ sequence, messages: ready.messagesAfterSync, snapshot: installed(ready) });
   };
 
   return {
@@ -212,7 +212,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
       for (const { snapshot } of held.filter((one) => one.sequence <= sequence)) {
         if (snapshot === undefined) continue;
         database = growing(snapshot);
-        hooks.onSnapshotAdopted?.(snapshot);
+        hooks.onSnapshotInstalled?.(snapshot);
       }
       const released = held.filter((one) => one.sequence <= sequence);
       held = held.filter((one) => one.sequence > sequence);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { logIndex } from '#raft/types.ts';
 import { LogCompactor, type LogCompactorOptions } from '#replication/log-compactor.ts';
-import { type Cluster, command, createLedCluster } from '#test/raft/cluster.ts';
+import { type Cluster, command, createClusterWithLeader } from '#test/raft/cluster.ts';
 
 const entryBytes = 1000;
 
@@ -19,7 +19,7 @@ interface CompactionFixture {
 const withCompactor = (
   voters: readonly string[],
   options: Partial<LogCompactorOptions>,
-  cluster = createLedCluster(voters, { uncommittedBytesMax: 1e9, inFlightBytesMax: 1e9 }),
+  cluster = createClusterWithLeader(voters, { uncommittedBytesMax: 1e9, inFlightBytesMax: 1e9 }),
 ): CompactionFixture => {
   const { node } = cluster.member('a');
   let reportedIndex = node.database.appliedIndex as number;
@@ -183,7 +183,7 @@ test('entries after a snapshot in progress are retained', async () => {
 });
 
 test("installing a snapshot resets the compactor's accounting", async () => {
-  const cluster = createLedCluster(['a']);
+  const cluster = createClusterWithLeader(['a']);
   const { raft, disk, database } = cluster.member('a').node;
   const compactions: number[] = [];
   const compactor = new LogCompactor(

@@ -1,4 +1,4 @@
-// Leaf certificates with one defect each, for testing all listeners and diallers.
+// Leaf certificates with one defect each, for testing all listeners and dialers.
 import { createAuthority } from '#certs-tool/pki/authority.ts';
 import {
   bitString,

@@ -163,7 +163,7 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
       kind: 'password as token',
       sent: (name: Permission): Sent => bearer(`${nameOf(name)}:password`),
     },
-    { kind: 'unknown certificate user', sent: (): Sent => certificateOf('stranger') },
+    { kind: 'unknown certificate user', sent: (): Sent => certificateOf('outsider') },
   ]) {
     assert.deepEqual(
       await faultsOf(apiServer, permissionNames, { ...identity, proves: false }),

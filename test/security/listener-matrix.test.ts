@@ -10,7 +10,7 @@ import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { joinFrame } from '#cluster/join/join-messages.ts';
 import { configFrom } from '#config/config.ts';
 import { settings } from '#config/settings.ts';
-import { patienceMs } from '#test/e2e/support/cluster.ts';
+import { timeoutMs } from '#test/e2e/support/cluster.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { cluster, type Leaf, namesOf, uriOf } from '../tls/hostile-certificates.ts';
@@ -59,7 +59,7 @@ const api = createHttps(
       clientCa: clientCa.certificate,
     }),
     // A timeout on a slow machine must not count as a refusal.
-    handshakeTimeout: patienceMs,
+    handshakeTimeout: timeoutMs,
   },
   (outgoing, response) => {
     const identity = identifyUser(outgoing.socket as TLSSocket, cluster);

@@ -1,5 +1,5 @@
 // After a process was paused past the handshake timeout, it reads pending input before closing
-// connections. Covers the API, the peer port and the dialler.
+// connections. Covers the API, the peer port and the dialer.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';

@@ -78,9 +78,9 @@ const replicaMaySend = [
   'introduce',
   'leave',
   'registerKey',
-  'askForSnapshot',
-  'askForReport',
-  'askForDigests',
+  'requestSnapshot',
+  'requestReport',
+  'requestDigests',
   'usersDigest',
   'engine',
   'address',
@@ -221,7 +221,7 @@ const frameCases: Record<
   snapshotChunk: async (target, peer) =>
     (await sendSnapshot(target, peer)).includes('snapshotChunk'),
   snapshotProgress: async ({ node, dial }, peer) => {
-    await dial(peer, { onSnapshot: (_from, _snapshot, incoming) => incoming.taken() });
+    await dial(peer, { onSnapshot: (_from, _snapshot, incoming) => incoming.complete() });
     const end = await new Promise<SnapshotEnd>((onEnd) => {
       node.transport.sendSnapshot(peer.name, {
         announcement,
@@ -229,7 +229,7 @@ const frameCases: Record<
         onEnd,
       });
     });
-    return end.kind === 'taken';
+    return end.kind === 'complete';
   },
   refusal: async ({ node, exchange }, peer) => {
     await exchange(peer, {}, (link) => link.sendFrame(frameKind.refusal, encodeRefusal('my text')));
@@ -366,7 +366,7 @@ for (const peer of [replica, outsider]) {
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);
     clock.ms += isolatedAfterMs;
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), true);
-    assert.equal(gate.allowsCall(peer, peerCalls.orderQuarantine), false);
+    assert.equal(gate.allowsCall(peer, peerCalls.requestQuarantine), false);
     assert.equal(gate.allowsMessage(removed, 'heartbeat', 9), false);
   });
 }

@@ -226,7 +226,7 @@ const hooksOf = (world: World, sim: SimNode, incarnationOf: () => Incarnation): 
     maybeCrash(world, sim, 'before a Ready was carried out');
     const { node } = incarnationOf();
     world.checks.onReady(node, ready);
-    if (ready.snapshot !== undefined) world.counts.snapshotsAdopted += 1;
+    if (ready.snapshot !== undefined) world.counts.snapshotsInstalled += 1;
     if (ready.truncateFrom !== undefined) world.counts.truncations += 1;
   },
   onApplied(entry: Entry) {
@@ -237,7 +237,7 @@ const hooksOf = (world: World, sim: SimNode, incarnationOf: () => Incarnation): 
     if (world.random.chance(0.1)) sim.checkpoint = incarnation.node.takeSnapshot();
     maybeCrash(world, sim, 'after an apply');
   },
-  onSnapshotAdopted(snapshot: Database) {
+  onSnapshotInstalled(snapshot: Database) {
     sim.checkpoint = snapshot;
     incarnationOf().values = valuesOf(snapshot);
   },
@@ -359,7 +359,7 @@ const scheduleTick = (world: World, sim: SimNode, incarnation: Incarnation): voi
 };
 
 /** Crashes a node. Some unsynced writes may survive. */
-export const crash = (world: World, sim: SimNode, why: string): void => {
+export const crash = (world: World, sim: SimNode, reason: string): void => {
   const { incarnation } = sim;
   if (incarnation === undefined) return;
   const unsynced = incarnation.node.disk.unsynced.length;
@@ -375,7 +375,7 @@ export const crash = (world: World, sim: SimNode, why: string): void => {
   if (isTorn) world.counts.tornWrites += 1;
   world.trace(() => {
     const how = `${isPowerCut ? 'without power' : 'alone'}${isTorn ? ', in the middle of a write' : ''}`;
-    return `${sim.id} crashes (${why}) ${how}; ${unsynced} writes were not synced`;
+    return `${sim.id} crashes (${reason}) ${how}; ${unsynced} writes were not synced`;
   });
   world.checks.onSynced(sim.id, before, next.durable);
   sim.disk = next;

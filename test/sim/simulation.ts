@@ -161,7 +161,7 @@ const recover = (
   const needed = completedBefore + 5;
   const stepsMax = steps + 10_000;
   for (let step = 0; !isHealthy(world) || clients.completed < needed || !clients.idle; step += 1) {
-    if (step > stepsMax) world.fail(whyUnhealthy(world, clients.completed - completedBefore));
+    if (step > stepsMax) world.fail(unhealthyReason(world, clients.completed - completedBefore));
     if (clients.completed >= needed) clients.stop();
     if (!world.queue.runNext()) world.fail('nothing happens any more');
     network.heal();
@@ -185,7 +185,7 @@ const isHealthy = (world: World): boolean => {
   });
 };
 
-const whyUnhealthy = (world: World, completed: number): string =>
+const unhealthyReason = (world: World, completed: number): string =>
   `the cluster does not recover (${completed} operations since): ` +
   world.nodes
     .map(

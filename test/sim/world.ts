@@ -20,7 +20,7 @@ export interface Counts {
   jointConfigurations: number;
   transfers: number;
   snapshotsSent: number;
-  snapshotsAdopted: number;
+  snapshotsInstalled: number;
   truncations: number;
   compacts: number;
   loads: number;
@@ -64,7 +64,7 @@ export const createCounts = (): Counts => ({
   jointConfigurations: 0,
   transfers: 0,
   snapshotsSent: 0,
-  snapshotsAdopted: 0,
+  snapshotsInstalled: 0,
   truncations: 0,
   compacts: 0,
   loads: 0,

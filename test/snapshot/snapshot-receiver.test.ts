@@ -8,7 +8,7 @@ import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { createLedCluster } from '#test/raft/cluster.ts';
+import { createClusterWithLeader } from '#test/raft/cluster.ts';
 import { until } from '#test/transport/nodes.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
@@ -35,8 +35,8 @@ const offer = (): Offered => {
       acknowledge: (bytes) => {
         offered.acknowledged += bytes;
       },
-      taken: () => {
-        offered.end = 'taken';
+      complete: () => {
+        offered.end = 'complete';
       },
       refuse: (reason) => {
         offered.end = reason;
@@ -57,9 +57,9 @@ const setUp = async (t: TestContext) => {
     { directory, cluster, foreignKeys: false, changeBytes: 0 },
     silent,
   );
-  const { raft } = createLedCluster(['a', 'b']).member('b').node;
+  const { raft } = createClusterWithLeader(['a', 'b']).member('b').node;
   const restarts: ReceivedSnapshot[] = [];
-  const history = { isKept: false };
+  const history = { mustPreserveDatabase: false };
   const receiver: SnapshotReceiver = new SnapshotReceiver({
     directory,
     cluster,
@@ -74,9 +74,9 @@ const setUp = async (t: TestContext) => {
         if (snapshot !== undefined) receiver.restarted(snapshot);
       }
     },
-    onRestart: (taken) => restarts.push(taken),
-    repairs: { isWanted: () => false, compactedIndex: () => 0, onTaken: () => undefined },
-    isKept: () => history.isKept,
+    onRestart: (complete) => restarts.push(complete),
+    repairs: { isWanted: () => false, compactedIndex: () => 0, onInstalled: () => undefined },
+    mustPreserveDatabase: () => history.mustPreserveDatabase,
     onFailed: (error) => {
       throw error;
     },
@@ -110,7 +110,7 @@ test('a snapshot of committed entries is acknowledged without a transfer', async
   const { receiver, announcement, restarts, raft } = await setUp(t);
   const offered = offer();
   receiver.offered(leader, { ...announcement, index: raft.commitIndex }, offered.incoming);
-  assert.equal(offered.end, 'taken');
+  assert.equal(offered.end, 'complete');
   assert.equal(offered.taker, undefined);
   assert.deepEqual(restarts, []);
 });
@@ -129,18 +129,18 @@ test('a snapshot is streamed to disk, accepted by Raft, and used once its record
   await until('a part of it is written', () => offered.acknowledged === 100);
   offered.taker?.onChunk(bytes.subarray(100));
   await until('it is taken', () => offered.end !== undefined);
-  assert.equal(offered.end, 'taken');
+  assert.equal(offered.end, 'complete');
   assert.equal(raft.commitIndex, announcement.index);
   assert.equal(restarts[0]?.index, announcement.index);
   // Its record is not durable yet: the old database is still the one to start with.
   const generation = `i${announcement.index}t${announcement.term}`;
   assert.deepEqual(leftIn(directory)['db'], ['00000001', 'CURRENT', generation]);
-  assert.equal(supervisor.adoptions, 0);
+  assert.equal(supervisor.installCount, 0);
   const late = offer();
   receiver.offered(leader, { ...announcement, index: announcement.index + 1 }, late.incoming);
   assert.match(late.end ?? '', /another snapshot is being received/);
   receiver.durable();
-  await until('the new one is in use', () => supervisor.adoptions === 1);
+  await until('the new one is in use', () => supervisor.installCount === 1);
   await until('the old one is gone', () => leftIn(directory)['db']?.length === 2);
   assert.deepEqual(leftIn(directory), { snapshots: [], incoming: [], db: ['CURRENT', generation] });
 });
@@ -177,14 +177,14 @@ test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next
   assert.deepEqual(leftIn(directory), old);
   whole.taker?.onChunk(bytes);
   await until('the good one is taken', () => whole.end !== undefined);
-  assert.equal(whole.end, 'taken');
+  assert.equal(whole.end, 'complete');
   assert.equal(restarts.length, 1);
 });
 
 test('no snapshot replaces data that has another history', async (t) => {
   const { receiver, announcement, history } = await setUp(t);
   const offered = offer();
-  history.isKept = true;
+  history.mustPreserveDatabase = true;
   receiver.offered(leader, announcement, offered.incoming);
   assert.match(offered.end ?? '', /history_lost/);
 });

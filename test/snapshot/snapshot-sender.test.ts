@@ -39,7 +39,7 @@ const setUp = (t: TestContext) => {
     isQuarantined: () => node.isQuarantined,
     alarms: { raise: (name) => reported.push(name), clear: () => reported.push('over') },
     onDamaged: (follower) => reported.push(`damaged, for ${follower}`),
-    onEnd: (to, taken) => ends.push(`${to} ${taken ? 'taken' : 'failed'}`),
+    onEnd: (to, complete) => ends.push(`${to} ${complete ? 'complete' : 'failed'}`),
   });
   t.after(() => sender.stop());
   const isClean = (): boolean => leftIn(directory)['snapshots']?.length === 0;
@@ -63,16 +63,16 @@ test('two followers share one snapshot, the third waits for one of them to end',
   assert.equal(first?.announcement.senderTerm, 5);
 
   execute(writer, ['INSERT INTO x VALUES (1)']);
-  first?.onEnd({ kind: 'taken' });
+  first?.onEnd({ kind: 'complete' });
   await until('the third', () => sent.size === 3);
   // The snapshot is shared for as long as a transfer reads it.
   assert.deepEqual(sent.get(d)?.announcement, second?.announcement);
   const { bytes = 0, digest } = second?.announcement ?? {};
   const content = (await second?.read(0, bytes)) ?? Buffer.alloc(0);
   assert.equal(createHash('sha256').update(content).digest('hex'), digest);
-  second?.onEnd({ kind: 'taken' });
-  sent.get(d)?.onEnd({ kind: 'taken' });
-  assert.deepEqual(ends, ['b taken', 'c taken', 'd taken']);
+  second?.onEnd({ kind: 'complete' });
+  sent.get(d)?.onEnd({ kind: 'complete' });
+  assert.deepEqual(ends, ['b complete', 'c complete', 'd complete']);
   assert.equal(sender.heldIndex, undefined);
 
   sender.request(b, 3);

@@ -44,7 +44,7 @@ export const fakePeerOn = (socket: TLSSocket, name: string): FakePeer => {
     frameBytesMax: 64 * 1024 * 1024,
     onFrame: (kind, payload) => frames.push({ kind, payload }) > 0,
     onChunkEnd: () => undefined,
-    onBroken: (why) => frames.push({ kind: 255, payload: Buffer.from(why) }),
+    onBroken: (reason) => frames.push({ kind: 255, payload: Buffer.from(reason) }),
     monotonicMs: () => 0,
   });
   const peer: FakePeer = {

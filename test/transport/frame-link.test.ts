@@ -20,7 +20,7 @@ const linkWith = (frameBytesMax: number) => {
       frameBytesMax,
       onFrame: (kind, payload) => events.push(`${kind} ${payload.toString()}`) > 0,
       onChunkEnd: () => events.push('end'),
-      onBroken: (why) => events.push(why),
+      onBroken: (reason) => events.push(reason),
       monotonicMs: () => 1000,
     },
   );

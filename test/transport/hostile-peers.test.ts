@@ -30,10 +30,10 @@ const withNode = async (
   }
 };
 
-/** Asserts that the peer is disconnected for `why` and that no message was delivered. */
-const cutOff = async (node: TestNode, peer: FakePeer, why: RegExp): Promise<void> => {
+/** Asserts that the peer is disconnected for `expected` and that no message was delivered. */
+const cutOff = async (node: TestNode, peer: FakePeer, expected: RegExp): Promise<void> => {
   await until('the close', () => peer.closed);
-  assert.match(node.refused.join(), why);
+  assert.match(node.refused.join(), expected);
   assert.deepEqual(node.messages, []);
 };
 

@@ -116,9 +116,9 @@ const schemas: Readonly<Record<Message['kind'], DescMessage>> = {
   'timeout-now': TimeoutNowSchema,
 };
 
-const whyBroken = (kind: Message['kind'], payload: Buffer): string => {
+const brokenReason = (kind: Message['kind'], payload: Buffer): string => {
   const result = decodeMessage(messageFrameKind[kind], payload);
-  return result.kind === 'broken' ? result.why : assert.fail('it was read as a message');
+  return result.kind === 'broken' ? result.reason : assert.fail('it was read as a message');
 };
 
 test('every kind of message round-trips', () => {
@@ -143,7 +143,7 @@ test('encoding matches the generated codec', () => {
 test('FRM-05 unknown frame kinds, unknown entry kinds and missing names are rejected', () => {
   const heartbeat = encodeMessage({ kind: 'heartbeat-reply', ...envelope, readContext: 0 });
   assert.equal(decodeMessage(99, heartbeat).kind, 'broken');
-  assert.match(whyBroken('heartbeat', Buffer.alloc(0)), /name/);
+  assert.match(brokenReason('heartbeat', Buffer.alloc(0)), /name/);
   const writer = new WireWriter();
   writer.stringField(1, 'n1');
   writer.stringField(2, 'n2');
@@ -153,7 +153,7 @@ test('FRM-05 unknown frame kinds, unknown entry kinds and missing names are reje
   writer.varintField(2, 3);
   writer.end(start);
   const strange = writer.finish();
-  assert.match(whyBroken('append', strange), /entry kind 3/);
+  assert.match(brokenReason('append', strange), /entry kind 3/);
 });
 
 test('FRM-06 mistyped and duplicate fields are rejected, and unknown fields are skipped', () => {
@@ -166,28 +166,28 @@ test('FRM-06 mistyped and duplicate fields are rejected, and unknown fields are 
     return writer.finish();
   };
   assert.match(
-    whyBroken(
+    brokenReason(
       'timeout-now',
       withField(() => writer.varintField(3, 6)),
     ),
     /twice/,
   );
   assert.match(
-    whyBroken(
+    brokenReason(
       'timeout-now',
       withField(() => writer.stringField(1, 'n3')),
     ),
     /too often/,
   );
   assert.match(
-    whyBroken(
+    brokenReason(
       'heartbeat',
       withField(() => writer.stringField(4, 'x')),
     ),
     /wire type/,
   );
   assert.match(
-    whyBroken(
+    brokenReason(
       'vote-reply',
       withField(() => writer.varintField(4, 2)),
     ),
@@ -246,7 +246,7 @@ test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
       /come twice/,
     ],
   ];
-  for (const [kind, bytes, why] of cases) assert.match(whyBroken(kind, bytes), why);
+  for (const [kind, bytes, reason] of cases) assert.match(brokenReason(kind, bytes), reason);
 });
 
 test('FRM-06 mutated and random input never throws, and accepted messages are valid', () => {

@@ -108,9 +108,9 @@ test('a snapshot arrives intact and both sides see it complete', async (t) => {
   assert.deepEqual(Buffer.concat(receiver.chunks), snapshot);
   assert.deepEqual(receiver.offers, [announcementOf(snapshot.length)]);
   assert.deepEqual(ends, []);
-  receiver.incoming?.taken();
+  receiver.incoming?.complete();
   await until('the end', () => ends.length > 0 && receiver.closed.length > 0);
-  assert.deepEqual(ends, [{ kind: 'taken' }]);
+  assert.deepEqual(ends, [{ kind: 'complete' }]);
 });
 
 test('a stalled receiver stops the transfer at the window while heartbeats continue', async (t) => {
@@ -185,9 +185,9 @@ test('FRM-10 a concurrent second snapshot from one node is refused and the first
   assert.deepEqual(second.ends, [
     { kind: 'failed', reason: 'refused by the peer: another snapshot of this node is under way' },
   ]);
-  receiver.incoming?.taken();
+  receiver.incoming?.complete();
   await until('the first ends', () => first.ends.length > 0);
-  assert.deepEqual(first.ends, [{ kind: 'taken' }]);
+  assert.deepEqual(first.ends, [{ kind: 'complete' }]);
 });
 
 const offerOf = (bytes: number): Buffer => encodeSnapshotOffer(announcementOf(bytes));
@@ -259,7 +259,7 @@ const hostile: Readonly<
     act: (peer) =>
       peer.sendFrame(
         frameKind.snapshotProgress,
-        encodeSnapshotProgress({ received: 0, taken: true }),
+        encodeSnapshotProgress({ received: 0, complete: true }),
       ),
   },
   'a Raft message': {
@@ -339,13 +339,13 @@ test('progress reports only the bytes written to disk', async (t) => {
     const progress = decodeSnapshotProgress(payload);
     return progress.kind === 'ok' ? progress.value : undefined;
   };
-  assert.deepEqual(read(accepted.payload), { received: 0, taken: false });
+  assert.deepEqual(read(accepted.payload), { received: 0, complete: false });
   peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(600));
   await until('the chunk', () => receiver.chunks.length === 1);
   receiver.incoming?.acknowledge(600);
   const of = () => peer.frames.filter(({ kind }) => kind === frameKind.snapshotProgress);
   await until('progress', () => of().length === 2);
-  assert.deepEqual(read(of()[1]?.payload ?? Buffer.alloc(0)), { received: 600, taken: false });
+  assert.deepEqual(read(of()[1]?.payload ?? Buffer.alloc(0)), { received: 600, complete: false });
 });
 
 test('accepting a snapshot after its connection has closed calls onClosed', async (t) => {

@@ -16,7 +16,7 @@ import { cluster, materialOf, openNode, until } from './nodes.ts';
 
 const material = materialOf('n1');
 
-const prove = (
+const authenticate = (
   port: number,
   refusalTimeoutMs?: number,
   probes = new ProbeTracker(),
@@ -41,7 +41,7 @@ const notRefused = (probed: readonly Probed[]): readonly string[] =>
 test('the real peer port rejects every probe', async () => {
   const node = await openNode('n1');
   try {
-    const probed = await prove(node.transport.port, patientMs);
+    const probed = await authenticate(node.transport.port, patientMs);
     assert.deepEqual(probed, [
       { probe: 'plain-tcp', outcome: 'refused' },
       { probe: 'no-certificate', outcome: 'refused' },
@@ -70,7 +70,7 @@ test('TLS-07 rejected probes are distinguished from a concurrent unauthenticated
     await once(outsider, 'connect');
     const from = `${outsider.localAddress}:${outsider.localPort}`;
     outsider.write('GET / HTTP/1.1\r\n\r\n');
-    const probed = await prove(port, patientMs, probes);
+    const probed = await authenticate(port, patientMs, probes);
     await probes.drain();
     await until('the unauthenticated client is reported', () => outsiders.length > 0);
     assert.deepEqual(notRefused(probed), []);
@@ -105,17 +105,23 @@ const weak = (changes: TlsOptions): Server => {
 
 test('a port that requests no certificate is detected', () =>
   withServer(weak({ requestCert: false }), async (port) => {
-    assert.deepEqual(notRefused(await prove(port)), ['no-certificate', 'foreign-certificate']);
+    assert.deepEqual(notRefused(await authenticate(port)), [
+      'no-certificate',
+      'foreign-certificate',
+    ]);
   }));
 
 test('a port that accepts any certificate is detected', () =>
   withServer(weak({ rejectUnauthorized: false }), async (port) => {
-    assert.deepEqual(notRefused(await prove(port)), ['no-certificate', 'foreign-certificate']);
+    assert.deepEqual(notRefused(await authenticate(port)), [
+      'no-certificate',
+      'foreign-certificate',
+    ]);
   }));
 
 test('a context reloaded without a minimum TLS version is detected', () =>
   withServer(weak({ minVersion: 'TLSv1.2', ciphers: undefined }), async (port) => {
-    assert.deepEqual(notRefused(await prove(port)), ['tls-1.2']);
+    assert.deepEqual(notRefused(await authenticate(port)), ['tls-1.2']);
   }));
 
 test('a port without TLS is detected, even if it never responds', async () => {
@@ -124,11 +130,11 @@ test('a port without TLS is detected, even if it never responds', async () => {
     socket.on('data', (bytes) => socket.write(bytes));
   });
   await withServer(echo, async (port) => {
-    assert.deepEqual(notRefused(await prove(port)), ['plain-tcp']);
+    assert.deepEqual(notRefused(await authenticate(port)), ['plain-tcp']);
   });
   const silent = createPlainServer((socket) => socket.on('error', () => undefined));
   await withServer(silent, async (port) => {
-    assert.equal(notRefused(await prove(port, 100)).length, 4);
+    assert.equal(notRefused(await authenticate(port, 100)).length, 4);
   });
 });
 
@@ -142,7 +148,7 @@ test('a port that is slow to reject is probed again and passes', async () => {
     else socket.destroy();
   });
   await withServer(slow, async (port) => {
-    assert.deepEqual(notRefused(await prove(port, 1000)), []);
+    assert.deepEqual(notRefused(await authenticate(port, 1000)), []);
   });
   assert.equal(held, 0);
 });
@@ -151,6 +157,6 @@ test('a closed port is reported as unreachable, not as refused', async () => {
   const node = await openNode('n1');
   const { port } = node.transport;
   await node.transport.close();
-  const outcomes = (await prove(port)).map(({ outcome }) => outcome);
+  const outcomes = (await authenticate(port)).map(({ outcome }) => outcome);
   assert.deepEqual(outcomes, ['unreachable', 'unreachable', 'unreachable', 'unreachable']);
 });

@@ -275,7 +275,9 @@ test('REV-01 a denied node is refused in both directions before its data is read
     const accepted = await dialAs('n2', node);
     assert.equal(await accepted.reason(), 'denied: stolen', 'no hello was needed');
     await dialledBy(node, issue({}), 'denied: stolen');
-    assert.ok(node.refused.length >= 2 && node.refused.every((why) => why === 'denied: stolen'));
+    assert.ok(
+      node.refused.length >= 2 && node.refused.every((message) => message === 'denied: stolen'),
+    );
   } finally {
     await node.transport.close();
   }

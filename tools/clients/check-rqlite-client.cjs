@@ -41,8 +41,8 @@ const transactions = async () => {
 const errors = async () => {
   await assert.rejects(client.exec("INSERT INTO js_two(name) VALUES('ada')"), /UNIQUE constraint/);
   await assert.rejects(client.query('SELECT * FROM nothing_here'), /no such table/);
-  const stranger = new Client(`https://admin:wrong@${new URL(url).host}`);
-  await assert.rejects(stranger.query('SELECT 1'), /^Error: 401/);
+  const outsider = new Client(`https://admin:wrong@${new URL(url).host}`);
+  await assert.rejects(outsider.query('SELECT 1'), /^Error: 401/);
 };
 
 const blobs = async () => {

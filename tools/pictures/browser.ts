@@ -9,7 +9,7 @@ import { join } from 'node:path';
 export const chromiumFile = '/usr/bin/chromium';
 
 /** Generous, to allow for overloaded machines. */
-const patienceMs = 120_000;
+const timeoutMs = 120_000;
 const pollIntervalMs = 50;
 /** Limits the lifetime of a leaked browser. */
 const browserMsMax = 600_000;
@@ -134,7 +134,7 @@ export class Browser {
 
   /** Waits until an expression is true in the page. */
   async until(expression: string): Promise<void> {
-    const end = performance.now() + patienceMs;
+    const end = performance.now() + timeoutMs;
     for (;;) {
       // Evaluation fails during navigation.
       const value = await this.value(`Boolean(${expression})`).catch(() => false);

@@ -11,8 +11,8 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Load } from '../soak/load.ts';
 import { Nodes, pause } from '../soak/nodes.ts';
-import { boardPage, type Panel } from './board.ts';
 import { consoleShots } from './console.ts';
+import { boardPage, type Panel } from './dashboard.ts';
 import { Screen, screenPage } from './screen.ts';
 
 const prometheusFile = '/usr/bin/prometheus';

@@ -16,13 +16,13 @@ export interface ClientBehavior {
 
 const defaultBehavior: ClientBehavior = { retryMs: 250, stays: false };
 /** A write that takes longer is reported as a failure. */
-const patienceMs = 180_000;
+const timeoutMs = 180_000;
 /** After this many writes, a client does a linearizable read of its counter on any node. */
 const readEvery = 25;
 const payload = 'x'.repeat(150);
 
 /** Client-side statistics. */
-export interface LoadFigures {
+export interface LoadStatistics {
   acknowledged: number;
   /** The number of retried writes, and the most attempts that one needed. */
   triedAgain: number;
@@ -36,7 +36,7 @@ export interface LoadFigures {
 
 /** A running load. */
 export class Load {
-  readonly figures: LoadFigures = {
+  readonly figures: LoadStatistics = {
     acknowledged: 0,
     triedAgain: 0,
     triesMax: 0,
@@ -88,7 +88,7 @@ export class Load {
   /** Waits until every client has completed this many more writes. */
   async progresses(writes: number): Promise<boolean> {
     const wanted = this.counts.map((count) => count + writes);
-    const end = performance.now() + patienceMs;
+    const end = performance.now() + timeoutMs;
     while (this.counts.some((count, client) => count < (wanted[client] ?? 0))) {
       if (performance.now() > end) return false;
       await pause(100);
@@ -128,8 +128,8 @@ export class Load {
       }
       this.#moves[client] = (this.#moves[client] ?? 0) + 1;
       figures.refusals.set(refusal, (figures.refusals.get(refusal) ?? 0) + 1);
-      if (performance.now() - began > patienceMs) {
-        this.#finding(`a write was not taken for ${patienceMs / 1000} s; last: ${refusal}`);
+      if (performance.now() - began > timeoutMs) {
+        this.#finding(`a write was not taken for ${timeoutMs / 1000} s; last: ${refusal}`);
         return false;
       }
       await pause(this.#behavior.retryMs);

@@ -9,9 +9,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { drawFault, type Stage } from './faults.ts';
-import { ProcessFigures } from './figures.ts';
 import { Load } from './load.ts';
 import { Nodes, pause, until } from './nodes.ts';
+import { ProcessSample } from './resource-samples.ts';
 import { seededRandom } from './seeded-random.ts';
 import { verify } from './verify.ts';
 
@@ -21,7 +21,7 @@ const unmountFile = '/bin/umount';
 const diskBytes = 900 * 1024 * 1024;
 /** The progress required between two faults. */
 const writesBetween = 5;
-const figuresEveryMs = 5000;
+const sampleIntervalMs = 5000;
 /** Further findings would most likely be repetitions. */
 const findingsMax = 20;
 
@@ -111,7 +111,7 @@ const injectFault = async (stage: Stage, load: Load): Promise<Repaired> => {
 const share = (sorted: readonly number[], part: number): string =>
   (sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))] ?? 0).toFixed(1);
 
-const report = (load: Load, repaired: readonly Repaired[], figures: ProcessFigures): void => {
+const report = (load: Load, repaired: readonly Repaired[], figures: ProcessSample): void => {
   const { acknowledged, triedAgain, triesMax, reads, readsFailed, latenciesMs, refusals } =
     load.figures;
   const sorted = [...latenciesMs].sort((a, b) => a - b);
@@ -141,7 +141,7 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
     `three nodes serve; the third is on ${disk === undefined ? 'the same disk' : 'a small disk'}`,
   );
   const load = await Load.start(nodes, Number(values.clients), finding);
-  const figures = new ProcessFigures();
+  const figures = new ProcessSample();
   const started = performance.now();
   const timer = setInterval(
     () =>
@@ -149,7 +149,7 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
         nodes.all.map((at) => nodes.pidOf(at)),
         performance.now() - started,
       ),
-    figuresEveryMs,
+    sampleIntervalMs,
   );
   const stage: Stage = {
     nodes,

@@ -5,7 +5,7 @@ import { mkdirSync, openSync, readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 
-const patienceMs = 120_000;
+const waitMsMax = 120_000;
 const poll = 100;
 
 /** The program paths of a build. */
@@ -55,7 +55,7 @@ export const pause = (ms: number): Promise<void> =>
 export const until = async (
   what: string,
   condition: () => Promise<boolean>,
-  waitMs = patienceMs,
+  waitMs = waitMsMax,
 ): Promise<void> => {
   const end = performance.now() + waitMs;
   while (!(await condition())) {
@@ -69,7 +69,7 @@ export const run = (args: readonly string[]): Promise<Ended> =>
   new Promise((resolve) => {
     const child = spawn(process.execPath, [...nodeOptions, ...args], {
       stdio: ['ignore', 'pipe', 'pipe'],
-      timeout: patienceMs,
+      timeout: waitMsMax,
       env: { PATH: '/usr/bin:/bin' },
     });
     const chunks: Buffer[] = [];

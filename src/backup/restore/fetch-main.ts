@@ -3,6 +3,7 @@
 
 import { basename } from 'node:path';
 import { fetchBackup, fetchChunks } from '#backup/fetch-backup.ts';
+import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import {
   type BackupOrigin,
   type Fetched,
@@ -10,7 +11,6 @@ import {
   readFetched,
 } from '#backup/scheduled/scheduled-rpc.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
-import { requireWholeFile } from '#backup/whole-file.ts';
 import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -36,7 +36,7 @@ const contentFrom = async (
   path: string,
 ): Promise<Omit<Fetched, 'kind' | 'bytes' | 'digest'>> => {
   if (origin.kind === 'file') {
-    await requireWholeFile(origin.path);
+    await requireCompleteFile(origin.path);
     const { stream } = await openStream(origin.path);
     const { rows, digest } = await fetchChunks(stream, undefined, path, files);
     return { name: basename(origin.path), rows, content: digest };

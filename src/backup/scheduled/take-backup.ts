@@ -20,7 +20,7 @@ import {
 import { backupPath } from '#db/backup/backup-copy.ts';
 import { type BackupState, backupStateOf, positionIn } from '#db/backup/backup-state.ts';
 import { type StoredForm, spool, storedForm } from '#db/backup/compression.ts';
-import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
+import { type CreatedBackup, makeBackup } from '#db/backup/make-backup.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 
@@ -77,7 +77,7 @@ const lastBackup = async (store: BackupStore, cluster: string): Promise<Manifest
 
 /** A backup dated in the future causes no delay, since a new leader's clock may be behind. */
 const isEarly = (last: Manifest | undefined, intervalMs: number, nowMs: number): boolean =>
-  last !== undefined && last.takenMs <= nowMs && nowMs - last.takenMs < intervalMs;
+  last !== undefined && last.createdMs <= nowMs && nowMs - last.createdMs < intervalMs;
 
 const bytesOf = (text: string): UploadSource => {
   const content = Buffer.from(text);
@@ -120,13 +120,13 @@ class BackupRun {
     const { cluster, intervalMs, compress } = this.#task;
     this.#phase('checking');
     const last = await lastBackup(this.#store, cluster);
-    const takenMs = Math.floor(this.#effects.clock.wallMs() / 1000) * 1000;
-    if (last !== undefined && isEarly(last, intervalMs, takenMs)) {
-      return { kind: 'early', lastMs: last.takenMs };
+    const createdMs = Math.floor(this.#effects.clock.wallMs() / 1000) * 1000;
+    if (last !== undefined && isEarly(last, intervalMs, createdMs)) {
+      return { kind: 'early', lastMs: last.createdMs };
     }
     this.#phase('copying');
     let state: BackupState | undefined;
-    let made: MadeBackup;
+    let made: CreatedBackup;
     // A backup for other keys does not count, because those keys may have been lost.
     const sameKeys = String(last?.recipients) === String(this.#task.recipients);
     try {
@@ -138,7 +138,7 @@ class BackupRun {
       });
     } catch (error) {
       if (!(error instanceof Unchanged)) throw error;
-      return { kind: 'unchanged', lastMs: last?.takenMs ?? 0 };
+      return { kind: 'unchanged', lastMs: last?.createdMs ?? 0 };
     }
     if (state === undefined)
       throw new CodedError('internal', 'the state of the copy was not recorded');
@@ -146,7 +146,7 @@ class BackupRun {
     const { files } = this.#effects;
     const form = await storedForm(made, compress, backupPath(this.#source), files);
     try {
-      return await this.#send(form, { ...state, takenMs, databaseBytes });
+      return await this.#send(form, { ...state, createdMs, databaseBytes });
     } finally {
       form.close();
     }
@@ -162,12 +162,17 @@ class BackupRun {
 
   async #send(
     form: StoredForm,
-    taken: BackupState & { readonly takenMs: number; readonly databaseBytes: number },
+    taken: BackupState & { readonly createdMs: number; readonly databaseBytes: number },
   ): Promise<BackupResult> {
     const { cluster, node, version, compress: compressed } = this.#task;
-    const { index, term, takenMs, databaseBytes, digest: content, rows } = taken;
+    const { index, term, createdMs, databaseBytes, digest: content, rows } = taken;
     const { bytes, sha256 } = form;
-    const name = formatBackupName({ takenMs, cluster: shortClusterId(cluster), index, compressed });
+    const name = formatBackupName({
+      createdMs,
+      cluster: shortClusterId(cluster),
+      index,
+      compressed,
+    });
     const manifest: Manifest = {
       format: manifestFormat,
       cluster,
@@ -175,7 +180,7 @@ class BackupRun {
       version,
       index,
       term,
-      takenMs,
+      createdMs,
       content,
       rows,
       databaseBytes,
@@ -198,7 +203,7 @@ class BackupRun {
   }
 
   async #upload(name: string, form: StoredForm, manifest: Manifest): Promise<BackupResult> {
-    const { takenMs, index, content, bytes, databaseBytes } = manifest;
+    const { createdMs, index, content, bytes, databaseBytes } = manifest;
     this.#onProgress({ phase: 'sending', bytes: 0, bytesAll: bytes });
     await this.#store.put(name, form, (sent) => {
       this.#onProgress({ phase: 'sending', bytes: sent, bytesAll: bytes });
@@ -213,7 +218,7 @@ class BackupRun {
     return {
       kind: 'stored',
       name,
-      lastMs: takenMs,
+      lastMs: createdMs,
       index,
       content,
       bytes,

@@ -8,7 +8,7 @@ import type { BackupStore, StoredObject } from './backup-store.ts';
 /** The fields encoded in a backup's object name. */
 export interface BackupName {
   /** Milliseconds since the Unix epoch. */
-  readonly takenMs: number;
+  readonly createdMs: number;
   readonly cluster: string;
   /** Index of the last log entry in the backup. */
   readonly index: number;
@@ -22,8 +22,8 @@ const namePattern =
 export const shortClusterId = (cluster: string): string => cluster.replaceAll('-', '').slice(0, 8);
 
 /** Names sort by time, with a resolution of one second. */
-export const formatBackupName = ({ takenMs, cluster, index, compressed }: BackupName): string => {
-  const time = `${new Date(takenMs).toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z`;
+export const formatBackupName = ({ createdMs, cluster, index, compressed }: BackupName): string => {
+  const time = `${new Date(createdMs).toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z`;
   return `stockade-${time}-${cluster}-${index}.sqlite${compressed ? '.gz' : ''}`;
 };
 
@@ -32,9 +32,9 @@ export const parseBackupName = (name: string): BackupName | undefined => {
   const found = namePattern.exec(name);
   if (found === null) return undefined;
   const [, year, month, day, hour, minute, second, cluster = '', index, gz] = found;
-  const takenMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
-  if (Number.isNaN(takenMs)) return undefined;
-  return { takenMs, cluster, index: Number(index), compressed: gz !== undefined };
+  const createdMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
+  if (Number.isNaN(createdMs)) return undefined;
+  return { createdMs, cluster, index: Number(index), compressed: gz !== undefined };
 };
 
 /** The object name of a backup's manifest. */
@@ -55,7 +55,7 @@ export interface Manifest {
   readonly index: number;
   readonly term: number;
   /** Milliseconds since the Unix epoch. */
-  readonly takenMs: number;
+  readonly createdMs: number;
   /** Content hash of the database (docs/internals/formats/database.md), in hexadecimal. */
   readonly content: string;
   readonly rows: number;
@@ -78,12 +78,12 @@ const isCount = (value: unknown): value is number =>
 const isDigest = (value: unknown): boolean =>
   typeof value === 'string' && /^[0-9a-f]{64}$/.test(value);
 
-const countKeys = ['index', 'term', 'takenMs', 'rows', 'databaseBytes', 'bytes'] as const;
+const countKeys = ['index', 'term', 'createdMs', 'rows', 'databaseBytes', 'bytes'] as const;
 const textKeys = ['cluster', 'node', 'version'] as const;
 
 const parseManifest = (name: string, text: string): Manifest => {
-  const invalid = (why: string): CodedError =>
-    new CodedError('backup_invalid', `the manifest of ${name} ${why}`, {
+  const invalid = (reason: string): CodedError =>
+    new CodedError('backup_invalid', `the manifest of ${name} ${reason}`, {
       hint: 'Choose another backup.',
     });
   let value: unknown;
@@ -121,7 +121,7 @@ export const completeBackups = (objects: readonly StoredObject[]): readonly List
       const parsed = names.has(manifestNameOf(name)) ? parseBackupName(name) : undefined;
       return parsed === undefined ? [] : [{ ...parsed, name, bytes }];
     })
-    .sort((left, right) => right.takenMs - left.takenMs || right.index - left.index);
+    .sort((left, right) => right.createdMs - left.createdMs || right.index - left.index);
 };
 
 /** The backups of the cluster with this full ID. */
@@ -151,12 +151,12 @@ export const expiredObjects = (
   const [newest, ...older] = filterByCluster(completeBackups(objects), cluster);
   if (newest === undefined) return [];
   const tooMany = count === 0 ? [] : older.slice(count - 1);
-  const tooOld = older.filter(({ takenMs }) => ageMs !== undefined && nowMs - takenMs > ageMs);
+  const tooOld = older.filter(({ createdMs }) => ageMs !== undefined && nowMs - createdMs > ageMs);
   const complete = new Set([newest, ...older].map(({ name }) => name));
   const unfinished = objects.flatMap(({ name }) => {
     const parsed = parseBackupName(name);
     const own = parsed?.cluster === shortClusterId(cluster) && !complete.has(name);
-    return own && nowMs - parsed.takenMs > unfinishedMsMax ? [name] : [];
+    return own && nowMs - parsed.createdMs > unfinishedMsMax ? [name] : [];
   });
   const expired = new Set([...tooMany, ...tooOld].map(({ name }) => name));
   return [...[...expired].flatMap((name) => [manifestNameOf(name), name]), ...unfinished];

@@ -73,7 +73,7 @@ const rotating = (kind: AuthorityKind, where = ''): CodedError =>
  *
  * @throws CodedError `config_invalid` while a CA is being rotated
  */
-export const requireSettled = (directory: AuthorityDirectory): void => {
+export const requireNoRotation = (directory: AuthorityDirectory): void => {
   for (const kind of ['peer', 'client'] as const) {
     if (stageOf(stateOf(directory, kind)) !== 'settled') {
       throw rotating(kind, ` --authority ${directory.path}`);
@@ -81,8 +81,8 @@ export const requireSettled = (directory: AuthorityDirectory): void => {
   }
 };
 
-/** Like {@link requireSettled}, for a PEM trust bundle: it has two CAs during a rotation. */
-export const requireSettledTrust = (kind: AuthorityKind, trust: string): void => {
+/** Like {@link requireNoRotation}, for a PEM trust bundle: it has two CAs during a rotation. */
+export const requireSingleTrustedCa = (kind: AuthorityKind, trust: string): void => {
   if (parseCertificates(trust).length > 1) throw rotating(kind);
 };
 
@@ -92,8 +92,8 @@ export const authorityPin = (directory: AuthorityDirectory): string => {
   return keyPinOf(diskFiles.readText(certificatePath(directory.path, 'peer', issuing)));
 };
 
-const refused = (name: string, why: string): CodedError =>
-  new CodedError('certificate_invalid', `the request of ${name} is not signed: ${why}`, {
+const refused = (name: string, reason: string): CodedError =>
+  new CodedError('certificate_invalid', `the request of ${name} is not signed: ${reason}`, {
     hint: 'The request was not created by "stockade join". The token may have leaked; create a new one.',
   });
 
@@ -112,12 +112,12 @@ export const signJoiningNode = (
   const node = { kind: 'node', name: nodeNameFrom(wanted.name) } as const;
   const https = { kind: 'https', name: hosts[0] ?? '' } as const;
   const peer = validateCsr(wanted.peerRequest, node, directory.cluster);
-  if (peer.kind === 'refused') throw refused(wanted.name, peer.why);
+  if (peer.kind === 'refused') throw refused(wanted.name, peer.reason);
   if (peer.keyPin !== wanted.keyPin) {
     throw refused(wanted.name, 'it is for another key than the one that was proved');
   }
   const api = validateCsr(wanted.httpsRequest, https, directory.cluster);
-  if (api.kind === 'refused') throw refused(wanted.name, api.why);
+  if (api.kind === 'refused') throw refused(wanted.name, api.reason);
   const issueOptions = { validDays: undefined, passphrase };
   const issued = issueFor(
     node,

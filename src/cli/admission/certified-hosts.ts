@@ -60,24 +60,24 @@ interface Evidence {
  *   not name, and that is unverified or belongs to another member
  */
 export const certifiedHosts = (
-  applicant: Addresses,
+  joiningPeer: Addresses,
   { named, wasReached, members }: Evidence,
 ): readonly string[] => {
-  const claimed = hostsOf(applicant).map(canonical);
+  const claimed = hostsOf(joiningPeer).map(canonical);
   const approved = [...named, ...loopbackHosts].map(canonical);
   for (const host of claimed.filter((one) => !approved.includes(one))) {
     const owner = members.find(
-      (member) => member.name !== applicant.name && hostsOf(member).map(canonical).includes(host),
+      (member) => member.name !== joiningPeer.name && hostsOf(member).map(canonical).includes(host),
     );
     if (owner === undefined && wasReached && host === claimed[0]) continue;
-    const why = owner === undefined ? 'could not be verified' : `belongs to ${owner.name}`;
+    const reason = owner === undefined ? 'could not be verified' : `belongs to ${owner.name}`;
     throw new CodedError(
       'permission_denied',
-      `${applicant.name} asks for a certificate for ${host}, which ${why}`,
+      `${joiningPeer.name} asks for a certificate for ${host}, which ${reason}`,
       {
         hint: `If the host is correct, run "stockade admit" with --hosts ${host.replace(/[[\]]/g, '')}`,
       },
     );
   }
-  return [...new Set([...hostsOf(applicant), ...named])];
+  return [...new Set([...hostsOf(joiningPeer), ...named])];
 };

@@ -30,8 +30,8 @@ import {
 import {
   openAuthority,
   type Passphrase,
-  requireSettled,
-  requireSettledTrust,
+  requireNoRotation,
+  requireSingleTrustedCa,
   signJoiningNode,
 } from './authority.ts';
 import { certifiedHosts, namedHosts } from './certified-hosts.ts';
@@ -113,7 +113,7 @@ const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | u
     return () => signed;
   }
   const authority = openAuthority(path);
-  requireSettled(authority);
+  requireNoRotation(authority);
   return (request, keyPin) => {
     const hosts = certifiedHosts(request, {
       named: namedHosts(input),
@@ -153,7 +153,7 @@ const requestedPin = (request: OfflineRequest): string => {
   if (validation.kind === 'accepted') return validation.keyPin;
   throw new CodedError(
     'certificate_invalid',
-    `the request of ${request.name} is refused (${validation.reason}): ${validation.why}`,
+    `the request of ${request.name} is refused (${validation.reason}): ${validation.reason}`,
     { hint: 'The request was not created by "stockade join", or was modified. Create it again.' },
   );
 };
@@ -175,8 +175,8 @@ const certificatesIn = (directory: string): SignedCertificates => {
     httpsCertificate: text('https.crt'),
     clientCa: text('client-ca.crt'),
   };
-  requireSettledTrust('peer', signed.peerCa);
-  requireSettledTrust('client', signed.clientCa);
+  requireSingleTrustedCa('peer', signed.peerCa);
+  requireSingleTrustedCa('client', signed.clientCa);
   return signed;
 };
 

@@ -22,7 +22,7 @@ import {
   authorityPin,
   type Passphrase,
   requireKeys,
-  requireSettled,
+  requireNoRotation,
   signJoiningNode,
 } from './authority.ts';
 import { certifiedHosts } from './certified-hosts.ts';
@@ -54,7 +54,7 @@ export interface AdmitOptions {
  */
 export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly string[]> => {
   const { data, authority, names, passphrase } = options;
-  requireSettled(authority);
+  requireNoRotation(authority);
   requireKeys(authority, passphrase);
   const signer = new Signer(options);
   let client = await openAdminClient(data);

@@ -43,8 +43,8 @@ export const storedBackupOptions: readonly CommandOption[] = [
 
 const heads = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
 
-const cellsOf = ({ takenMs, cluster, index, bytes, name }: ListedBackup): readonly string[] => [
-  new Date(takenMs).toISOString().replace('.000', ''),
+const cellsOf = ({ createdMs, cluster, index, bytes, name }: ListedBackup): readonly string[] => [
+  new Date(createdMs).toISOString().replace('.000', ''),
   cluster,
   String(index),
   String(bytes),

@@ -7,8 +7,8 @@ import { describeStore } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { type Address, addressText, type NodeConfig } from '#config/config.ts';
 import { type DirectoryIdentity, identityFileName } from '#data-directory/identity-file.ts';
+import { hasSegments, requireLog } from '#data-directory/lost-log.ts';
 import { readIdentity, readPrivateText } from '#data-directory/node-files.ts';
-import { hasSegments, requireLog } from '#data-directory/store-memory.ts';
 import { openHttpsMaterial, openPeerMaterial } from '#data-directory/tls-material.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
 import { currentDatabaseFiles, hasDatabase, headerMagic } from '#db/storage/database-files.ts';
@@ -247,8 +247,8 @@ const describeStored = (dataDirectory: string, files: FileSystem): string => {
     return storedText(dataDirectory, files);
   } catch (cause) {
     if (cause instanceof CodedError || systemErrorCode(cause) === undefined) throw cause;
-    const why = cause instanceof Error ? cause.message : '';
-    throw new CodedError('storage_failed', `${dataDirectory} cannot be used: ${why}`, {
+    const reason = cause instanceof Error ? cause.message : '';
+    throw new CodedError('storage_failed', `${dataDirectory} cannot be used: ${reason}`, {
       hint: 'The node needs read and write access. Check the mount, the owner and the disk.',
       cause,
     });

@@ -3,7 +3,7 @@
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { requireWholeFile } from '#backup/whole-file.ts';
+import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import { CodedError } from '#errors.ts';
 import { openStream, saveStream } from '#io/file-streams.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -75,7 +75,7 @@ const failureIn = (response: string): string | undefined => {
 
 const openInput = async (file: string): Promise<{ stream: Readable; bytes: number }> => {
   if (file === '-') return { stream: process.stdin, bytes: 0 };
-  await requireWholeFile(resolve(file));
+  await requireCompleteFile(resolve(file));
   if (systemFiles.status(resolve(file))?.kind === 'directory') {
     throw unusableInput(`${file} is a directory, not a backup`);
   }

@@ -3,7 +3,7 @@
 import { connect } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import type { CommandInput } from '#cli/command.ts';
-import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
+import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
@@ -80,7 +80,7 @@ const send = async <Request, Value>(
   });
 };
 
-const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorMeanings, code);
+const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorDescriptions, code);
 
 /**
  * Sends one request to the node of `--data`.

@@ -3,7 +3,7 @@
 import { resolve } from 'node:path';
 import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
-import { nearestOf } from '#config/nearest.ts';
+import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import { appendText, openStream } from '#io/file-streams.ts';
 import { tableText } from '#table.ts';
@@ -310,6 +310,6 @@ export const runDotCommand: RunCommand = async (name, session, args) => {
   }
   const names = dotCommands.map((candidate) => candidate.name);
   throw new CodedError('usage', `there is no command ${safeText(name)}`, {
-    hint: elsewhere.get(name) ?? `Did you mean ${nearestOf(name, names)}? .help lists them.`,
+    hint: elsewhere.get(name) ?? `Did you mean ${closestName(name, names)}? .help lists them.`,
   });
 };

@@ -33,7 +33,7 @@ const startsTrigger = (words: readonly string[]): boolean =>
   /^(?:EXPLAIN (?:QUERY PLAN )?)?CREATE (?:TEMP |TEMPORARY )?TRIGGER\b/.test(words.join(' '));
 
 /** Enough tokens to recognize EXPLAIN QUERY PLAN CREATE TEMP TRIGGER. */
-const wordsKept = 6;
+const leadingWordsMax = 6;
 
 /** The statements of a text, in order; empty ones are left out. */
 export const splitSql = (sql: string): readonly SqlStatement[] => {
@@ -67,7 +67,7 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
           start = match.index;
           startLine = line;
         }
-        if (words.length < wordsKept) words.push(text.toUpperCase());
+        if (words.length < leadingWordsMax) words.push(text.toUpperCase());
         beforeLast = last;
         last = text.toUpperCase();
       }

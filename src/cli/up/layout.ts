@@ -70,16 +70,16 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
 const formatVersion = 1;
 
 /** The content of up.json. */
-export interface UpMark {
+export interface UpManifest {
   readonly nodes: number;
   readonly portBase: number;
 }
 
-export const markText = (mark: UpMark): string =>
+export const markText = (mark: UpManifest): string =>
   `${JSON.stringify({ version: formatVersion, ...mark }, null, 2)}\n`;
 
 /** @throws CodedError `data_directory_foreign` for an invalid file or an unsupported version */
-export const markFrom = (path: string, text: string): UpMark => {
+export const markFrom = (path: string, text: string): UpManifest => {
   let fields: Record<string, unknown> = {};
   try {
     fields = { ...(JSON.parse(text) as object) };
@@ -148,9 +148,9 @@ export const requireFreePorts = async (layout: UpLayout): Promise<void> => {
     for (const port of [httpPort, peerPort]) {
       const fault = await listenFault(port);
       if (fault === undefined) continue;
-      const why =
+      const reason =
         fault === 'EADDRINUSE' ? 'is in use by another program' : `cannot be used: ${fault}`;
-      throw new CodedError('address_in_use', `port ${port} (node ${name}) ${why}`, {
+      throw new CodedError('address_in_use', `port ${port} (node ${name}) ${reason}`, {
         hint:
           'If this cluster runs already, use it; else choose other ports and another directory: ' +
           '--port-base 5001 --data DIR.',

@@ -100,8 +100,8 @@ const listed = (root: string): readonly string[] => {
   }
 };
 
-const foreign = (root: string, why: string): CodedError =>
-  new CodedError('data_directory_foreign', `${root} is left alone: ${why}`, {
+const foreign = (root: string, reason: string): CodedError =>
+  new CodedError('data_directory_foreign', `${root} is left alone: ${reason}`, {
     hint: 'Choose an empty or a new directory with --data DIR.',
   });
 

@@ -5,8 +5,8 @@ import { type AuthFileRules, authFileFrom, lenientRules } from '#auth/auth-file.
 import { defaultDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { configFrom } from '#config/config.ts';
-import { nearestOf } from '#config/nearest.ts';
 import { processEnvironment } from '#config/process-environment.ts';
+import { closestName } from '#config/spelling.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -172,7 +172,7 @@ export const userNamed = (users: readonly RawUser[], name: string): RawUser => {
   if (user !== undefined) return user;
   const names = users.map(({ username }) => username);
   throw new CodedError('usage', `there is no user ${JSON.stringify(name)}`, {
-    hint: `Did you mean ${nearestOf(name, names)}? See: stockade user list`,
+    hint: `Did you mean ${closestName(name, names)}? See: stockade user list`,
   });
 };
 

@@ -2,7 +2,7 @@
 import { isPermission, permissionNames } from '#auth/principal.ts';
 import { durationMsFrom } from '#cli/cluster/options.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
-import { nearestOf } from '#config/nearest.ts';
+import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import type { RawUser } from './auth-file-edit.ts';
 
@@ -47,7 +47,7 @@ export const permissionsFrom = (names: readonly string[]): readonly string[] => 
   for (const name of names) {
     if (isPermission(name)) continue;
     throw new CodedError('usage', `there is no permission ${JSON.stringify(name)}`, {
-      hint: `Did you mean ${nearestOf(name, permissionNames)}? There are ${permissionNames.join(', ')}.`,
+      hint: `Did you mean ${closestName(name, permissionNames)}? There are ${permissionNames.join(', ')}.`,
     });
   }
   return names;

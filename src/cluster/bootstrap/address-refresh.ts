@@ -58,9 +58,9 @@ export class AddressRefresh {
   }
 
   /** Responds to an incoming introduction. */
-  respond(socket: IntroductionSocket, proved: AuthenticatedNode): void {
-    respondToIntroduction(socket, proved, (met) => {
-      const nonMemberReason = this.#checkMember(met, proved);
+  respond(socket: IntroductionSocket, authenticated: AuthenticatedNode): void {
+    respondToIntroduction(socket, authenticated, (met) => {
+      const nonMemberReason = this.#checkMember(met, authenticated);
       return this.#introduction(nonMemberReason);
     });
   }
@@ -68,18 +68,18 @@ export class AddressRefresh {
   /** Returns why the node is not a member. For a member, records its address and returns ''. */
   #checkMember(
     { introduction }: Contact,
-    proved: Pick<AuthenticatedNode, 'name' | 'keyPin'>,
+    authenticated: Pick<AuthenticatedNode, 'name' | 'keyPin'>,
   ): string {
     const { members, onAddressChanged } = this.#context;
     const nonMemberReason = members.nonMemberReason({
-      ...proved,
+      ...authenticated,
       storeId: storeIdFrom(introduction.storeId),
     });
-    const isTrusted = peerPermissions.hello.address.includes(members.roleOf(proved));
+    const isTrusted = peerPermissions.hello.address.includes(members.roleOf(authenticated));
     if (
       nonMemberReason === '' &&
       isTrusted &&
-      members.setAddress(proved.name, introduction.peerAddress)
+      members.setAddress(authenticated.name, introduction.peerAddress)
     )
       onAddressChanged();
     return nonMemberReason;

@@ -4,11 +4,7 @@
 
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { NodeConfig } from '#config/config.ts';
-import {
-  bootstrapFileName,
-  type DirectoryIdentity,
-  seedsFileName,
-} from '#data-directory/identity-file.ts';
+import { bootstrapFileName, type DirectoryIdentity, seedsFileName } from '#data-directory/identity-file.ts';
 import { writeMemberList } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
@@ -19,23 +15,9 @@ import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openPeerListener, type PeerListener } from '#transport/peer-listener.ts';
 import { readCommitment, removeCommitment, writeCommitment } from './commitment-file.ts';
-import {
-  type Commitment,
-  decide,
-  initialMemberOf,
-  isReleased,
-  type LocatedContact,
-  obstacleText,
-  othersOf,
-  type View,
-} from './initial-configuration.ts';
+import { type Commitment, decide, initialMemberOf, isReleased, type LocatedContact, obstacleText, othersOf, type View } from './initial-configuration.ts';
+import { type Contact, contactAll, exchangeIntroductions, respondToIntroduction } from './introduction-exchange.ts';
 import { type InitialMember, type Introduction, ownInitialMember } from './introduction.ts';
-import {
-  type Contact,
-  contactAll,
-  exchangeIntroductions,
-  respondToIntroduction,
-} from './introduction-exchange.ts';
 
 const roundEveryMs = 500;
 /** How often an unchanged reason for waiting is logged. */
@@ -51,7 +33,7 @@ export interface BootstrapOptions {
   readonly material: () => PeerMaterial;
   readonly discovery: Discovery;
   /** Called after each round that formed no cluster. */
-  readonly onWaiting: (why: string) => void;
+  readonly onWaiting: (reason: string) => void;
 }
 
 /**
@@ -69,15 +51,15 @@ export const formCluster = async (
     ...config.peer.listen,
     cluster: identity.cluster,
     material,
-    onProved: (socket) => {
+    onAuthenticated: (socket) => {
       socket.on('error', () => undefined);
       socket.destroy();
     },
-    onIntroduction: (socket, proved) => {
-      respondToIntroduction(socket, proved, (met) => bootstrapping.respond(met));
+    onIntroduction: (socket, authenticated) => {
+      respondToIntroduction(socket, authenticated, (met) => bootstrapping.respond(met));
     },
-    onRefused: (address, reason, why) => {
-      throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
+    onRefused: (address, reason, cause) => {
+      throttled.warn(cause, { address, reason }, 'a connection to the peer port was refused');
     },
     storeId: identity.store,
   });
@@ -123,7 +105,7 @@ class Bootstrap {
       const decision = decide(this.#view);
       switch (decision.kind) {
         case 'refuse':
-          throw new CodedError('config_invalid', decision.why, { hint: decision.hint });
+          throw new CodedError('config_invalid', decision.reason, { hint: decision.hint });
         case 'follow': {
           const seeds = othersOf(this.#view).map(initialMemberOf);
           writeMemberList(config.node.data, seedsFileName, seeds, effects);
@@ -131,9 +113,9 @@ class Bootstrap {
           return undefined;
         }
         case 'create': {
-          const why = await this.#collectCommitments(decision.initialMembers, decision.digest);
-          if (why === undefined) return this.#create(decision.initialMembers);
-          this.#logWaiting(why);
+          const reason = await this.#collectCommitments(decision.initialMembers, decision.digest);
+          if (reason === undefined) return this.#create(decision.initialMembers);
+          this.#logWaiting(reason);
           break;
         }
         case 'agree':
@@ -142,7 +124,7 @@ class Bootstrap {
           );
           break;
         case 'wait':
-          this.#logWaiting(decision.why);
+          this.#logWaiting(decision.reason);
           break;
       }
       await new Promise((resolve) => setTimeout(resolve, roundEveryMs));
@@ -233,7 +215,7 @@ class Bootstrap {
         .filter(({ name }) => name !== this.#self.name)
         .map((initialMember) => this.#requestCommitment(initialMember, digest)),
     );
-    const missing = promises.find((why) => why !== undefined);
+    const missing = promises.find((reason) => reason !== undefined);
     if (missing === undefined) return this.#claim(initialMembers, digest);
     this.#proposal = '';
     return missing;
@@ -300,12 +282,12 @@ class Bootstrap {
     return members;
   }
 
-  #logWaiting(why: string): void {
-    this.#options.onWaiting(why);
+  #logWaiting(reason: string): void {
+    this.#options.onWaiting(reason);
     const nowMs = this.#options.effects.clock.monotonicMs();
-    if (why === this.#lastReason && nowMs - this.#lastLoggedMs < logRepeatMs) return;
-    this.#lastReason = why;
+    if (reason === this.#lastReason && nowMs - this.#lastLoggedMs < logRepeatMs) return;
+    this.#lastReason = reason;
     this.#lastLoggedMs = nowMs;
-    this.#options.log.info({ why }, 'no cluster yet');
+    this.#options.log.info({ reason }, 'no cluster yet');
   }
 }

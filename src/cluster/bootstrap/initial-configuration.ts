@@ -35,9 +35,9 @@ export interface View {
 }
 
 export type Decision =
-  | { readonly kind: 'wait'; readonly why: string }
+  | { readonly kind: 'wait'; readonly reason: string }
   /** Waiting will not help. */
-  | { readonly kind: 'refuse'; readonly why: string; readonly hint: string }
+  | { readonly kind: 'refuse'; readonly reason: string; readonly hint: string }
   /** The cluster exists and this node is a member. */
   | { readonly kind: 'follow'; readonly by: string }
   /** All nodes agree. This node creates the cluster once the others have committed. */
@@ -49,8 +49,8 @@ export type Decision =
   /** All nodes agree. Another node creates the cluster. */
   | { readonly kind: 'agree'; readonly creator: InitialMember; readonly digest: string };
 
-const wait = (why: string): Decision => ({ kind: 'wait', why });
-const refuse = (why: string, hint: string): Decision => ({ kind: 'refuse', why, hint });
+const wait = (reason: string): Decision => ({ kind: 'wait', reason });
+const refuse = (reason: string, hint: string): Decision => ({ kind: 'refuse', reason, hint });
 
 /** The other nodes, deduplicated because a node may respond at several addresses. */
 export const othersOf = ({ met, run }: Pick<View, 'met' | 'run'>): readonly LocatedContact[] => {
@@ -85,7 +85,7 @@ const obstacleTo = (view: View): Decision | undefined => {
 /** The obstacle as reported to other nodes, or empty if there is none. */
 export const obstacleText = (view: View): string => {
   const obstacle = obstacleTo(view);
-  return obstacle === undefined || !('why' in obstacle) ? '' : obstacle.why.slice(0, 400);
+  return obstacle === undefined || !('reason' in obstacle) ? '' : obstacle.reason.slice(0, 400);
 };
 
 const duplicateNames = (

@@ -43,43 +43,43 @@ export const exchangeIntroductions = (
 ): Promise<Contact | string> =>
   new Promise((resolve) => {
     const socket = connect({ ...introductionDialOptions(material()), host, port });
-    let why = 'the connection closed without a response';
+    let reason = 'the connection closed without a response';
     const overdue = setTimeout(() => {
-      why = 'timed out';
+      reason = 'timed out';
       socket.destroy();
     }, exchangeTimeoutMs);
-    let proved: AuthenticatedNode | undefined;
+    let authenticated: AuthenticatedNode | undefined;
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const { authorizationError } = socket;
-      why = authorizationError
+      reason = authorizationError
         ? `not a node of this cluster (${String(authorizationError)})`
         : (error.code ?? error.message);
     });
     socket.once('close', () => {
       clearTimeout(overdue);
-      resolve(why);
+      resolve(reason);
     });
     socket.once('secureConnect', () => {
       const peer = identifyPeer(socket, { cluster, name: undefined, protocol: introductionAlpn });
       if (peer.kind === 'refused') {
-        why = `not a node of this cluster (${peer.reason})`;
+        reason = `not a node of this cluster (${peer.reason})`;
         socket.destroy();
         return;
       }
-      proved = peer;
+      authenticated = peer;
       socket.write(frameOf(introductionFrame, encodeIntroduction(own)));
     });
     readOneFrame(
       socket,
       (payload) => {
         const introduction = decodeIntroduction(payload);
-        if (proved === undefined) return;
-        if (introduction === undefined) why = 'malformed introduction';
-        else resolve({ name: proved.name, keyPin: proved.keyPin, introduction });
+        if (authenticated === undefined) return;
+        if (introduction === undefined) reason = 'malformed introduction';
+        else resolve({ name: authenticated.name, keyPin: authenticated.keyPin, introduction });
         socket.destroy();
       },
       (what) => {
-        why = what;
+        reason = what;
         socket.destroy();
       },
     );
@@ -112,7 +112,7 @@ export const respondToIntroduction = (
 const readOneFrame = (
   socket: TLSSocket,
   onPayload: (payload: Buffer) => void,
-  onBroken: (why: string) => void,
+  onBroken: (reason: string) => void,
 ): void => {
   new FrameLink(socket, {
     frameBytesMax: introductionBytesMax,
@@ -143,8 +143,8 @@ export const contactAll = async (
   try {
     targets = await discovery.targets();
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    return { met: [], failures: [`the addresses cannot be looked up: ${why}`] };
+    const reason = error instanceof Error ? error.message : String(error);
+    return { met: [], failures: [`the addresses cannot be looked up: ${reason}`] };
   }
   const found = await Promise.all(targets.map((target) => contactTarget(target, own, context)));
   return {
@@ -158,11 +158,11 @@ const contactTarget = async (
   own: Introduction,
   context: ExchangeContext,
 ): Promise<LocatedContact | string> => {
-  let why = 'host not found';
+  let reason = 'host not found';
   for (const at of addresses) {
     const met = await exchangeIntroductions(at.host, at.port, own, context);
     if (typeof met !== 'string') return { ...met, address: text, at };
-    why = met;
+    reason = met;
   }
-  return `${text}: ${why}`;
+  return `${text}: ${reason}`;
 };

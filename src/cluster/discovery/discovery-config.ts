@@ -4,7 +4,7 @@
 import { dirname, resolve } from 'node:path';
 import type { DiscoveryConfig } from '#config/cluster-config.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
-import { nearestOf } from '#config/nearest.ts';
+import { closestName } from '#config/spelling.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
@@ -67,7 +67,7 @@ interface SettingsReader {
   readonly path: string;
   text(key: string): string;
   list(key: string): readonly string[];
-  whole(key: string, standard: number, max: number): number;
+  whole(key: string, defaultValue: number, max: number): number;
   family(): 0 | 4 | 6;
 }
 
@@ -80,7 +80,7 @@ const readSettings = ({ mode, file }: DiscoveryConfig, files: FileSystem): Setti
     throw wrong(
       path,
       `unknown setting ${unknown} for ${mode}`,
-      `Did you mean ${nearestOf(unknown, known)}?`,
+      `Did you mean ${closestName(unknown, known)}?`,
     );
   }
   return {
@@ -99,8 +99,8 @@ const readSettings = ({ mode, file }: DiscoveryConfig, files: FileSystem): Setti
         'For example ["10.0.0.1:2379", "10.0.0.2:2379"].',
       );
     },
-    whole: (key, standard, max) => {
-      const value = fields[key] ?? standard;
+    whole: (key, defaultValue, max) => {
+      const value = fields[key] ?? defaultValue;
       const isValid = typeof value === 'number' && Number.isSafeInteger(value);
       if (isValid && value > 0 && value <= max) return value;
       throw wrong(path, `${key} must be an integer in range`, `Use 1 to ${max}.`);
@@ -128,8 +128,8 @@ const fieldsOf = (path: string, text: string): Readonly<Record<string, unknown>>
   );
 };
 
-const wrong = (path: string, why: string, hint: string): CodedError =>
-  new CodedError('config_invalid', `${path}: ${why}`, { hint });
+const wrong = (path: string, reason: string, hint: string): CodedError =>
+  new CodedError('config_invalid', `${path}: ${reason}`, { hint });
 
 const accessOf = (given: SettingsReader, files: FileSystem): StoreAccess => {
   const { path } = given;

@@ -40,20 +40,20 @@ export const requestStore = async (
   access: StoreAccess,
   request: StoreRequest,
 ): Promise<StoreResponse> => {
-  let why = 'no endpoint is set';
+  let reason = 'no endpoint is set';
   for (let round = 0; round < rounds; round++) {
     if (round > 0) await new Promise((resolve) => setTimeout(resolve, pauseMs));
     for (const endpoint of access.endpoints) {
       try {
         const response = await sendRequest(endpoint, access, request);
         if (response.status < 500) return response;
-        why = `${endpoint} answers ${response.status}`;
+        reason = `${endpoint} answers ${response.status}`;
       } catch (error) {
-        why = `${endpoint}: ${error instanceof Error ? error.message : String(error)}`;
+        reason = `${endpoint}: ${error instanceof Error ? error.message : String(error)}`;
       }
     }
   }
-  throw new Error(why);
+  throw new Error(reason);
 };
 
 const sendRequest = (

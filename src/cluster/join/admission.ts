@@ -137,7 +137,7 @@ export class Admission {
   }
 
   /** Deregisters a signer whose connection has closed. */
-  signerGone(signer: Channel): void {
+  removeSigner(signer: Channel): void {
     for (const [name, channel] of this.#signers) if (channel === signer) this.#signers.delete(name);
     this.#closeUnneeded();
   }
@@ -206,7 +206,7 @@ export class Admission {
     const { members, membership, wallMs, log, authFile } = this.#context;
     const { request, keyPin, from } = attempt;
     // Errors are logged, so none may quote the request before the token is proved.
-    const publicKey = this.#proved(attempt);
+    const publicKey = this.#verifyTokenProof(attempt);
     if (request.probe.length !== probeBytes) throw malformed();
     const joiningNode = joiningNodeOf(request, keyPin);
     // Fail early, before signing. The check is repeated when the change is proposed.
@@ -225,7 +225,7 @@ export class Admission {
   }
 
   /** Returns the public key of the grant that signed the request for this connection. */
-  #proved({ request, keyPin, binding }: JoinAttempt): string {
+  #verifyTokenProof({ request, keyPin, binding }: JoinAttempt): string {
     if (request.cluster !== this.#context.cluster) {
       throw new CodedError('permission_denied', 'the token belongs to another cluster', {
         hint: 'Use the token of this cluster.',

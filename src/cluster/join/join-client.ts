@@ -4,7 +4,7 @@
 import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
-import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
+import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
 import { awakeTimeout } from '#io/timers.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
@@ -82,7 +82,7 @@ const fetchAuthority = async (
 ): Promise<FetchedAuthority | string> => {
   const options = { ...joinFetchOptions(), host, port, servername: serverNameOf(token) };
   const received = await exchange(options, joinOfferTimeoutMs);
-  if (received.kind === 'nothing') return received.why;
+  if (received.kind === 'nothing') return received.reason;
   const offer = received.frame === joinFrame.offer ? decodeOffer(received.payload) : undefined;
   const pinned = offer?.kind === 'ok' ? authorityWithPin(offer.value, token.caPin) : undefined;
   if (pinned !== undefined) return { pem: pinned };
@@ -130,7 +130,7 @@ const requestJoin = async (
     socket.write(frameOf(joinFrame.request, encodeRequest({ ...claim, signature })));
     return undefined;
   });
-  if (received.kind === 'nothing') throw connectionError(received.why);
+  if (received.kind === 'nothing') throw connectionError(received.reason);
   if (received.frame === joinFrame.refusal) throw refusalOf(received.payload);
   const joinResponse =
     received.frame === joinFrame.response ? decodeResponse(received.payload) : undefined;
@@ -140,24 +140,24 @@ const requestJoin = async (
 
 const pinOfOwn = (certificate: string): string => keyPinOf(new X509Certificate(certificate));
 
-const connectionError = (why: string): CodedError => {
-  const clock = /NOT_YET_VALID|HAS_EXPIRED/.test(why);
+const connectionError = (reason: string): CodedError => {
+  const clock = /NOT_YET_VALID|HAS_EXPIRED/.test(reason);
   return clock
     ? new CodedError(
         'certificate_invalid',
         `the node's certificate is expired or not yet valid by the clock of this machine (${new Date().toISOString()})`,
         { hint: 'Set the clock, here or there (for example with NTP), then try again.' },
       )
-    : new CodedError('unreachable', `the join request did not complete: ${why}`, {
+    : new CodedError('unreachable', `the join request did not complete: ${reason}`, {
         hint: 'Run the same command again. It is safe to repeat.',
       });
 };
 
-const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorMeanings, code);
+const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorDescriptions, code);
 
 const refusalOf = (payload: Buffer): CodedError => {
   const refusal = decodeRefusal(payload);
-  if (refusal.kind === 'broken') return connectionError(refusal.why);
+  if (refusal.kind === 'broken') return connectionError(refusal.reason);
   const { code, message, hint } = refusal.value;
   return new CodedError(isErrorCode(code) ? code : 'internal', message, {
     ...(hint === '' ? {} : { hint }),
@@ -166,7 +166,7 @@ const refusalOf = (payload: Buffer): CodedError => {
 
 type Received =
   | { readonly kind: 'frame'; readonly frame: number; readonly payload: Buffer }
-  | { readonly kind: 'nothing'; readonly why: string };
+  | { readonly kind: 'nothing'; readonly reason: string };
 
 /** Connects and reads one frame. `begin` may write a request, or return a reason to abort. */
 const exchange = (
@@ -176,23 +176,23 @@ const exchange = (
 ): Promise<Received> =>
   new Promise((resolve) => {
     const socket = connect(options);
-    let why = 'the connection closed without a response';
+    let reason = 'the connection closed without a response';
     const inTime = awakeTimeout(timeoutMs, () => {
-      why = 'timed out';
+      reason = 'timed out';
       socket.destroy();
     });
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const { authorizationError } = socket;
-      why = authorizationError ? String(authorizationError) : (error.code ?? error.message);
+      reason = authorizationError ? String(authorizationError) : (error.code ?? error.message);
     });
     socket.once('close', () => {
       inTime();
-      resolve({ kind: 'nothing', why });
+      resolve({ kind: 'nothing', reason });
     });
     socket.once('secureConnect', () => {
       const refusal = begin(socket);
       if (refusal === undefined) return;
-      why = refusal;
+      reason = refusal;
       socket.destroy();
     });
     new FrameLink(socket, {
@@ -200,7 +200,7 @@ const exchange = (
       monotonicMs: () => performance.now(),
       onChunkEnd: () => undefined,
       onBroken: (what) => {
-        why = what;
+        reason = what;
         socket.destroy();
       },
       onFrame: (frame, payload) => {

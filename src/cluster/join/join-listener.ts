@@ -6,7 +6,7 @@ import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
 import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { awakeTimeout } from '#io/timers.ts';
-import { identifyApplicant } from '#tls/peer-identity.ts';
+import { identifyJoiningPeer } from '#tls/peer-identity.ts';
 import { joinServerOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
 import { HandshakeQueue, listenBacklog, priorityName } from '#transport/handshake-queue.ts';
@@ -83,26 +83,26 @@ export const openJoinListener = async (options: JoinListenerOptions): Promise<Jo
 
 const serve = (socket: TLSSocket, options: JoinListenerOptions): void => {
   const from = `${socket.remoteAddress}:${socket.remotePort}`;
-  const applicant = identifyApplicant(socket);
+  const joiningPeer = identifyJoiningPeer(socket);
   socket.on('error', () => undefined);
-  if (applicant.kind === 'refused') {
-    options.onRefused(from, applicant.reason);
+  if (joiningPeer.kind === 'refused') {
+    options.onRefused(from, joiningPeer.reason);
     socket.destroy();
-  } else if (applicant.kind === 'anonymous') {
+  } else if (joiningPeer.kind === 'anonymous') {
     socket.end(frameOf(joinFrame.offer, encodeOffer(options.material().ca)));
   } else {
-    serveApplicant(socket, applicant.keyPin, from, options);
+    serveJoiningPeer(socket, joiningPeer.keyPin, from, options);
   }
 };
 
-const serveApplicant = (
+const serveJoiningPeer = (
   socket: TLSSocket,
   keyPin: string,
   from: string,
   options: JoinListenerOptions,
 ): void => {
-  const broken = (why: string): void => {
-    options.onRefused(from, why);
+  const broken = (reason: string): void => {
+    options.onRefused(from, reason);
     socket.destroy();
   };
   const inTime = awakeTimeout(joinRequestTimeoutMs, () => broken('no request in time'));
@@ -117,7 +117,7 @@ const serveApplicant = (
       inTime();
       const request = decodeRequest(payload);
       if (kind !== joinFrame.request || request.kind === 'broken') {
-        broken(request.kind === 'broken' ? request.why : `frame kind ${kind}`);
+        broken(request.kind === 'broken' ? request.reason : `frame kind ${kind}`);
         return false;
       }
       respond(socket, { request: request.value, keyPin, binding, from }, options);
@@ -147,11 +147,11 @@ const respond = (
 const listening = (server: Server, { host, port }: JoinListenerOptions): Promise<void> =>
   new Promise((resolve, reject) => {
     server.once('error', (cause: NodeJS.ErrnoException) => {
-      const taken = cause.code === 'EADDRINUSE';
+      const isInUse = cause.code === 'EADDRINUSE';
       reject(
         new CodedError(
-          taken ? 'address_in_use' : 'config_invalid',
-          `cannot open the join listener on ${host}:${port}: ${taken ? 'the address is in use' : cause.message}`,
+          isInUse ? 'address_in_use' : 'config_invalid',
+          `cannot open the join listener on ${host}:${port}: ${isInUse ? 'the address is in use' : cause.message}`,
           { hint: 'Set join.listen to a free address of this machine.', cause },
         ),
       );

@@ -63,8 +63,8 @@ const fieldsFrom = <Key extends string>(
   path: string,
   text: string,
 ): Readonly<Record<Key, string>> => {
-  const refused = (why: string): CodedError =>
-    new CodedError('config_invalid', `${path} is not a valid ${kind} file: ${why}`, {
+  const refused = (reason: string): CodedError =>
+    new CodedError('config_invalid', `${path} is not a valid ${kind} file: ${reason}`, {
       hint: 'Copy the file again, unchanged. It is created by `stockade join --prepare` or `stockade admit --request`.',
     });
   let value: unknown;

@@ -24,7 +24,7 @@ export interface Probe {
 }
 
 /** The address to listen on, with labels for error messages. */
-export interface ProbePlace {
+export interface ProbeAddress {
   readonly host: string;
   readonly port: number;
   /** For example "peer port". */
@@ -35,7 +35,7 @@ export interface ProbePlace {
 
 /** Serves the response to a probe. @throws CodedError `address_in_use`, `config_invalid` */
 export const serveProbe = (
-  { host, port, what, option }: ProbePlace,
+  { host, port, what, option }: ProbeAddress,
   bytes: Uint8Array,
 ): Promise<Probe> =>
   new Promise((resolve, reject) => {
@@ -51,11 +51,11 @@ export const serveProbe = (
     });
     server.maxConnections = connectionsMax;
     server.once('error', (cause: NodeJS.ErrnoException) => {
-      const taken = cause.code === 'EADDRINUSE';
+      const isInUse = cause.code === 'EADDRINUSE';
       reject(
         new CodedError(
-          taken ? 'address_in_use' : 'config_invalid',
-          `the ${what} ${host}:${port} cannot be opened: ${taken ? 'another program has it' : cause.message}`,
+          isInUse ? 'address_in_use' : 'config_invalid',
+          `the ${what} ${host}:${port} cannot be opened: ${isInUse ? 'another program has it' : cause.message}`,
           { hint: `Choose another one with ${option}.`, cause },
         ),
       );
@@ -106,8 +106,8 @@ export const requireReachable = async (
   const shown =
     place === undefined || host === undefined ? 'host not found' : await shownAt(host, place.port);
   if (typeof shown !== 'string' && shown.equals(probeResponse(probe))) return;
-  const why = typeof shown === 'string' ? shown : 'another service is listening there';
-  throw new CodedError('unreachable', `${name} is not reachable at ${address}: ${why}`, {
+  const reason = typeof shown === 'string' ? shown : 'another service is listening there';
+  throw new CodedError('unreachable', `${name} is not reachable at ${address}: ${reason}`, {
     hint: 'Set --advertise to a host that other nodes can reach, and open the peer port in the firewall.',
   });
 };

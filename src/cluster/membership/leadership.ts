@@ -14,7 +14,7 @@ import type { Transport } from '#transport/transport.ts';
 const anyVoter = '?';
 
 /** How long the leader may take to acknowledge a transfer request. */
-const handOverMs = 1000;
+const transferRequestMs = 1000;
 /** How long the transfer may then take. */
 const transferMs = 5000;
 const pollIntervalMs = 25;
@@ -62,8 +62,8 @@ export class Leadership {
         });
       }
       if (monotonicMs() >= retryAtMs) {
-        retryAtMs = monotonicMs() + handOverMs;
-        void this.#request('', handOverMs);
+        retryAtMs = monotonicMs() + transferRequestMs;
+        void this.#request('', transferRequestMs);
       }
       await pause();
     }
@@ -135,7 +135,7 @@ export class Leadership {
     payload: Buffer,
     reply: (payload: Uint8Array) => void,
   ): boolean {
-    if (method !== peerCalls.handOver) return false;
+    if (method !== peerCalls.transferLeadership) return false;
     const target = payload.toString('utf8');
     if (target === '') {
       void this.#transferTo(from);
@@ -162,7 +162,7 @@ export class Leadership {
     const { leader } = raft.softState;
     if (leader === undefined || !isNodeName(leader)) return Promise.resolve('there is no leader');
     return new Promise((resolve) => {
-      transport.call(leader, peerCalls.handOver, Buffer.from(target), waitMs, (reply) => {
+      transport.call(leader, peerCalls.transferLeadership, Buffer.from(target), waitMs, (reply) => {
         resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
       });
     });

@@ -93,8 +93,8 @@ export class Members {
     const denial = denialOf(this.committed.denied, node, node.name);
     if (denial === undefined) return undefined;
     const what = denial.name === '' ? `certificate ${denial.serial}` : `node ${denial.name}`;
-    const why = denial.reason === '' ? '' : ` (${denial.reason})`;
-    return `${deniedPrefix}: ${what} is on the deny-list of this cluster${why}; to allow it again, run: stockade deny --lift`;
+    const reason = denial.reason === '' ? '' : ` (${denial.reason})`;
+    return `${deniedPrefix}: ${what} is on the deny-list of this cluster${reason}; to allow it again, run: stockade deny --lift`;
   }
 
   /** The record in the log's newest configuration entry. */

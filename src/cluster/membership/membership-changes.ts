@@ -35,7 +35,7 @@ import {
   promotionProblem,
   refuseOwnDenial,
   removalProblem,
-  type VotersSeen,
+  type VoterStatus,
   validateDenials,
 } from './safety-checks.ts';
 
@@ -108,7 +108,7 @@ export class MembershipChanges {
   }
 
   /** The voters, and which of them are connected. */
-  get votersSeen(): VotersSeen {
+  get votersSeen(): VoterStatus {
     const { raft, self } = this.#context;
     const { voters } = raft.membership;
     const up = voters.filter((voter) => voter === nodeId(self) || this.isUp(voter));

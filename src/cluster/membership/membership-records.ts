@@ -25,12 +25,12 @@ export const withGrants = (
   opened: readonly GrantRecord[],
   nowMs: number,
 ): ClusterRecord => {
-  const taken = opened.find(({ name }) => memberOf(record, name) !== undefined);
-  if (taken !== undefined) {
-    throw new CodedError('already_exists', `${taken.name} is a member already`, {
+  const existing = opened.find(({ name }) => memberOf(record, name) !== undefined);
+  if (existing !== undefined) {
+    throw new CodedError('already_exists', `${existing.name} is a member already`, {
       hint:
         'If its directory is still there, start it: stockade run --config DIRECTORY/node.yaml. ' +
-        `Only if its disk is lost, remove it first: stockade remove ${taken.name}. A new machine takes a name of its own.`,
+        `Only if its disk is lost, remove it first: stockade remove ${existing.name}. A new machine takes a name of its own.`,
     });
   }
   const kept = record.grants.filter(

@@ -157,8 +157,8 @@ const uncertain = (): CodedError =>
 const noLeadership = (): CodedError =>
   new CodedError('not_leader', 'this node is no longer the leader');
 
-const notYet = (why: string): CodedError =>
-  new CodedError('not_ready', why, { applied: 'no', hint: 'Try again when it has caught up.' });
+const notYet = (reason: string): CodedError =>
+  new CodedError('not_ready', reason, { applied: 'no', hint: 'Try again when it has caught up.' });
 
 const notNow = (refusal: Refusal): CodedError =>
   new CodedError('not_ready', `the cluster cannot be changed now (${refusal.kind})`, {

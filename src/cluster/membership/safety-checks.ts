@@ -6,7 +6,7 @@ import { type CertificateId, isDeniedBy } from '#tls/deny-list.ts';
 import type { Deniable } from './membership-records.ts';
 
 /** The voters, and those that are reachable, including the leader. */
-export interface VotersSeen {
+export interface VoterStatus {
   readonly voters: readonly string[];
   readonly up: readonly string[];
 }
@@ -14,7 +14,7 @@ export interface VotersSeen {
 const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
 
 /** Why a voter cannot be removed now, or undefined. */
-export const removalProblem = ({ voters, up }: VotersSeen, name: string): string | undefined => {
+export const removalProblem = ({ voters, up }: VoterStatus, name: string): string | undefined => {
   if (!voters.includes(name)) return undefined;
   const rest = voters.filter((voter) => voter !== name);
   if (rest.length === 0) return `${name} is the last voter`;
@@ -30,7 +30,7 @@ export const removalProblem = ({ voters, up }: VotersSeen, name: string): string
  * must be a majority of all. Members denied earlier do not count, even if still connected.
  */
 export const denialProblem = (
-  { voters, up }: VotersSeen,
+  { voters, up }: VoterStatus,
   wanted: readonly string[],
   denied: readonly string[],
 ): string | undefined => {
@@ -47,7 +47,7 @@ export const denialProblem = (
  * Why a learner cannot be promoted now, or undefined. The cluster must survive the immediate
  * failure of the new voter. That is impossible for the second voter, which is exempt.
  */
-export const promotionProblem = ({ voters, up }: VotersSeen): string | undefined => {
+export const promotionProblem = ({ voters, up }: VoterStatus): string | undefined => {
   if (voters.length <= 1) return undefined;
   const needed = majorityOf(voters.length + 1);
   const reachable = voters.filter((voter) => up.includes(voter));
@@ -62,7 +62,7 @@ export const promotionProblem = ({ voters, up }: VotersSeen): string | undefined
 const reapVotersMin = 3;
 
 /** Why an unreachable member cannot be removed automatically, or undefined. */
-export const reapProblem = (seen: VotersSeen, name: string): string | undefined => {
+export const reapProblem = (seen: VoterStatus, name: string): string | undefined => {
   if (!seen.voters.includes(name)) return undefined;
   if (seen.voters.length - 1 < reapVotersMin) {
     return `fewer than ${reapVotersMin} voters would be left`;
@@ -73,7 +73,7 @@ export const reapProblem = (seen: VotersSeen, name: string): string | undefined 
 /** The leader's view of the members. */
 export interface LeaderView {
   readonly self: string;
-  readonly voters: VotersSeen;
+  readonly voters: VoterStatus;
   /** The certificates that a member, or this node, currently presents. Empty if disconnected. */
   readonly certificatesOf: (name: string) => readonly CertificateId[];
 }

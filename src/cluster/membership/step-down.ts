@@ -16,7 +16,7 @@ const electionsMax = 2;
 
 /** Starts a transfer and, unless `waitMs` is 0, waits for another node to become leader. */
 export const stepDown = async (
-  context: HandOver,
+  context: TransferContext,
   { to, waitMs }: { readonly to: string; readonly waitMs: number },
   electionMs: number,
 ): Promise<DoneReply> => {
@@ -49,7 +49,7 @@ const tooLate: BackendRefusal = {
 };
 
 /** Validates the requested target. */
-const named = (context: HandOver, to: string): NodeId | BackendRefusal => {
+const named = (context: TransferContext, to: string): NodeId | BackendRefusal => {
   const { raft, transport, self } = context;
   if (to === self) return refused('bad_request', 'cannot step down to the current Leader');
   const voter = raft.membership.voters.find((name) => name === to);
@@ -67,9 +67,9 @@ const refusalOf = (refusal: Refusal): BackendRefusal =>
     : backendRefusalOf(refusal);
 
 /** How long shutdown waits for the transfer. */
-const handOverMs = 2000;
+const transferTimeoutMs = 2000;
 
-export interface HandOver {
+export interface TransferContext {
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'transferLeadership'>;
   readonly driver: Pick<RaftDriver, 'drain'>;
   readonly transport: Pick<Transport, 'isUp'>;
@@ -82,28 +82,28 @@ export interface HandOver {
  * @param isWanted excludes further voters
  */
 export const transferTarget = (
-  context: Pick<HandOver, 'transport'> & {
+  context: Pick<TransferContext, 'transport'> & {
     readonly raft: Pick<Raft, 'membership' | 'followers'>;
   },
   isWanted: (name: NodeId) => boolean = () => true,
 ): NodeId | undefined => {
   const { raft, transport } = context;
-  const isThere = (name: NodeId): boolean => isNodeName(name) && transport.isUp(name);
+  const isConnected = (name: NodeId): boolean => isNodeName(name) && transport.isUp(name);
   const candidates = raft.followers
     .filter(({ node, isStalled }) => raft.membership.voters.includes(node) && !isStalled)
-    .filter(({ node }) => isThere(node) && isWanted(node))
+    .filter(({ node }) => isConnected(node) && isWanted(node))
     .sort((left, right) => right.match - left.match);
   return candidates[0]?.node;
 };
 
 /** Tries to transfer leadership before shutdown, which saves the cluster an election timeout. */
-export const handOver = async (context: HandOver): Promise<void> => {
+export const transferBeforeShutdown = async (context: TransferContext): Promise<void> => {
   const { raft, driver, clock } = context;
   if (raft.softState.role !== 'leader') return;
   const successor = transferTarget(context);
   if (successor === undefined || raft.transferLeadership(successor) !== undefined) return;
   driver.drain();
-  const until = clock.monotonicMs() + handOverMs;
+  const until = clock.monotonicMs() + transferTimeoutMs;
   while (raft.softState.role === 'leader' && clock.monotonicMs() < until) {
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }

@@ -10,22 +10,23 @@ import type { CallResponse, Transport } from '#transport/transport.ts';
 import { version } from '#version.ts';
 
 /**
- * Method numbers on the wire. Never reuse one. `handOver` requests a leadership transfer, `leave`
- * the caller's removal, and `introduce` the member list. `abandon` cancels a forwarded query.
+ * Method numbers on the wire. Never reuse one. `transferLeadership` requests a leadership transfer,
+ * `leave` the caller's removal, and `introduce` the member list. `abandon` cancels a forwarded
+ * query.
  */
 export const peerCalls = {
   forward: 1,
   describe: 2,
   readIndex: 3,
-  handOver: 4,
+  transferLeadership: 4,
   prepareCheck: 5,
   collectCheck: 6,
-  orderQuarantine: 7,
-  askForSnapshot: 8,
-  askForReport: 9,
-  askForDigests: 10,
+  requestQuarantine: 7,
+  requestSnapshot: 8,
+  requestReport: 9,
+  requestDigests: 10,
   leave: 11,
-  vitals: 12,
+  health: 12,
   introduce: 13,
   changesSent: 14,
   abandon: 15,

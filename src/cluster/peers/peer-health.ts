@@ -71,7 +71,7 @@ export class PeerHealth {
 
   /** Handles a health request. Returns false for other methods. */
   handleCall(method: number, reply: (payload: Uint8Array) => void): boolean {
-    if (method !== peerCalls.vitals) return false;
+    if (method !== peerCalls.health) return false;
     const { wallMs, stalledMs, disk } = this.#context;
     const payload = Buffer.alloc(replyBytes);
     payload.writeBigUInt64LE(BigInt(wallMs()), 0);
@@ -84,7 +84,7 @@ export class PeerHealth {
   #request(name: NodeName): void {
     const { raft, transport, monotonicMs, wallMs } = this.#context;
     const requestedMs = monotonicMs();
-    transport.call(name, peerCalls.vitals, new Uint8Array(), roundTripMsMax, (reply) => {
+    transport.call(name, peerCalls.health, new Uint8Array(), roundTripMsMax, (reply) => {
       if (reply.kind === 'failed' || reply.payload.length < replyBytes) return;
       const atMs = monotonicMs();
       const halfWayMs = wallMs() - (atMs - requestedMs) / 2;
@@ -99,9 +99,9 @@ export class PeerHealth {
   }
 
   #fresh(name: string): HealthReport | undefined {
-    const vitals = this.#known.get(name);
-    return vitals !== undefined && this.#context.monotonicMs() - vitals.atMs <= freshMs
-      ? vitals
+    const health = this.#known.get(name);
+    return health !== undefined && this.#context.monotonicMs() - health.atMs <= freshMs
+      ? health
       : undefined;
   }
 

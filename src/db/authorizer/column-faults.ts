@@ -92,11 +92,11 @@ const isReal = (text: string, tokens: readonly Token[]): boolean => {
   return /real|floa|doub/i.test(type);
 };
 
-const wholeNumber = /^['"`[]?\s*[+-]?(0x[\da-f]+|\d+(?![\d.]))/i;
+const integerPattern = /^['"`[]?\s*[+-]?(0x[\da-f]+|\d+(?![\d.]))/i;
 
 const mayBeWide = (text: string, token: Token): boolean => {
   if (token.kind === 'blob' || nameOf(text, token) === 'cast') return true;
-  const digits = wholeNumber.exec(text.slice(token.start, token.end).replaceAll('_', ''))?.[1];
+  const digits = integerPattern.exec(text.slice(token.start, token.end).replaceAll('_', ''))?.[1];
   return Number(digits) > Number.MAX_SAFE_INTEGER;
 };
 

@@ -126,11 +126,11 @@ const refuseVirtual = (
   const virtual = schemaDb.virtualTables().get(folded(name));
   if (virtual === undefined) return undefined;
   const near = objects.filter((object) => virtual.reserved.includes(folded(object.name)));
-  const taken = near.find(
+  const existing = near.find(
     (one) => one.type !== 'table' || !virtual.made.includes(folded(one.name)),
   );
-  if (taken !== undefined) {
-    const reason = `the ${taken.type} ${taken.name} would belong to the virtual table`;
+  if (existing !== undefined) {
+    const reason = `the ${existing.type} ${existing.name} would belong to the virtual table`;
     return { reason, hint: 'give one of them another name' };
   }
   if (virtual.module === 'fts5' && near.length < virtual.made.length) {

@@ -35,8 +35,8 @@ export const backupStateOf = (snapshot: Engine): BackupState => {
   return { ...positionIn(snapshot), digest, rows };
 };
 
-const refused = (why: string, cause?: unknown): CodedError =>
-  new CodedError('backup_invalid', `the file is not a valid database: ${why}`, {
+const refused = (reason: string, cause?: unknown): CodedError =>
+  new CodedError('backup_invalid', `the file is not a valid database: ${reason}`, {
     hint: 'Use another backup, and keep this one for diagnosis.',
     ...(cause === undefined ? {} : { cause }),
   });

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { constants, createGunzip, createGzip } from 'node:zlib';
 import type { FileSystem } from '#io/file-system.ts';
-import type { MadeBackup } from './make-backup.ts';
+import type { CreatedBackup } from './make-backup.ts';
 
 const gzipChunkBytes = 256 * 1024;
 
@@ -62,12 +62,12 @@ export async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<
 const chunkBytes = 1024 * 1024;
 
 /** A backup ready for upload. It allows random access, so a failed part can be sent again. */
-export interface StoredForm extends MadeBackup {
+export interface StoredForm extends CreatedBackup {
   /** Hexadecimal. */
   readonly sha256: string;
 }
 
-const chunksOf = (made: MadeBackup): (() => Buffer | undefined) => {
+const chunksOf = (made: CreatedBackup): (() => Buffer | undefined) => {
   let at = 0;
   return () => {
     const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, made.bytes - at));
@@ -109,7 +109,7 @@ export const spool = async (
   };
 };
 
-async function* gzipped(made: MadeBackup): AsyncGenerator<Buffer> {
+async function* gzipped(made: CreatedBackup): AsyncGenerator<Buffer> {
   const gzip = gzipChunks(chunksOf(made));
   try {
     for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) yield chunk;
@@ -124,7 +124,7 @@ async function* gzipped(made: MadeBackup): AsyncGenerator<Buffer> {
  * @param path an unused name for a temporary file
  */
 export const storedForm = async (
-  made: MadeBackup,
+  made: CreatedBackup,
   compress: boolean,
   path: string,
   files: FileSystem,

@@ -31,8 +31,8 @@ const canRead = (engine: Engine, table: string, columns: readonly string[]): boo
   return unlessFailing(() => engine.value(`SELECT ${counts} FROM ${quoted(table)}`)) !== undefined;
 };
 
-const unfit = (why: string): CodedError =>
-  new CodedError('bad_request', `${why}, so it cannot be written as SQL`, {
+const unfit = (reason: string): CodedError =>
+  new CodedError('bad_request', `${reason}, so it cannot be written as SQL`, {
     hint: 'Make a backup as a database file, or name the tables to dump.',
   });
 

@@ -11,7 +11,7 @@ import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from 
 import { compactCopy } from './compact-copy.ts';
 
 /** An unlinked backup file, which disappears when it is closed or the process exits. */
-export interface MadeBackup {
+export interface CreatedBackup {
   readonly bytes: number;
   /** Reads from `position` and returns the number of bytes read. */
   read(into: Uint8Array, position: number): number;
@@ -51,7 +51,7 @@ export const makeBackup = async (
   source: BackupSource,
   vacuum: boolean,
   inspect?: (snapshot: Engine) => void,
-): Promise<MadeBackup> => {
+): Promise<CreatedBackup> => {
   const copy = backupPath(source);
   const compact = vacuum ? backupPath(source) : copy;
   const { files } = source;

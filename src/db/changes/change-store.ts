@@ -13,7 +13,7 @@ import { resyncWal } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { bytesOf, type ChangeEvent } from './change-event.ts';
-import { droppedPortion, eventOverheadBytes } from './limits.ts';
+import { eventOverheadBytes, evictedFraction } from './limits.ts';
 
 const formatVersion = 1;
 
@@ -173,7 +173,7 @@ export class ChangeStore {
 
   /** Drops whole entries. A lagging reader learns of it from `dropped_index`. */
   #dropOldest(): void {
-    const target = this.#bytesMax * (1 - droppedPortion);
+    const target = this.#bytesMax * (1 - evictedFraction);
     const oldest = this.#engine.prepare(
       `SELECT entry, sum(${eventOverheadBytes} + octet_length(table_name) + octet_length(head)
         + octet_length(images)) FROM events GROUP BY entry ORDER BY entry`,

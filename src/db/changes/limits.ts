@@ -15,11 +15,11 @@ export const entryEventBytesMax = 3 * mib;
 export const eventOverheadBytes = 64;
 
 /** The default and minimum retention. */
-export const keptEventBytesDefault = 256 * mib;
-export const keptEventBytesMin = 16 * mib;
+export const retentionBytesDefault = 256 * mib;
+export const retentionBytesMin = 16 * mib;
 
 /** Events are evicted in batches, to avoid an eviction after every entry. */
-export const droppedPortion = 1 / 16;
+export const evictedFraction = 1 / 16;
 
 /**
  * Limit on the values compared after a schema change rewrites rows, about a second of work. More

@@ -7,7 +7,7 @@ import { ChangeStore } from './change-store.ts';
 
 export interface CaptureSettings {
   /** The size limit for retained events. */
-  readonly keptBytes: number;
+  readonly retainedBytes: number;
   /** Reports a failure that leaves a gap in the stream. */
   readonly onProblem: (error: unknown) => void;
 }
@@ -17,7 +17,7 @@ export interface CaptureMetrics {
   /** Every change up to this entry is stored or covered by a gap. */
   readonly storedIndex: number;
   /** The size of the retained events. */
-  readonly keptBytes: number;
+  readonly retainedBytes: number;
   /** Gaps, since this writer was opened. */
   readonly gaps: number;
 }
@@ -39,7 +39,7 @@ export interface OpenCapture {
 const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'sync' | 'metrics'> => ({
   follow: () => undefined,
   sync: () => undefined,
-  metrics: () => ({ storedIndex: store.position.index, keptBytes: store.bytes, gaps: 0 }),
+  metrics: () => ({ storedIndex: store.position.index, retainedBytes: store.bytes, gaps: 0 }),
 });
 
 /**
@@ -49,12 +49,12 @@ const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'sync' | 'met
  * @throws CodedError `data_directory_foreign` for a store of another version; file system errors
  */
 export const captureFrom = (
-  { keptBytes, onProblem }: CaptureSettings,
+  { retainedBytes, onProblem }: CaptureSettings,
   { database, writeAheadLog }: DatabasePaths,
   appliedIndex: number,
   { files, dataDirectory }: { readonly files: FileSystem; readonly dataDirectory: string },
 ): OpenCapture => {
-  const store = ChangeStore.open(dataDirectory, appliedIndex, keptBytes, files);
+  const store = ChangeStore.open(dataDirectory, appliedIndex, retainedBytes, files);
   const opened = [files.open(database, 'read'), files.open(writeAheadLog, 'read')] as const;
   const common = {
     noteHighWater: (index: number) => {
@@ -78,7 +78,7 @@ export const captureFrom = (
       ...common,
       follow: () => capture.follow(),
       sync: () => capture.sync(),
-      metrics: () => ({ ...capture.metrics, keptBytes: store.bytes }),
+      metrics: () => ({ ...capture.metrics, retainedBytes: store.bytes }),
     };
   } catch (thrown) {
     onProblem(thrown);

@@ -11,7 +11,7 @@ import { bytesOf } from './change-event.ts';
 import { changeStorePath } from './change-store.ts';
 
 /** The range of events to read. */
-export interface ChangesWanted {
+export interface ChangesRange {
   /** Only entries after this index. */
   readonly after: number;
   /** No further entry is read once this size is reached. */
@@ -73,7 +73,7 @@ export class ChangeReader {
   }
 
   /** Reads events and positions in one transaction. */
-  read(wanted: ChangesWanted): ChangesFound {
+  read(wanted: ChangesRange): ChangesFound {
     this.#engine.execute('BEGIN');
     try {
       return this.#read(wanted);
@@ -82,7 +82,7 @@ export class ChangeReader {
     }
   }
 
-  #read({ after, bytesMax }: ChangesWanted): ChangesFound {
+  #read({ after, bytesMax }: ChangesRange): ChangesFound {
     const [position] = this.#position.all(noBindings, false);
     const storedIndex = Number(position?.[0] ?? 0);
     const droppedIndex = Number(position?.[1] ?? 0);

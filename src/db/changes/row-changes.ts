@@ -196,7 +196,7 @@ export const changedRows = (
 ): ReadonlyMap<number, Iterable<RowChange>> | undefined => {
   for (const number of written.keys()) {
     if (!map.knows(number) && mayBeOverflow(versions.after.page(number))) {
-      map.knowOverflow(versions.before);
+      map.trackOverflowPages(versions.before);
       break;
     }
   }

@@ -49,7 +49,7 @@ export class TreeMap {
   }
 
   /** Starts mapping overflow pages too. */
-  knowOverflow(reader: PageReader): void {
+  trackOverflowPages(reader: PageReader): void {
     if (this.#knowsOverflow) return;
     this.#knowsOverflow = true;
     for (const root of this.#roots) this.#mapOverflow(reader, root, true);

@@ -197,7 +197,7 @@ const setTriggers = (engine: Engine, missing: Map<string, string>): void => {
       changes.push(`DROP TRIGGER temp.${quoted(name)}`);
   }
   for (const text of missing.values()) changes.push(asTemporary(text));
-  if (changes.length > 0) engine.executeUndefended(changes.join(';\n'));
+  if (changes.length > 0) engine.executeWithoutDefensive(changes.join(';\n'));
 };
 
 /** Creates the rowid check triggers for new objects only. None may be a shadow table. */

@@ -14,7 +14,7 @@ import {
 import { type Position, PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { syncedAsWritten } from '#io/large-file.ts';
+import { withPeriodicSync } from '#io/large-file.ts';
 import { checkFile } from './check-file.ts';
 import { type LoadEnd, LoadStore } from './load-store.ts';
 
@@ -70,7 +70,7 @@ const build = (options: BuildOptions): string | undefined => {
 };
 
 const writeChunks = (path: string, chunks: Iterable<Uint8Array>, files: FileSystem): void => {
-  const file = syncedAsWritten(files.create(path));
+  const file = withPeriodicSync(files.create(path));
   try {
     let at = 0;
     for (const chunk of chunks) {

@@ -209,9 +209,9 @@ const fullIndex = (engine: Engine): string | undefined =>
   tablesOf(engine).find(({ name, virtual }) => virtual?.module === 'fts5' && isFull(engine, name))
     ?.name;
 
-/** The error for an invalid database file; `why` completes its sentence. */
-export const refuseFile = (why: string, cause?: unknown): CodedError =>
-  new CodedError('bad_request', `the database file is refused: ${why}`, {
+/** The error for an invalid database file; `reason` completes its sentence. */
+export const refuseFile = (reason: string, cause?: unknown): CodedError =>
+  new CodedError('bad_request', `the database file is refused: ${reason}`, {
     hint: 'Nothing was changed.',
     applied: 'no',
     cause,

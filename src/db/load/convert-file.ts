@@ -104,7 +104,9 @@ const convertQuotes = (path: string): void => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     applySettings(engine, readerSettings);
-    engine.executeUndefended(`PRAGMA writable_schema = ON; BEGIN; ${updates.join('')} COMMIT`);
+    engine.executeWithoutDefensive(
+      `PRAGMA writable_schema = ON; BEGIN; ${updates.join('')} COMMIT`,
+    );
   } finally {
     engine.close();
   }

@@ -44,7 +44,7 @@ export const createCounters = (engine: Engine): void =>
 export const declareVirtualTables = (engine: Engine, rows: readonly VirtualRow[]): void => {
   for (const { name, sql } of rows) {
     const row = `'table', ${literal(name)}, ${literal(name)}, 0, ${literal(sql)}`;
-    engine.executeUndefended(
+    engine.executeWithoutDefensive(
       `PRAGMA writable_schema = ON; INSERT INTO sqlite_schema VALUES(${row})`,
     );
   }

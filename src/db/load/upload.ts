@@ -12,7 +12,7 @@ import { emptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { dropFile, syncedAsWritten } from '#io/large-file.ts';
+import { dropFile, withPeriodicSync } from '#io/large-file.ts';
 import type { Random } from '#io/random.ts';
 import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
 import { planScript, type ScriptPlan } from './plan-script.ts';
@@ -78,7 +78,7 @@ export class Upload {
     this.#inputPath = `${prefix}-input`;
     this.#scratchPath = `${prefix}-scratch`;
     this.#outputPath = `${prefix}-output`;
-    this.#input = syncedAsWritten(options.files.create(this.#inputPath));
+    this.#input = withPeriodicSync(options.files.create(this.#inputPath));
   }
 
   /** @throws CodedError `disk_full` */

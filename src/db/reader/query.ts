@@ -141,12 +141,12 @@ export class QueryRunner {
   /** Every statement of the text has to be a query; the last one's rows are the result. */
   #prepareAll(cached: CachedText, statement: Statement): Ready | Failure | undefined {
     let ready: Ready | undefined;
-    let taken = 0;
+    let parameterOffset = 0;
     for (const [at, parsed] of cached.statements.entries()) {
-      const next = this.#prepareStatement(cached, at, statement, taken);
+      const next = this.#prepareStatement(cached, at, statement, parameterOffset);
       if (next !== undefined && 'message' in next) return next;
       ready = next ?? ready;
-      taken += parsed.parameters.length;
+      parameterOffset += parsed.parameters.length;
     }
     return ready;
   }
@@ -155,7 +155,7 @@ export class QueryRunner {
     cached: CachedText,
     at: number,
     statement: Statement,
-    taken: number,
+    parameterOffset: number,
   ): Ready | Failure | undefined {
     const parsed = cached.statements[at];
     if (parsed === undefined || parsed.refusal !== undefined) {
@@ -179,7 +179,7 @@ export class QueryRunner {
     if (parsed.access !== 'read' || !reads || shape === undefined) {
       return { message: writeInQuery, running: true };
     }
-    const bound = bindParameters(parsed, statement, taken);
+    const bound = bindParameters(parsed, statement, parameterOffset);
     return bound.kind === 'error'
       ? { message: bound.message, running: true }
       : { parsed, prepared, shape, bindings: bound.bindings };

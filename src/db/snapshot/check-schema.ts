@@ -15,8 +15,8 @@ import { folded } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
-/** Creates the error for an invalid file; `why` completes its sentence. */
-export type Refuse = (why: string) => CodedError;
+/** Creates the error for an invalid file; `reason` completes its sentence. */
+export type Refuse = (reason: string) => CodedError;
 
 /** Whether an object is internal to SQLite or Stockade. */
 const isOwn = (object: StoredObject): boolean => {

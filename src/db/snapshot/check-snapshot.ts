@@ -90,9 +90,9 @@ const requireRecord = (encoded: string): void => {
   }
 };
 
-/** The error for an invalid snapshot; `why` completes its sentence. */
-export const refuseSnapshot = (why: string, cause?: unknown): CodedError =>
-  new CodedError('bad_request', `the snapshot is refused: ${why}`, {
+/** The error for an invalid snapshot; `reason` completes its sentence. */
+export const refuseSnapshot = (reason: string, cause?: unknown): CodedError =>
+  new CodedError('bad_request', `the snapshot is refused: ${reason}`, {
     hint: 'The current database stays in use. The leader sends another snapshot automatically.',
     cause,
   });

@@ -56,7 +56,7 @@ export const damagedPagesQuickly = (engine: Engine): string | undefined => {
   const reset = 'PRAGMA writable_schema = RESET';
   engine.execute('PRAGMA cache_spill = OFF; BEGIN');
   try {
-    engine.executeUndefended(`PRAGMA writable_schema = ON; ${changes.join('')} ${reset}`);
+    engine.executeWithoutDefensive(`PRAGMA writable_schema = ON; ${changes.join('')} ${reset}`);
     return damagedPages(engine);
   } finally {
     if (engine.inTransaction) engine.execute('ROLLBACK');

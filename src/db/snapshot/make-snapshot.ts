@@ -11,13 +11,13 @@ import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { emptyDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { dropFile, syncedAsWritten } from '#io/large-file.ts';
+import { dropFile, withPeriodicSync } from '#io/large-file.ts';
 import { copyDatabase } from './copy-database.ts';
 import { damagedPagesQuickly, isTreeCorruption } from './find-damage.ts';
 import { chunkBytes, chunksOf, compressionLevel, type SnapshotOffer } from './snapshot-file.ts';
 
 /** An unlinked snapshot file, which disappears when it is closed or the process exits. */
-export interface MadeSnapshot {
+export interface CreatedSnapshot {
   readonly offer: SnapshotOffer;
   /** The duration of the read transaction. */
   readonly readMs: number;
@@ -41,7 +41,7 @@ export interface MakeSnapshotOptions {
  * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed`; SQLite and file
  *   system errors
  */
-export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<MadeSnapshot> => {
+export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<CreatedSnapshot> => {
   const { dataDirectory, files, nowMs } = options;
   const directory = snapshotsDirectory(dataDirectory);
   emptyDirectory(directory, files);
@@ -51,7 +51,7 @@ export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<MadeSn
   const readMs = nowMs() - since;
   const { index, term } = settleCopy(copy, options.checks === true);
   const path = join(directory, 'snapshot.zst');
-  const snapshot = syncedAsWritten(files.create(path));
+  const snapshot = withPeriodicSync(files.create(path));
   // An unlinked file cannot be left behind.
   files.remove(path);
   const source = files.open(copy, 'write');

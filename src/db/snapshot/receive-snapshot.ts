@@ -18,7 +18,7 @@ import {
 } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { dropFile, syncedAsWritten } from '#io/large-file.ts';
+import { dropFile, withPeriodicSync } from '#io/large-file.ts';
 import { type CheckedSnapshot, checkSnapshot, refuseSnapshot } from './check-snapshot.ts';
 import {
   chunkBytes,
@@ -60,7 +60,7 @@ export class SnapshotIntake {
     emptyDirectory(directory, files);
     requireDiskSpace(directory, offer.bytes + offer.rawBytes, files);
     const path = join(directory, 'snapshot.zst');
-    const file = syncedAsWritten(files.create(path));
+    const file = withPeriodicSync(files.create(path));
     // An unlinked file cannot be left behind.
     files.remove(path);
     return new SnapshotIntake(options, file);
@@ -120,7 +120,7 @@ export class SnapshotIntake {
 
   async #decompress(path: string): Promise<void> {
     const { offer, files } = this.#options;
-    const database = syncedAsWritten(files.create(path));
+    const database = withPeriodicSync(files.create(path));
     let bytes = 0;
     try {
       await pipeline(

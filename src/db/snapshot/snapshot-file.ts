@@ -18,8 +18,8 @@ export const compressionLevel = 1;
 export const windowLogMax = 24;
 
 /** A copy must leave a tenth of the disk free, up to 1 GiB, for the Raft log and the WAL. */
-export const freeBytesKept = 1024 * mib;
-export const freeShareKept = 0.1;
+export const reservedFreeBytes = 1024 * mib;
+export const reservedFreeShare = 0.1;
 
 /** Version of a snapshot's bytes: a database file, compressed with zstd. */
 export const snapshotFormatVersion = 1;
@@ -59,7 +59,7 @@ export const requireDiskSpace = (
   share = 1,
 ): void => {
   const { freeBytes, totalBytes } = files.space(directory);
-  const kept = Math.floor(share * Math.min(freeBytesKept, totalBytes * freeShareKept));
+  const kept = Math.floor(share * Math.min(reservedFreeBytes, totalBytes * reservedFreeShare));
   if (freeBytes - bytes >= kept) return;
   throw new CodedError(
     'disk_full',

@@ -56,10 +56,10 @@ const fewValuesMax = 32;
 const valuesByIndex = (
   parsed: ParsedStatement,
   { byName, byPlace }: Given,
-  taken: number,
+  parameterOffset: number,
 ): readonly SqlValue[] =>
   parsed.parameters.map((name, at) =>
-    sqlValue((byName.has(name) ? byName.get(name) : byPlace.get(taken + at + 1)) ?? null),
+    sqlValue((byName.has(name) ? byName.get(name) : byPlace.get(parameterOffset + at + 1)) ?? null),
   );
 
 const namedBindings = (parsed: ParsedStatement, values: readonly SqlValue[]): Bindings => {
@@ -94,13 +94,13 @@ const boundTwice = (
 const error = (message: string): Bound => ({ kind: 'error', message });
 
 /**
- * Binds the values of `statement` to one statement of its text. `taken` is the number of values
- * consumed by earlier statements; a named parameter counts once.
+ * Binds the values of `statement` to one statement of its text. `parameterOffset` is the number of
+ * values consumed by earlier statements; a named parameter counts once.
  */
 export const bindParameters = (
   parsed: ParsedStatement,
   statement: Statement,
-  taken: number,
+  parameterOffset: number,
 ): Bound => {
   const { positional, named } = statement;
   const wanted = parsed.parameters.length;
@@ -109,15 +109,18 @@ export const bindParameters = (
   if (indexed?.badName !== undefined) {
     return error(`name ${JSON.stringify(indexed.badName)} does not begin with a letter`);
   }
-  if (given - taken < wanted) {
+  if (given - parameterOffset < wanted) {
     return error(`not enough args to execute query: want ${wanted} got ${given}`);
   }
   if (wanted === 0) return none;
   if (indexed === undefined) {
-    const own = taken === 0 ? positional : positional.slice(taken, taken + wanted);
+    const own =
+      parameterOffset === 0
+        ? positional
+        : positional.slice(parameterOffset, parameterOffset + wanted);
     return { kind: 'bound', bindings: { anonymous: plainValues(own, wanted) } };
   }
-  const values = valuesByIndex(parsed, indexed, taken);
+  const values = valuesByIndex(parsed, indexed, parameterOffset);
   const twice = parsed.named ? boundTwice(parsed, values) : undefined;
   if (twice !== undefined) return error(`two parameters named ${twice} are given different values`);
   return { kind: 'bound', bindings: namedBindings(parsed, values) };

@@ -58,7 +58,7 @@ export interface Engine {
   /** Runs trusted SQL and discards any rows. */
   execute(text: string): void;
   /** As `execute`, with SQLITE_DBCONFIG_DEFENSIVE off, so that shadow tables can be changed. */
-  executeUndefended(text: string): void;
+  executeWithoutDefensive(text: string): void;
   /** Reloads the schema and the statistics. */
   readSchemaAgain(): void;
   /** Runs a trusted query and returns the first column of its first row. */
@@ -181,7 +181,7 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
     fileMustExist: path !== ':memory:',
     timeout: options.busyTimeoutMs,
   });
-  const executeUndefended = (text: string): void => {
+  const executeWithoutDefensive = (text: string): void => {
     database.unsafeMode(true);
     try {
       database.exec(text);
@@ -197,10 +197,10 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
     execute: (text) => {
       database.exec(text);
     },
-    executeUndefended,
+    executeWithoutDefensive,
     readSchemaAgain: () => {
       // In defensive mode SQLite skips triggers on shadow tables when it loads the schema.
-      executeUndefended('PRAGMA writable_schema = RESET; SELECT count(*) FROM sqlite_schema');
+      executeWithoutDefensive('PRAGMA writable_schema = RESET; SELECT count(*) FROM sqlite_schema');
     },
     value: (text) => database.prepare(text).pluck().get() as SqlValue,
     define: (name, parameters, definition) => {

@@ -3,7 +3,7 @@
 import type { Engine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
 import type { ClusterSettings } from './cluster-settings.ts';
-import { keptBytes } from './write-ahead-log.ts';
+import { journalSizeLimitBytes } from './write-ahead-log.ts';
 
 /** A pragma, the value to set, and the value expected when it is read back. */
 type Setting = readonly [name: string, value: string, readBack: number | string];
@@ -57,7 +57,7 @@ export const writerSettings: readonly Setting[] = [
   ['journal_mode', 'WAL', 'wal'],
   ['synchronous', 'NORMAL', 1],
   ['wal_autocheckpoint', '0', 0],
-  ['journal_size_limit', String(keptBytes), keptBytes],
+  ['journal_size_limit', String(journalSizeLimitBytes), journalSizeLimitBytes],
   ['cell_size_check', 'ON', 1],
   ['mmap_size', '0', 0],
   // OFF would forbid our replacement functions in defaults, triggers and indexes.

@@ -197,7 +197,7 @@ const keepDiverged = (
 ): void => {
   // A vacuum or a load copies the quarantine mark to its new generation.
   if (!isMarked(generations.old, files) || isMarked(generations.current, files)) return;
-  const kept = join(dataDirectory, 'differed');
+  const kept = join(dataDirectory, 'diverged');
   const { freeBytes, totalBytes } = files.space(dataDirectory);
   if (freeBytes < freeShareMin * totalBytes) return;
   try {

@@ -16,7 +16,7 @@ const checkpointBytes = mib;
  * The size to which a restarted WAL is truncated (journal_size_limit). Most of it stays, because
  * overwrites sync faster than appends.
  */
-export const keptBytes = checkpointBytes - mib / 16;
+export const journalSizeLimitBytes = checkpointBytes - mib / 16;
 
 /** How long the writer waits for readers, which prevent a restart of the WAL. */
 const readersWaitMs = 5;

@@ -63,7 +63,7 @@ export class LoadApplier {
    * @throws MachineError
    */
   apply(entry: LoadEntry): LoadApplied {
-    return asMachine(() => this.#apply(entry));
+    return withMachineErrors(() => this.#apply(entry));
   }
 
   #apply(entry: LoadEntry): LoadApplied {
@@ -81,7 +81,7 @@ export class LoadApplier {
 
   /** Whether a load holds the write lock. The leader must then execute no user's request. */
   blocksWrites(timeMs: number): boolean {
-    return asMachine(() => this.#loads.blocksWrites(timeMs));
+    return withMachineErrors(() => this.#loads.blocksWrites(timeMs));
   }
 
   #begin(): void {
@@ -131,7 +131,7 @@ const stepOf = ({ command }: Proposal): LoadStep | undefined =>
   readable(() => decodeLoadStep(command));
 
 /** Runs `work`, turning SQLite and file system errors into MachineError. */
-export const asMachine = <Value>(work: () => Value): Value => {
+export const withMachineErrors = <Value>(work: () => Value): Value => {
   try {
     return work();
   } catch (thrown) {
@@ -151,7 +151,7 @@ export const asMachine = <Value>(work: () => Value): Value => {
  */
 export const switchGeneration = (generation: string, effects: LoadEffects): void => {
   try {
-    asMachine(() => makeCurrent(effects.dataDirectory, generation, effects));
+    withMachineErrors(() => makeCurrent(effects.dataDirectory, generation, effects));
   } catch (thrown) {
     if (!(thrown instanceof MachineError)) throw thrown;
     throw machineFault('cannot switch to the new database file', thrown);

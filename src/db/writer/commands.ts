@@ -6,13 +6,13 @@ import type { SqlError } from '#db/sqlite/connection.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import type { Outcome } from '#protocol/outcome.ts';
-import type { KeptOutcome, Proposal } from '#protocol/proposal.ts';
+import type { Proposal, StoredOutcome } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
-import { keptFormOf } from './idempotency.ts';
+import { storedOutcomeOf } from './idempotency.ts';
 import { isRead, type Plan, planOf } from './plan.ts';
 import { foreignKeyError, type PlanResult, Session } from './session.ts';
 import type { StatementRunner } from './statement-runner.ts';
-import type { EntryPlace, TransactionState } from './transaction-state.ts';
+import type { EntryPosition, TransactionState } from './transaction-state.ts';
 
 /** A command, with what its first execution has established. */
 export interface Job {
@@ -26,7 +26,7 @@ export interface Job {
   /** The command has been executed before, here or on the leader. */
   isReplay: boolean;
   /** The results to store under the idempotency key, if they include reads. */
-  kept: KeptOutcome | undefined;
+  stored: StoredOutcome | undefined;
 }
 
 export interface CommandParts {
@@ -65,7 +65,7 @@ export class Commands {
       failures: new Map(execution?.failures.map((failure) => [failure.statement, failure])),
       foreignKeys: execution?.foreignKeys ?? keysAtFirstWrite(plans[0]?.units ?? [], initial),
       isReplay: execution !== undefined,
-      kept: execution?.kept,
+      stored: execution?.stored,
     };
   }
 
@@ -79,10 +79,10 @@ export class Commands {
       if (interactive.steps === undefined) return { kind: 'conflict' };
     }
     if (idempotency === undefined) return undefined;
-    const kept = txState.kept.find(user, idempotency.key, proposal.timeMs);
-    if (kept === undefined) return undefined;
-    const isSame = Buffer.compare(kept.digest, idempotency.digest) === 0;
-    return isSame ? repeated(kept.entry, kept) : { kind: 'key-reused' };
+    const stored = txState.idempotency.find(user, idempotency.key, proposal.timeMs);
+    if (stored === undefined) return undefined;
+    const isSame = Buffer.compare(stored.digest, idempotency.digest) === 0;
+    return isSame ? repeated(stored.entry, stored) : { kind: 'key-reused' };
   }
 
   /**
@@ -91,7 +91,7 @@ export class Commands {
    *
    * @throws ForeignKeysConflict
    */
-  execute(job: Job, place: EntryPlace, render: number): Outcome | undefined {
+  execute(job: Job, place: EntryPosition, render: number): Outcome | undefined {
     const { txState, nowMs } = this.#parts;
     const known = this.knownOutcome(job);
     if (known !== undefined) {
@@ -128,7 +128,13 @@ export class Commands {
   }
 
   /** Ends the session of a job, and advances the position past its entry. */
-  close(job: Job, place: EntryPlace, session: Session, result: PlanResult, elapsedMs = 0): Outcome {
+  close(
+    job: Job,
+    place: EntryPosition,
+    session: Session,
+    result: PlanResult,
+    elapsedMs = 0,
+  ): Outcome {
     const { txState } = this.#parts;
     const { idempotency, interactive, user, transaction } = job.command;
     const { timeMs } = job.proposal;
@@ -144,11 +150,11 @@ export class Commands {
     if (idempotency !== undefined) {
       const statements = job.command.statements.length;
       const failed = result.failure !== undefined || ended !== undefined;
-      const kept =
-        job.kept ??
-        keptFormOf({ error, results, failed, undone: failed && transaction }, statements);
-      if (job.plans.some(({ units }) => units.some(isRead))) job.kept = kept;
-      txState.kept.keep({ entry, timeMs, user, idempotency, statements }, kept);
+      const stored =
+        job.stored ??
+        storedOutcomeOf({ error, results, failed, undone: failed && transaction }, statements);
+      if (job.plans.some(({ units }) => units.some(isRead))) job.stored = stored;
+      txState.idempotency.keep({ entry, timeMs, user, idempotency, statements }, stored);
     }
     txState.startEntry(place, session.chain);
     txState.moveTo(txState.after(place, timeMs, session.schemaChanged));
@@ -157,7 +163,7 @@ export class Commands {
   }
 }
 
-const repeated = (index: number, { error, results }: KeptOutcome): Outcome => ({
+const repeated = (index: number, { error, results }: StoredOutcome): Outcome => ({
   kind: 'repeated',
   index,
   error,

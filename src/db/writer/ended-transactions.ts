@@ -8,7 +8,7 @@ import {
   type SqlValue,
 } from '#db/sqlite/connection.ts';
 import type { PositionStore } from '#db/storage/position.ts';
-import { endedTransactionsMax, keptMs } from '#limits.ts';
+import { endedTransactionsMax, idempotencyRetentionMs } from '#limits.ts';
 
 /** Creates the table, within a transaction. */
 export const makeEndedTable = (engine: Engine): void => {
@@ -84,8 +84,8 @@ export class EndedTransactions {
     this.#insert.run({ anonymous: [entry, user, id, timeMs, error.slice(0, errorCharactersMax)] });
     let rows = numberFrom(this.#store.readValue(rowsName)) + 1;
     for (let dropped = 0; dropped < droppedMax; dropped++) {
-      const [oldest, keptAt] = this.#oldest.all(noBindings, false)[0] ?? [];
-      const late = numberFrom(keptAt) + keptMs < timeMs;
+      const [oldest, storedAt] = this.#oldest.all(noBindings, false)[0] ?? [];
+      const late = numberFrom(storedAt) + idempotencyRetentionMs < timeMs;
       if (!late && rows <= endedTransactionsMax) break;
       this.#delete.run({ anonymous: [numberFrom(oldest)] });
       rows -= 1;

@@ -10,9 +10,9 @@ import {
 } from '#db/sqlite/connection.ts';
 import type { PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
-import { keptBytesMax, keptMs, keptRowsMax } from '#limits.ts';
+import { idempotencyBytesMax, idempotencyRetentionMs, idempotencyRowsMax } from '#limits.ts';
 import type { Idempotency } from '#protocol/command.ts';
-import type { KeptOutcome } from '#protocol/proposal.ts';
+import type { StoredOutcome } from '#protocol/proposal.ts';
 
 /** Creates the table, within a transaction. */
 export const createIdempotencyTable = (engine: Engine): void => {
@@ -30,7 +30,7 @@ export const createIdempotencyTable = (engine: Engine): void => {
 };
 
 /** The outcome of a request that has just been executed. */
-export interface Done extends KeptOutcome {
+export interface Done extends StoredOutcome {
   /** A statement failed and the request was rolled back. */
   readonly undone: boolean;
   /** At least one statement failed. */
@@ -38,13 +38,13 @@ export interface Done extends KeptOutcome {
 }
 
 /** A request that was executed earlier. */
-export interface KeptRequest extends KeptOutcome {
+export interface StoredRequest extends StoredOutcome {
   readonly entry: number;
   readonly digest: Uint8Array;
 }
 
 /** A request to remember. */
-export interface KeptFrom {
+export interface RequestOrigin {
   readonly entry: number;
   readonly timeMs: number;
   readonly user: string;
@@ -84,11 +84,11 @@ export class IdempotencyStore {
   }
 
   /** The request that this user sent under this key within the hour before `timeMs`. */
-  find(user: string, key: string, timeMs: number): KeptRequest | undefined {
+  find(user: string, key: string, timeMs: number): StoredRequest | undefined {
     const row = this.#find.all({ anonymous: [user, key] }, false)[0];
     if (row === undefined) return undefined;
-    const [entry, digest, keptAt, , error, results] = row;
-    if (numberFrom(keptAt) + keptMs < timeMs) return undefined;
+    const [entry, digest, storedAt, , error, results] = row;
+    if (numberFrom(storedAt) + idempotencyRetentionMs < timeMs) return undefined;
     invariant(digest instanceof Uint8Array, 'a digest is bytes');
     return {
       entry: numberFrom(entry),
@@ -99,33 +99,33 @@ export class IdempotencyStore {
   }
 
   /** Stores an outcome under a key that is new or has expired. */
-  keep(from: KeptFrom, { error, results }: KeptOutcome): void {
+  keep(from: RequestOrigin, { error, results }: StoredOutcome): void {
     const { entry, timeMs, user, idempotency, statements } = from;
     const { key, digest } = idempotency;
     const resultBytes = resultBytesFor(statements);
     const bytes = rowBytes + user.length + key.length + resultBytes;
-    let { rows: kept, bytes: keptBytes } = this.#totals();
+    let { rows: rowCount, bytes: storedBytes } = this.#totals();
     const forget = (row: readonly SqlValue[], freed: number): void => {
       this.#delete.run({ anonymous: [numberFrom(row[0])] });
-      kept -= 1;
-      keptBytes -= freed;
+      rowCount -= 1;
+      storedBytes -= freed;
     };
     const expired = this.#find.all({ anonymous: [user, key] }, false)[0];
     if (expired !== undefined) forget(expired, numberFrom(expired[3]));
     this.#insert.run({
       anonymous: [entry, user, key, digest, timeMs, bytes, error, results ?? null],
     });
-    kept += 1;
-    keptBytes += bytes;
+    rowCount += 1;
+    storedBytes += bytes;
     for (let dropped = 0; dropped < droppedMax; dropped++) {
       const oldest = this.#oldest.all(noBindings, false)[0];
       if (oldest === undefined) break;
-      const late = numberFrom(oldest[1]) + keptMs < timeMs;
-      if (!late && kept <= keptRowsMax && keptBytes <= keptBytesMax) break;
+      const late = numberFrom(oldest[1]) + idempotencyRetentionMs < timeMs;
+      if (!late && rowCount <= idempotencyRowsMax && storedBytes <= idempotencyBytesMax) break;
       forget(oldest, numberFrom(oldest[2]));
     }
-    this.#store.writeValue(rowsName, BigInt(kept));
-    this.#store.writeValue(bytesName, BigInt(keptBytes));
+    this.#store.writeValue(rowsName, BigInt(rowCount));
+    this.#store.writeValue(bytesName, BigInt(storedBytes));
   }
 
   /** The estimated size of the table. */
@@ -142,7 +142,7 @@ export class IdempotencyStore {
 }
 
 /** Reduces an outcome to the space allowed for this number of statements. */
-export const keptFormOf = (done: Done, statements: number): KeptOutcome => {
+export const storedOutcomeOf = (done: Done, statements: number): StoredOutcome => {
   const { error, results, undone, failed } = done;
   const bytesMax = resultBytesFor(statements);
   const fits = (text: string): boolean => Buffer.byteLength(text) <= bytesMax;

@@ -19,7 +19,7 @@ import type { Marker } from './marker.ts';
 import { isRead, type Plan, planOf } from './plan.ts';
 import { ForeignKeysConflict, type PlanResult, type Session } from './session.ts';
 import { isSql, type StateMachine } from './state-machine.ts';
-import type { EntryPlace } from './transaction-state.ts';
+import type { EntryPosition } from './transaction-state.ts';
 import type {
   CommittedEntry,
   Executed,
@@ -202,7 +202,7 @@ export class Leader {
   /** Returns undefined if the request must be the first of a batch. */
   #executeRequest(
     request: WriteRequest,
-    place: EntryPlace,
+    place: EntryPosition,
   ): Executed | Stale | Refused | undefined {
     const machine = this.#machine;
     const { timeMs, seed, command, render } = request;
@@ -243,7 +243,12 @@ export class Leader {
   }
 
   /** An entry runs with foreign keys on or off throughout. If one does not fit, tries the other. */
-  #executeJob(job: Job, place: EntryPlace, render: number, isFirst: boolean): Outcome | undefined {
+  #executeJob(
+    job: Job,
+    place: EntryPosition,
+    render: number,
+    isFirst: boolean,
+  ): Outcome | undefined {
     try {
       return this.#machine.execute(job, place, render);
     } catch (thrown) {
@@ -302,13 +307,13 @@ export class Leader {
   }
 
   /** Builds the entry for the job that has just finished. */
-  #entryOf(job: Job, place: EntryPlace, outcome: Outcome, startedCpuMs: number): Executed {
+  #entryOf(job: Job, place: EntryPosition, outcome: Outcome, startedCpuMs: number): Executed {
     const execution: Execution = {
       digest: this.#machine.txState.chain.digest(),
       cpuMs: Math.round(this.#clock.processorMs() - startedCpuMs),
       foreignKeys: job.foreignKeys,
       failures: Array.from(job.failures, ([statement, error]) => ({ ...error, statement })),
-      kept: job.kept,
+      stored: job.stored,
     };
     const { timeMs, seed, command } = job.proposal;
     const data = encodeProposal({ timeMs, seed, command, execution });

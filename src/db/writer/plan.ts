@@ -14,7 +14,7 @@ export interface Unit {
   readonly at: number;
   readonly statement: Statement;
   /** Parameters that earlier statements of the same text use up. */
-  readonly taken: number;
+  readonly parameterOffset: number;
   /** Its number in the entry. It feeds `random()` and identifies a recorded failure. */
   readonly number: number;
   /** It is the last of its text, so its result is the element's. */
@@ -41,12 +41,20 @@ export const planOf = (command: Command, cache: TextCache, firstNumber = 0): Pla
     // As in rqlite, an empty text has no result.
     if (command.texts[statement.text] === '') continue;
     const count = Math.max(1, cached.statements.length);
-    let taken = 0;
+    let parameterOffset = 0;
     for (let at = 0; at < count; at++) {
       const parsed = cached.statements[at];
       const number = firstNumber + units.length;
-      units.push({ cached, parsed, at, statement, taken, number, last: at === count - 1 });
-      taken += parsed?.parameters.length ?? 0;
+      units.push({
+        cached,
+        parsed,
+        at,
+        statement,
+        parameterOffset,
+        number,
+        last: at === count - 1,
+      });
+      parameterOffset += parsed?.parameters.length ?? 0;
     }
   }
   return {

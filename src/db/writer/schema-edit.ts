@@ -51,7 +51,7 @@ export const editSchema = (
     }
     // Other connections reload the schema when its version changes.
     const version = (Number(engine.value('PRAGMA schema_version')) + 1) | 0;
-    engine.executeUndefended(`PRAGMA writable_schema = ON;
+    engine.executeWithoutDefensive(`PRAGMA writable_schema = ON;
       UPDATE main.sqlite_schema SET sql = ${literal(after)} WHERE type = 'table' AND name = ${literal(table.name)};
       PRAGMA schema_version = ${version}`);
     engine.readSchemaAgain();

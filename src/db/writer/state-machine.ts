@@ -22,10 +22,15 @@ import { isMaintenance, maintenanceFrom } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/wire.ts';
-import { asMachine, LoadApplier, type LoadEffects, switchGeneration } from './apply-load.ts';
+import {
+  LoadApplier,
+  type LoadEffects,
+  switchGeneration,
+  withMachineErrors,
+} from './apply-load.ts';
 import { Commands, type Job } from './commands.ts';
 import { StatementRunner } from './statement-runner.ts';
-import { type EntryPlace, TransactionState } from './transaction-state.ts';
+import { type EntryPosition, TransactionState } from './transaction-state.ts';
 import { vacuumGeneration } from './vacuum.ts';
 import type { AppliedBatch, CommittedEntry } from './writer.ts';
 
@@ -44,7 +49,7 @@ export interface StateMachineOptions {
 
 /** An entry in the open transaction. Barriers and configurations have no job. */
 type OpenEntry =
-  | { readonly job: Job; readonly entry: EntryPlace }
+  | { readonly job: Job; readonly entry: EntryPosition }
   | { readonly job?: undefined; readonly entry: CommittedEntry };
 
 /** An outcome this short is returned even when the batch has used up its bytes. */
@@ -144,7 +149,7 @@ export class StateMachine {
   }
 
   /** Executes the next entry without committing it. @throws ForeignKeysConflict */
-  execute(job: Job, entry: EntryPlace, render: number): Outcome {
+  execute(job: Job, entry: EntryPosition, render: number): Outcome {
     for (;;) {
       this.begin(job);
       const known = job.failures.size;
@@ -159,7 +164,7 @@ export class StateMachine {
   }
 
   /** Notes that a job has finished in the open transaction. */
-  add(job: Job, entry: EntryPlace): void {
+  add(job: Job, entry: EntryPosition): void {
     job.isReplay = true;
     this.#open.push({ job, entry });
     this.#mark();
@@ -218,7 +223,7 @@ export class StateMachine {
 
   #orFault(work: () => void): void {
     try {
-      asMachine(work);
+      withMachineErrors(work);
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
       this.txState.rollback();
@@ -230,7 +235,7 @@ export class StateMachine {
   }
 
   #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
-    asMachine(() => {
+    withMachineErrors(() => {
       for (const entry of entries) {
         if (entry.index <= this.txState.position.index) continue;
         if (entry.kind === 'command') this.#report(entry, this.#applyProposal(entry));

@@ -265,7 +265,7 @@ export class StatementRunner {
     }
     if (parsed.access === 'unknown')
       return this.#failed(render, 'REFUSED', 'unknown kind of statement');
-    const bound = bindParameters(parsed, unit.statement, unit.taken);
+    const bound = bindParameters(parsed, unit.statement, unit.parameterOffset);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
     if (parsed.access === 'write' && (this.#virtual || this.#mayWritePartially(parsed, prepared))) {
       return this.#runWithin(parsed, prepared, bound.bindings, render);
@@ -316,7 +316,7 @@ export class StatementRunner {
   }
 
   #editSchema(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
-    const bound = bindParameters(parsed, unit.statement, unit.taken);
+    const bound = bindParameters(parsed, unit.statement, unit.parameterOffset);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
     let rowsAffected: number;
     this.#transactions.statement.begin();

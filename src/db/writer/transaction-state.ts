@@ -15,13 +15,13 @@ import { IdempotencyStore } from './idempotency.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where an entry is in the log. */
-export type EntryPlace = Pick<CommittedEntry, 'index' | 'term'>;
+export type EntryPosition = Pick<CommittedEntry, 'index' | 'term'>;
 
 /** The transaction state of one writer. */
 export class TransactionState {
   readonly store: PositionStore;
   readonly transactions: Transactions;
-  readonly kept: IdempotencyStore;
+  readonly idempotency: IdempotencyStore;
   readonly ended: EndedTransactions;
   /** The outcomes of the current entry. */
   chain = new OutcomeChain();
@@ -32,7 +32,7 @@ export class TransactionState {
   constructor(engine: Engine, store: PositionStore, epoch: number) {
     this.store = store;
     this.transactions = new Transactions(engine);
-    this.kept = new IdempotencyStore(engine, store);
+    this.idempotency = new IdempotencyStore(engine, store);
     this.ended = new EndedTransactions(engine, store);
     this.#epoch = epoch;
     this.#committed = store.read();
@@ -81,13 +81,13 @@ export class TransactionState {
   }
 
   /** Makes `entry` the current one, with the outcomes that it has so far. */
-  startEntry(entry: EntryPlace, chain = new OutcomeChain()): void {
+  startEntry(entry: EntryPosition, chain = new OutcomeChain()): void {
     invariant(entry.index === this.#position.index + 1, 'entries are applied in order');
     this.chain = chain;
   }
 
   /** The position after the current entry. */
-  after({ index, term }: EntryPlace, timeMs: number, schemaChanged: boolean): Position {
+  after({ index, term }: EntryPosition, timeMs: number, schemaChanged: boolean): Position {
     return {
       index,
       term,

@@ -143,7 +143,7 @@ const restoreSchemaRows = (target: Engine, schema: readonly SchemaRow[]): void =
   );
   const place = target.prepare('INSERT INTO temp.places VALUES(?, ?, ?)');
   for (const row of schema) place.run({ anonymous: row });
-  target.executeUndefended(`
+  target.executeWithoutDefensive(`
     PRAGMA writable_schema = ON;
     UPDATE sqlite_schema SET rowid = rowid + ${rowidOffset};
     UPDATE sqlite_schema AS s SET rowid =

@@ -7,7 +7,7 @@
 
 import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/addresses.ts';
-import { type AuthReload, isTakenAway } from '#auth/auth-file.ts';
+import { type AuthReload, isLoginRevoked } from '#auth/auth-file.ts';
 import type { Login } from '#auth/principal.ts';
 
 /** Distinct credentials remembered for one connection, which a proxy may share among clients. */
@@ -99,7 +99,7 @@ export class ConnectionTable {
   /** Closes the connections that have used a revoked credential, and returns their number. */
   closeRevoked(reload: AuthReload): number {
     const revoked = this.#all().filter(({ logins }) =>
-      logins.some((login) => isTakenAway(login, reload)),
+      logins.some((login) => isLoginRevoked(login, reload)),
     );
     for (const { socket } of revoked) socket.destroy();
     return revoked.length;

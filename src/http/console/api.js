@@ -29,9 +29,13 @@ export const request = async (path, { method = 'GET', body, type, key } = {}) =>
     });
     return { status: response.status, text: await response.text() };
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
+    const reason = error instanceof Error ? error.message : String(error);
     const applied = method === 'GET' ? {} : { applied: 'unknown' };
-    const text = { error: `The server did not respond: ${why}`, code: 'no_response', ...applied };
+    const text = {
+      error: `The server did not respond: ${reason}`,
+      code: 'no_response',
+      ...applied,
+    };
     return { status: 0, text: JSON.stringify(text) };
   }
 };

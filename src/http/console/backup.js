@@ -56,13 +56,13 @@ const load = async (file) => {
   const response = await request('/db/load?timings', { method: 'POST', body: file, type });
   const { views, fault, time } = resultsView(response);
   const failed = views.flatMap((view) => (view.kind === 'error' ? [view.text] : []));
-  const why = [fault, ...failed].filter(Boolean).join(' ');
+  const reason = [fault, ...failed].filter(Boolean).join(' ');
   const message =
-    why === '' ? `${file.name} was loaded, ${time}` : `${file.name} was not loaded. ${why}`;
+    reason === '' ? `${file.name} was loaded, ${time}` : `${file.name} was not loaded. ${reason}`;
   announce(message);
   const outcome = part('restore-outcome', HTMLElement);
   outcome.replaceChildren(
-    why === '' ? element('p', { class: 'good' }, message) : faultLine(message),
+    reason === '' ? element('p', { class: 'good' }, message) : faultLine(message),
   );
 };
 

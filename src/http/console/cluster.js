@@ -1,7 +1,7 @@
 // The Cluster tab: members, replication lag, alarms, certificates and running requests.
 import { getJson, request } from './api.js';
 import { announce, asListener, button, element, faultLine, part, table } from './elements.js';
-import { faultText, listOf, may, momentText, nodeViews, objectOf, textOf } from './present.js';
+import { faultText, formatTimestamp, listOf, may, nodeViews, objectOf, textOf } from './present.js';
 
 const refreshMs = 5000;
 
@@ -55,7 +55,7 @@ const alarmList = (status) => {
   const rows = alarms.map(({ name, message, since }) => [
     textOf(name),
     textOf(message),
-    momentText(since),
+    formatTimestamp(since),
   ]);
   return table(['alarm', 'message', 'since'], rows);
 };
@@ -70,7 +70,7 @@ const certificateTable = (status) =>
         textOf(name),
         textOf(days_left),
         element('span', { class: state === 'good' ? 'good' : 'bad' }, textOf(state)),
-        momentText(not_after),
+        formatTimestamp(not_after),
       ]),
   );
 

@@ -129,7 +129,7 @@ export const resultView = (result, rowsMax = rowsShownMax) => {
  * @param {unknown} moment
  * @returns {string}
  */
-export const momentText = (moment) => {
+export const formatTimestamp = (moment) => {
   const [, day, minute] = /^(\d{4}-\d\d-\d\d)T(\d\d:\d\d)/.exec(textOf(moment)) ?? [];
   return day === undefined ? textOf(moment) : `${day} ${minute} UTC`;
 };

@@ -21,7 +21,7 @@ const token = new RegExp(
 const trigger = /^(?:EXPLAIN (?:QUERY PLAN )?)?CREATE (?:TEMP |TEMPORARY )?TRIGGER\b/;
 
 /** Enough words to recognize EXPLAIN QUERY PLAN CREATE TEMP TRIGGER. */
-const wordsKept = 6;
+const leadingWordsMax = 6;
 
 /**
  * The statements of a text, in order, without their semicolons; empty ones are left out.
@@ -53,7 +53,7 @@ export const splitStatements = (sql) => {
       continue;
     }
     if (start === -1) start = index;
-    if (words.length < wordsKept) words.push(text.toUpperCase());
+    if (words.length < leadingWordsMax) words.push(text.toUpperCase());
     beforeLast = last;
     last = text.toUpperCase();
   }

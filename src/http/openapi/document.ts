@@ -1,5 +1,5 @@
 // Builds the OpenAPI document from the schemas that the routes declare.
-import { errorMeanings } from '#errors.ts';
+import { errorDescriptions } from '#errors.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 import { type ParameterForm, type ParameterName, parameterList } from './parameters.ts';
 import {
@@ -74,7 +74,7 @@ const responsesOf = (route: RouteInfo): Json => {
     const error = {
       allOf: [reference('error'), { properties: { code: { enum: codes } } }],
     };
-    const description = codes.map((code) => errorMeanings[code]).join(' ');
+    const description = codes.map((code) => errorDescriptions[code]).join(' ');
     const also = responses[String(status)];
     // One status can have both a plain body and a coded error.
     responses[String(status)] = {

@@ -10,7 +10,7 @@ export type ParameterForm =
   | 'integer'
   | readonly string[];
 
-export interface ParameterAbout {
+export interface ParameterDescription {
   readonly form: ParameterForm;
   readonly effect: string;
 }
@@ -54,7 +54,7 @@ export const parameterList = {
   tables: parameter('text', 'Comma-separated tables to include.'),
   from: parameter('integer', 'The log index at which the stream starts.'),
   trailing_logs: parameter('integer', 'The number of log entries to keep.'),
-} as const satisfies Readonly<Record<string, ParameterAbout>>;
+} as const satisfies Readonly<Record<string, ParameterDescription>>;
 
 export type ParameterName = keyof typeof parameterList;
 

@@ -87,7 +87,7 @@ class Authenticator {
     connections.setStage(connection, 'login');
     const onDecision = (decision: AuthDecision): void => {
       connections.setStage(connection, 'established');
-      if (decision.kind === 'proved') {
+      if (decision.kind === 'authenticated') {
         this.#authorize(request, decision.login, done);
         return;
       }
@@ -97,7 +97,7 @@ class Authenticator {
           : errorResponse('too_many_attempts', tooManyAttempts, undefined, decision.seconds);
       done(this.#deny(request, decision.user, response));
     };
-    auth.prove(header, connection.address, onDecision, request.socket);
+    auth.authenticate(header, connection.address, onDecision, request.socket);
   }
 
   #checkCertificate(
@@ -106,7 +106,7 @@ class Authenticator {
     done: Done,
   ): void {
     const principal = this.#options.auth.principal(name);
-    if (principal?.mayComeFrom(request.state.connection.address) === true) {
+    if (principal?.allowsAddress(request.state.connection.address) === true) {
       this.#authorize(request, { principal, by: 'certificate', tokenId: '', serial }, done);
     } else done(this.#deny(request, name, unauthenticated));
   }
@@ -116,7 +116,7 @@ class Authenticator {
     const permissions = permissionsOf(request);
     // An empty list means "any named user", which excludes the anonymous one.
     const permitted = permissions.length > 0 && principal?.mayAll(permissions) === true;
-    if (permitted && principal.mayComeFrom(request.state.connection.address)) {
+    if (permitted && principal.allowsAddress(request.state.connection.address)) {
       this.#authorize(request, { principal, by: 'nothing', tokenId: '' }, done);
     } else if (request.state.config.anonymous === true) done();
     else done(this.#deny(request, '', unauthenticated));

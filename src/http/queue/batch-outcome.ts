@@ -1,5 +1,5 @@
 // Interprets the reply to a batch of queued writes and decides whether to retry it.
-import { type Applied, type ErrorCode, errorMeanings } from '#errors.ts';
+import { type Applied, type ErrorCode, errorDescriptions } from '#errors.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
 import type { DataReply } from '#http/service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
@@ -105,7 +105,7 @@ const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null;
 
 const isErrorCode = (code: unknown): code is ErrorCode =>
-  typeof code === 'string' && Object.hasOwn(errorMeanings, code);
+  typeof code === 'string' && Object.hasOwn(errorDescriptions, code);
 
 /** Parses another node's error body. Anything unclear counts as an unknown outcome. */
 const relayed = (json: Uint8Array): BatchOutcome => {

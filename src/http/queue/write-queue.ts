@@ -6,7 +6,7 @@ import type { QueueSettings } from '#config/queue-config.ts';
 import {
   queueBatchBytesMax,
   queueBytesMax,
-  queueFailuresKept,
+  queueFailuresMax,
   queueFullWaitMs,
   queueLastTryMs,
   queueRetryMs,
@@ -259,7 +259,7 @@ export class WriteQueue {
     if (fault !== undefined) {
       const failure = { sequence, ...fault };
       this.failuresTotal += 1;
-      this.#failures = [...this.#failures, failure].slice(-queueFailuresKept);
+      this.#failures = [...this.#failures, failure].slice(-queueFailuresMax);
       this.#options.onFailure(failure, write);
     }
     write.done(fault);

@@ -224,7 +224,7 @@ const decisionOf = (
       faulty = true;
       continue;
     }
-    const lacked = request.tables?.lackedBy(authorization);
+    const lacked = request.tables?.deniedAction(authorization);
     if (lacked !== undefined) {
       return refusal('permission_denied', `The rules of this user do not let it ${lacked}`);
     }

@@ -140,7 +140,7 @@ export class ChangeStreams {
       if (!head.startsWith('"op":"GAP"')) {
         if (wanted.size > 0 && !wanted.has(table.toLowerCase())) return [];
         const reached = { access: 'read', reads: [table], writes: [] } as const;
-        if (principal.tables?.lackedBy(reached) !== undefined) return [];
+        if (principal.tables?.deniedAction(reached) !== undefined) return [];
       }
       return [`{${head}${images}}`];
     });

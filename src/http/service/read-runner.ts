@@ -2,7 +2,7 @@
 import type { Auth } from '#auth/open-auth.ts';
 import { type Backend, leaderSilentMs, type ReadReply } from '#http/backend.ts';
 import { errorResponse, errorResponseFrom } from '#http/error-response.ts';
-import { takingLeadershipMs } from '#limits.ts';
+import { leadershipTransferMs } from '#limits.ts';
 import type { SeenSchema } from '#protocol/authorization.ts';
 import type { BackendRefusal, ReadIndexReply } from '#protocol/backend.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -75,7 +75,7 @@ export class ReadRunner {
       const waited = catchForRequest(this.#onFault, request, done, () =>
         this.#read(request, 0, done),
       );
-      backend.whenApplied(inheritedIndex, takingLeadershipMs, waited);
+      backend.whenApplied(inheritedIndex, leadershipTransferMs, waited);
     }
   }
 

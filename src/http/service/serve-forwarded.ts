@@ -52,7 +52,7 @@ export const serveForwarded = (
     return;
   }
   // The forwarding node reports the address. The allowed ranges come from this node.
-  if (!principal.mayComeFrom(request.clientAddress)) {
+  if (!principal.allowsAddress(request.clientAddress)) {
     done(errorReply(addressDenied, requestId));
     return;
   }

@@ -27,7 +27,7 @@
 //
 // The connection of a snapshot carries one snapshot and ends with it. The offer comes first; progress
 // with 0 bytes accepts it. At most 1 MiB is sent beyond what progress has acknowledged, in chunks
-// of at most 256 KiB. Progress with `taken` is the last frame.
+// of at most 256 KiB. Progress with `complete` is the last frame.
 //
 // Reading is strict: a known field has its type and comes once unless it is repeated; numbers are
 // at most 2^53 - 1; unknown fields are skipped, except in an Entry; unknown kinds close the
@@ -303,9 +303,9 @@ export declare type SnapshotProgress = Message<"stockade.peer.v1.SnapshotProgres
   /**
    * The snapshot is complete, verified and accepted.
    *
-   * @generated from field: bool taken = 2;
+   * @generated from field: bool complete = 2;
    */
-  taken: boolean;
+  complete: boolean;
 };
 
 /**

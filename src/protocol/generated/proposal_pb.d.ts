@@ -93,9 +93,9 @@ export declare type Execution = Message<"stockade.v1.Execution"> & {
   /**
    * What to store under the idempotency key, if it contains the results of reads.
    *
-   * @generated from field: stockade.v1.KeptOutcome kept = 5;
+   * @generated from field: stockade.v1.StoredOutcome stored = 5;
    */
-  kept?: KeptOutcome | undefined;
+  stored?: StoredOutcome | undefined;
 };
 
 /**
@@ -137,9 +137,9 @@ export declare const RecordedFailureSchema: GenMessage<RecordedFailure>;
 /**
  * The response to a repeated request.
  *
- * @generated from message stockade.v1.KeptOutcome
+ * @generated from message stockade.v1.StoredOutcome
  */
-export declare type KeptOutcome = Message<"stockade.v1.KeptOutcome"> & {
+export declare type StoredOutcome = Message<"stockade.v1.StoredOutcome"> & {
   /**
    * @generated from field: string error = 1;
    */
@@ -154,8 +154,8 @@ export declare type KeptOutcome = Message<"stockade.v1.KeptOutcome"> & {
 };
 
 /**
- * Describes the message stockade.v1.KeptOutcome.
- * Use `create(KeptOutcomeSchema)` to create a new message.
+ * Describes the message stockade.v1.StoredOutcome.
+ * Use `create(StoredOutcomeSchema)` to create a new message.
  */
-export declare const KeptOutcomeSchema: GenMessage<KeptOutcome>;
+export declare const StoredOutcomeSchema: GenMessage<StoredOutcome>;
 

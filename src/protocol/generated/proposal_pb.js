@@ -10,7 +10,7 @@ import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
  * Describes the file proposal.proto.
  */
 export const file_proposal = /*@__PURE__*/
-  fileDesc("Cg5wcm9wb3NhbC5wcm90bxILc3RvY2thZGUudjEidQoIUHJvcG9zYWwSDgoGZm9ybWF0GAEgASgNEg8KB3RpbWVfbXMYAiABKAQSDAoEc2VlZBgDIAEoDBIpCglleGVjdXRpb24YBCABKAsyFi5zdG9ja2FkZS52MS5FeGVjdXRpb24SDwoHY29tbWFuZBgFIAEoDCKZAQoJRXhlY3V0aW9uEg4KBmRpZ2VzdBgBIAEoDBIOCgZjcHVfbXMYAiABKAQSFAoMZm9yZWlnbl9rZXlzGAMgASgIEi4KCGZhaWx1cmVzGAQgAygLMhwuc3RvY2thZGUudjEuUmVjb3JkZWRGYWlsdXJlEiYKBGtlcHQYBSABKAsyGC5zdG9ja2FkZS52MS5LZXB0T3V0Y29tZSJDCg9SZWNvcmRlZEZhaWx1cmUSEQoJc3RhdGVtZW50GAEgASgNEgwKBGNvZGUYAiABKAkSDwoHbWVzc2FnZRgDIAEoCSI+CgtLZXB0T3V0Y29tZRINCgVlcnJvchgBIAEoCRIUCgdyZXN1bHRzGAIgASgJSACIAQFCCgoIX3Jlc3VsdHNiBnByb3RvMw");
+  fileDesc("Cg5wcm9wb3NhbC5wcm90bxILc3RvY2thZGUudjEidQoIUHJvcG9zYWwSDgoGZm9ybWF0GAEgASgNEg8KB3RpbWVfbXMYAiABKAQSDAoEc2VlZBgDIAEoDBIpCglleGVjdXRpb24YBCABKAsyFi5zdG9ja2FkZS52MS5FeGVjdXRpb24SDwoHY29tbWFuZBgFIAEoDCKdAQoJRXhlY3V0aW9uEg4KBmRpZ2VzdBgBIAEoDBIOCgZjcHVfbXMYAiABKAQSFAoMZm9yZWlnbl9rZXlzGAMgASgIEi4KCGZhaWx1cmVzGAQgAygLMhwuc3RvY2thZGUudjEuUmVjb3JkZWRGYWlsdXJlEioKBnN0b3JlZBgFIAEoCzIaLnN0b2NrYWRlLnYxLlN0b3JlZE91dGNvbWUiQwoPUmVjb3JkZWRGYWlsdXJlEhEKCXN0YXRlbWVudBgBIAEoDRIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkiQAoNU3RvcmVkT3V0Y29tZRINCgVlcnJvchgBIAEoCRIUCgdyZXN1bHRzGAIgASgJSACIAQFCCgoIX3Jlc3VsdHNiBnByb3RvMw");
 
 /**
  * Describes the message stockade.v1.Proposal.
@@ -34,9 +34,9 @@ export const RecordedFailureSchema = /*@__PURE__*/
   messageDesc(file_proposal, 2);
 
 /**
- * Describes the message stockade.v1.KeptOutcome.
- * Use `create(KeptOutcomeSchema)` to create a new message.
+ * Describes the message stockade.v1.StoredOutcome.
+ * Use `create(StoredOutcomeSchema)` to create a new message.
  */
-export const KeptOutcomeSchema = /*@__PURE__*/
+export const StoredOutcomeSchema = /*@__PURE__*/
   messageDesc(file_proposal, 3);
 

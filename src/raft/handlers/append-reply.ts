@@ -56,8 +56,8 @@ const rejected = (
   }
   const { log } = state;
   // Move the follower's hint back to the last entry of this log that could match (3.5).
-  const meetAt = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
-  retreat(progress, message.rejectedIndex, meetAt);
+  const matchHint = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
+  retreat(progress, message.rejectedIndex, matchHint);
 };
 
 /**

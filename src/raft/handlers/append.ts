@@ -1,6 +1,6 @@
 // AppendEntries at the receiver (dissertation 3.5, figure 3.1).
 import { invariant } from '#invariant.ts';
-import { adoptConfigurations } from '#raft/append.ts';
+import { applyConfigurations } from '#raft/append.ts';
 import { advanceCommit } from '#raft/commit.ts';
 import type { Append } from '#raft/message.ts';
 import { retractAcknowledgements } from '#raft/outbox.ts';
@@ -59,7 +59,7 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
     state.history.truncateFrom(first.index);
   }
   state.log.append(news);
-  adoptConfigurations(state, news);
+  applyConfigurations(state, news);
 };
 
 const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): void => {

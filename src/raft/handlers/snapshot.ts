@@ -1,5 +1,5 @@
 // Handles InstallSnapshot (dissertation 5). The snapshot file has already been received; this
-// decides whether to adopt it.
+// decides whether to install it.
 import { invariant } from '#invariant.ts';
 import type { Snapshot } from '#raft/message.ts';
 import { retractAcknowledgements } from '#raft/outbox.ts';
@@ -8,15 +8,15 @@ import { indexAfter } from '#raft/types.ts';
 import { followLeader, isContradiction } from './leader-checks.ts';
 
 /**
- * Adopts a snapshot that is ahead of the commit index. It contains only committed entries, so it is
- * valid even if its sender's term has ended.
+ * Installs a snapshot that is ahead of the commit index. It contains only committed entries, so it
+ * is valid even if its sender's term has ended.
  */
 export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
   invariant(message.term <= state.term, 'a later term was entered before');
   const isLate = message.term < state.term;
   if (isLate ? state.role.kind !== 'follower' : !followLeader(state, message)) return;
   if (!isLate && isContradiction(state, message.from, message.index, message.indexTerm)) return;
-  adoptSnapshot(state, message);
+  installSnapshot(state, message);
   send(state, {
     kind: 'append-reply',
     from: state.self,
@@ -27,7 +27,7 @@ export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
   });
 };
 
-const adoptSnapshot = (state: RaftState, message: Snapshot): void => {
+const installSnapshot = (state: RaftState, message: Snapshot): void => {
   const { index, indexTerm, membership } = message;
   if (index <= state.commitIndex) return;
   if (state.log.matches(index, indexTerm)) {

@@ -45,7 +45,7 @@ export const openAdmin = async (
       view: () => node.view(),
       alarms: () => node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
     });
-    return { closed: () => admission.signerGone(channel) };
+    return { closed: () => admission.removeSigner(channel) };
   });
   return {
     close: async () => {

@@ -4,7 +4,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
-import { keptFor } from '#auth/auth-file-watcher.ts';
+import { failedReload } from '#auth/auth-file-watcher.ts';
 import { openAuth } from '#auth/open-auth.ts';
 import { openHttpsMaterial } from '#data-directory/tls-material.ts';
 import { CodedError } from '#errors.ts';
@@ -212,7 +212,7 @@ const openApiServer = async (
         const reload = auth.reload();
         return { kind: 'reloaded', reload, cutOff: apiServer.cutOff(reload) };
       } catch (error) {
-        return keptFor(error);
+        return failedReload(error);
       }
     },
   };

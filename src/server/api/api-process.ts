@@ -5,7 +5,7 @@ import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { CodedError } from '#errors.ts';
 import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
-import { watchResponses } from '#ipc/watch-responses.ts';
+import { watchLiveness } from '#ipc/liveness.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
@@ -101,7 +101,7 @@ export const startApiServerProcess = async (
     throw new CodedError(response.code, response.message, { hint: response.hint });
   }
   running = true;
-  watchResponses(channel, pingApiServer, missedPingsMax, () => {
+  watchLiveness(channel, pingApiServer, missedPingsMax, () => {
     events.onSilent();
     child.kill();
   });

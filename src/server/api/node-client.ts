@@ -4,7 +4,7 @@ import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
-import { oneAtATime } from '#io/one-at-a-time.ts';
+import { singleFlight } from '#io/single-flight.ts';
 import { Deadlines } from '#io/timers.ts';
 import type { CallResult, Channel } from '#ipc/channel.ts';
 import { payloadBytesMax } from '#limits.ts';
@@ -269,9 +269,9 @@ export class ApiServerBackend implements Backend {
   reloadUsers: Backend['reloadUsers'] = (requestId) =>
     this.#channel.request(reloadAuthFile, { requestId });
 
-  metrics: Backend['metrics'] = oneAtATime(() => this.#channel.request(nodeMetrics, undefined));
+  metrics: Backend['metrics'] = singleFlight(() => this.#channel.request(nodeMetrics, undefined));
 
-  queries: Backend['queries'] = oneAtATime(() => this.#channel.request(listQueries, undefined));
+  queries: Backend['queries'] = singleFlight(() => this.#channel.request(listQueries, undefined));
   kill: Backend['kill'] = (id) => this.#channel.request(killQuery, { id });
   abandon: Backend['abandon'] = (id) => this.#channel.notify(abandonQuery, { id });
   cancel: Backend['cancel'] = (requestId) =>
@@ -285,7 +285,7 @@ export class ApiServerBackend implements Backend {
     return this.#readers.killed;
   }
 
-  status: Backend['status'] = oneAtATime(() => this.#channel.request(nodeStatus, undefined));
+  status: Backend['status'] = singleFlight(() => this.#channel.request(nodeStatus, undefined));
 
   /** Runs `open` under a node-wide permit, which is held until the job's process exits. */
   async #permitted<Opened extends { readonly ended: Promise<unknown> }>(

@@ -135,9 +135,9 @@ const proposalCodec: ChannelCodec<BackendProposal> = {
     const out = scratch;
     out.varintField(1, proposal.render);
     out.varintField(2, (proposal.long ? 1 : 0) + (proposal.frees ? 2 : 0));
-    out.varintField(3, wholeMs(proposal.deadlineMs));
-    out.varintField(4, wholeMs(proposal.userTimeoutMs ?? 0));
-    out.varintField(5, wholeMs(proposal.dbTimeoutMs ?? 0));
+    out.varintField(3, roundUpMs(proposal.deadlineMs));
+    out.varintField(4, roundUpMs(proposal.userTimeoutMs ?? 0));
+    out.varintField(5, roundUpMs(proposal.dbTimeoutMs ?? 0));
     out.stringField(6, proposal.user);
     out.stringField(7, proposal.requestId);
     out.bytesField(8, proposal.command);
@@ -267,7 +267,7 @@ export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
   readonly catchingUp: boolean;
 }
 
-const wholeMs = (ms: number): number => Math.min(Math.ceil(ms), 0xffff_ffff);
+const roundUpMs = (ms: number): number => Math.min(Math.ceil(ms), 0xffff_ffff);
 
 const viewCodec: ChannelCodec<ViewPush> = {
   encode: (view) => {
@@ -282,14 +282,14 @@ const viewCodec: ChannelCodec<ViewPush> = {
     out.varintField(4, view.commitIndex);
     out.varintField(5, view.appliedIndex);
     out.varintField(6, view.schemaIndex);
-    out.varintField(7, wholeMs(view.leaderContactMs));
+    out.varintField(7, roundUpMs(view.leaderContactMs));
     if (view.leader !== undefined) {
       out.stringField(8, view.leader.name);
       out.stringField(9, view.leader.apiUrl);
       out.stringField(10, view.leader.peerAddress);
     }
     out.varintField(11, view.generation);
-    out.varintField(12, wholeMs(view.dataAgeMs));
+    out.varintField(12, roundUpMs(view.dataAgeMs));
     out.varintField(13, view.inheritedIndex);
     out.varintField(14, Math.floor(view.atMs));
     return out.lend();

@@ -84,7 +84,7 @@ export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permit
       .then((reaped) => reply({ kind: 'reaped', ...reaped }), replyWithError(reply));
   });
   channel.serve(beginWork, ({ kind }, reply) => reply({ granted: permits.take(channel, kind) }));
-  channel.on(endWork, ({ kind }) => permits.giveBack(channel, kind));
+  channel.on(endWork, ({ kind }) => permits.release(channel, kind));
   channel.serve(nodeMetrics, (_request, reply) => void collectMetrics(node).then(reply));
   channel.serve(consistencyReport, ({ check, waitMs }, reply) => {
     void node.checker.report(check, waitMs).then(reply);

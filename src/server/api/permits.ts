@@ -19,7 +19,7 @@ export class Permits {
     return true;
   }
 
-  giveBack(channel: Channel, kind: WorkKind): void {
+  release(channel: Channel, kind: WorkKind): void {
     const at = this.#held.findIndex((held) => held.channel === channel && held.kind === kind);
     if (at >= 0) this.#held.splice(at, 1);
   }

@@ -136,7 +136,7 @@ export class DiskMonitor {
       ? 'the disk is full: writes wait, new ones are refused'
       : 'the disk has free space';
     this.#options.log.warn(what);
-    if (full) this.#handOver();
+    if (full) this.#transferLeadership();
   }
 
   /** Reports the voters that cannot append. Empty if the leader has a quorum without them. */
@@ -161,7 +161,7 @@ export class DiskMonitor {
     this.#checkLog(isCritical);
     if (!isCritical && !this.holdsUp) return;
     this.#pollsSinceTransfer += 1;
-    if (this.#pollsSinceTransfer * pollEveryMs >= transferIntervalMs) this.#handOver();
+    if (this.#pollsSinceTransfer * pollEveryMs >= transferIntervalMs) this.#transferLeadership();
   }
 
   stop(): void {
@@ -179,7 +179,7 @@ export class DiskMonitor {
     } else log.error({ freeBytes, totalBytes, space: level }, levelMessages[level]);
     this.#alarm();
     raftLog.hold(level === 'critical');
-    if (level === 'critical') this.#handOver();
+    if (level === 'critical') this.#transferLeadership();
     if (level === 'ample') this.#fill();
   }
 
@@ -225,7 +225,7 @@ export class DiskMonitor {
       return;
     }
     alarms.raise('log_stalled', stalled + stalledBecause[this.#isLogFull ? 'full' : 'silent']);
-    if (!before) this.#handOver();
+    if (!before) this.#transferLeadership();
   }
 
   #probe(): void {
@@ -236,7 +236,7 @@ export class DiskMonitor {
     });
   }
 
-  #handOver(): void {
+  #transferLeadership(): void {
     this.#pollsSinceTransfer = 0;
     this.#options.giveUpLeadership();
   }

@@ -14,8 +14,8 @@ import { logDirectory, newestConfiguration, openStoppedLog } from './stopped-nod
 
 const fileBytesMax = 64 * 1024;
 
-const invalid = (path: string, why: string): CodedError =>
-  new CodedError('config_invalid', `${path} cannot be used: ${why}`, {
+const invalid = (path: string, reason: string): CodedError =>
+  new CodedError('config_invalid', `${path} cannot be used: ${reason}`, {
     hint: 'Expected format: [{"id": "n1", "address": "host:4002", "non_voter": false}]. Remove the file unless the quorum is lost.',
   });
 
@@ -54,7 +54,7 @@ export const survivorsFrom = (path: string, text: string): readonly Survivor[] =
  *
  * @throws CodedError `config_invalid`, `recovery_refused`, or an error from the log
  */
-export const takePeersFile = async (
+export const applyPeersFile = async (
   directory: string,
   identity: DirectoryIdentity,
   database: OpenWriter,

@@ -3,8 +3,8 @@
 
 import { join } from 'node:path';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { requireLog } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
-import { requireLog } from '#data-directory/store-memory.ts';
 import { takeNodeLock } from '#db/storage/node-lock.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
@@ -149,7 +149,7 @@ const openLocked = async (
         'log_damaged',
         `the log and the database of ${directory} are inconsistent with each other`,
         {
-          hint: 'Start the node once, as a snapshot may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/guides/recovery.md.',
+          hint: 'Start the node once, as a snapshot may be half installed; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/guides/recovery.md.',
         },
       );
     }

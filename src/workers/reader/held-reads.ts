@@ -51,8 +51,8 @@ export class HeldReads {
       ofSlowUser || (this.#slowRuns.get(text) ?? 0) >= slowRunsMin;
     const waits =
       holding === 'long-texts'
-        ? job.heldMs < this.#patienceMs(job)
-        : this.#patienceMs(job) > 0 || job.texts.some(isSlow);
+        ? job.heldMs < this.#delayMsMax(job)
+        : this.#delayMsMax(job) > 0 || job.texts.some(isSlow);
     if (waits) this.#held.set(job, now);
     return waits;
   }
@@ -65,7 +65,7 @@ export class HeldReads {
     const isSame = holding === this.#holding;
     this.#holding = holding;
     const isDue = ([job, sinceMs]: readonly [Job, number]): boolean =>
-      !isSame || (holding === 'long-texts' && job.heldMs + now - sinceMs >= this.#patienceMs(job));
+      !isSame || (holding === 'long-texts' && job.heldMs + now - sinceMs >= this.#delayMsMax(job));
     return [...this.#held].filter(isDue).map(([job, sinceMs]) => {
       this.#held.delete(job);
       job.since += now - sinceMs;
@@ -75,7 +75,7 @@ export class HeldReads {
   }
 
   /** 0 unless the last run was long. */
-  #patienceMs(job: Job): number {
+  #delayMsMax(job: Job): number {
     return Math.min(this.#longMs.get(nameOf(job)) ?? 0, heldMsMax);
   }
 }

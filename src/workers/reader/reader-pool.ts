@@ -5,7 +5,7 @@
 // Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
 // also sent to another reader and the later reply is dropped, so a read can run twice. To bound
 // that duplicate work, a pipeline is limited by the expected duration of its jobs.
-import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
+import type { ChangesFound, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
 import type { Child } from '#ipc/child.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
@@ -99,7 +99,7 @@ export class ReaderPool {
   /** Reads captured changes, null when there are none; `done` is called once. */
   changes(
     requester: Requester,
-    wanted: ChangesWanted,
+    wanted: ChangesRange,
     deadlineMs: number,
     done: (reply: { readonly found: ChangesFound | null } | BackendRefusal) => void,
   ): void {
@@ -154,9 +154,9 @@ export class ReaderPool {
     if (oldest === undefined || job === undefined || this.oldestMs() < ranMs) return false;
     this.#held.ran(job, this.oldestMs());
     this.killed += 1;
-    const why =
+    const reason =
       'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
-    job.fail(refusal('timeout', why));
+    job.fail(refusal('timeout', reason));
     this.#options.log.warn({ pid: oldest.process.pid }, 'a read blocked a checkpoint; killed');
     this.#replace(oldest, job.user);
     return true;
@@ -299,7 +299,7 @@ export class ReaderPool {
       if (end === undefined) continue;
       this.killed += 1;
       if (!moved) head.fail(end);
-      this.#options.log.warn({ pid: reader.process.pid, why: end.message }, 'killing a reader');
+      this.#options.log.warn({ pid: reader.process.pid, reason: end.message }, 'killing a reader');
       this.#replace(reader, head.user);
     }
     if (this.#waiting === 0) return;
@@ -367,10 +367,10 @@ export class ReaderPool {
     return reader;
   }
 
-  #failWaiting(why: BackendRefusal): void {
+  #failWaiting(reason: BackendRefusal): void {
     const jobs = [...this.#queues.values(), this.#held.hold('none', this.#options.now())].flat();
     this.#queues.clear();
     this.#waiting = 0;
-    for (const job of jobs) job.fail(why);
+    for (const job of jobs) job.fail(reason);
   }
 }

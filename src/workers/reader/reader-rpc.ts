@@ -1,6 +1,6 @@
 // The IPC messages between an API server and its readers.
 
-import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
+import type { ChangesFound, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply, ContentHash } from '#db/reader/reader.ts';
 import {
   type ChannelCodec,
@@ -143,7 +143,7 @@ export const runRead: Method<ReaderRead, ReaderRows> = {
 };
 
 /** Reads captured changes. Null if this node has captured none. */
-export const readChanges: Method<ChangesWanted, ChangesFound | null> = {
+export const readChanges: Method<ChangesRange, ChangesFound | null> = {
   kind: 8,
   request: jsonCodec(),
   reply: jsonCodec(),

@@ -34,7 +34,7 @@ export class ReaderTurns {
     for (let turn = this.#waiting[0]; turn !== undefined; turn = this.#waiting[0]) {
       if (!turn.isQuick() && !this.#channel.flush()) {
         this.#sending = true;
-        this.#channel.whenTaken(this.#goOn);
+        this.#channel.whenDrained(this.#goOn);
         return;
       }
       this.#waiting.shift();

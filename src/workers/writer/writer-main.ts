@@ -129,7 +129,7 @@ const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'>
       reason: error instanceof Error ? error.message : String(error),
     });
   };
-  return { changes: { keptBytes: changeBytes, onProblem } };
+  return { changes: { retainedBytes: changeBytes, onProblem } };
 };
 
 channel.serve(startWriter, (start, reply) => {

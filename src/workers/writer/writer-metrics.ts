@@ -6,10 +6,10 @@ import { Histogram } from '#telemetry/histogram.ts';
 /** Empty if change capture is off. */
 export const capturedSamples = (captured: Writer['captured']): readonly Sample[] => {
   if (captured === undefined) return [];
-  const { storedIndex, keptBytes, gaps } = captured;
+  const { storedIndex, retainedBytes, gaps } = captured;
   return [
     { name: 'stockade_changes_stored_index', labels: {}, value: storedIndex },
-    { name: 'stockade_changes_kept_bytes', labels: {}, value: keptBytes },
+    { name: 'stockade_changes_retained_bytes', labels: {}, value: retainedBytes },
     { name: 'stockade_changes_gaps_total', labels: {}, value: gaps },
   ];
 };

@@ -57,12 +57,12 @@ export class WriterSupervisor {
   /** The disk error that ended the last writer, if any. */
   #fault = '';
   #sinceMs = 0;
-  /** Between `retire` and `adopt` no writer is started. */
+  /** Between `retire` and `install` no writer is started. */
   #retired = false;
   /** The number of writers lost since startup. */
   restarts = 0;
   /** How often a snapshot or a load has replaced the database since startup. */
-  adoptions = 0;
+  installCount = 0;
 
   private constructor(start: WriterStart, log: Logger) {
     this.#start = start;
@@ -172,7 +172,7 @@ export class WriterSupervisor {
     if (this.#writer !== undefined) events.onReady(this.#writer);
   }
 
-  /** Kills the writer because its database is about to be replaced. Call `adopt` next. */
+  /** Kills the writer because its database is about to be replaced. Call `install` next. */
   retire(): void {
     this.#retired = true;
     clearTimeout(this.#timer);
@@ -188,13 +188,13 @@ export class WriterSupervisor {
    *
    * @throws CodedError if it cannot be opened
    */
-  async adopt(generation: string): Promise<OpenWriter> {
+  async install(generation: string): Promise<OpenWriter> {
     await (await this.#starting)?.kill();
     await this.#ending;
     const writer = await this.#spawn(generation);
     this.#retired = false;
     this.#fault = '';
-    this.adoptions += 1;
+    this.installCount += 1;
     if (this.#stopped) {
       await writer.kill();
     } else {
@@ -206,7 +206,7 @@ export class WriterSupervisor {
 
   /** The writer has switched to a loaded database. */
   loaded(): void {
-    this.adoptions += 1;
+    this.installCount += 1;
     void this.removeLeftovers(false);
   }
 

@@ -14,9 +14,9 @@ test('a truncated inventory line blocks issuing, and a missing newline is repair
   const workspace = workspaceWithNode(context);
   const good = text('authority/issued.jsonl');
   writeFileSync('authority/issued.jsonl', `${good}{"version":1,"ser`);
-  const { exit, why } = failure(workspace, 'client', 'ada');
+  const { exit, message } = failure(workspace, 'client', 'ada');
   assert.equal(exit, 78);
-  assert.match(why, /issued\.jsonl: line 2 is not a valid record/);
+  assert.match(message, /issued\.jsonl: line 2 is not a valid record/);
   assert.ok(!existsSync('certs/ada/user.ada.crt'));
   assert.equal(text('authority/issued.jsonl'), `${good}{"version":1,"ser`);
   writeFileSync('authority/issued.jsonl', good.trimEnd());
@@ -49,9 +49,9 @@ test('a CA that was created but not recorded is recreated on retry', (context) =
   // A generation that has been trusted must survive the restore of an old state file.
   const used = text('authority/peer-ca.g2.key');
   writeFileSync('authority/authority.json', state ?? '');
-  const { exit, why } = failure(workspace, 'rotate', '--kind', 'peer');
+  const { exit, message } = failure(workspace, 'rotate', '--kind', 'peer');
   assert.equal(exit, 5);
-  assert.match(why, /g2\.key has been used but is not listed in authority\.json/);
+  assert.match(message, /g2\.key has been used but is not listed in authority\.json/);
   assert.equal(text('authority/peer-ca.g2.key'), used);
 });
 
@@ -61,7 +61,7 @@ test('rotate rebuilds a trust file that a crash left outdated', (context) => {
   workspace.json('rotate', '--kind', 'peer');
   const both = text('authority/peer-ca.crt');
   writeFileSync('authority/peer-ca.crt', old);
-  assert.equal(failure(workspace, 'rotate', '--kind', 'peer').code, 'guard');
+  assert.equal(failure(workspace, 'rotate', '--kind', 'peer').code, 'safety_check');
   assert.equal(text('authority/peer-ca.crt'), both);
 });
 
@@ -75,10 +75,10 @@ test('rotate rejects a missing directory and an unknown holder', (context) => {
   const workspace = workspaceWithNode(context);
   workspace.json('rotate', '--kind', 'peer');
   const directory = failure(workspace, 'rotate', '--kind', 'peer', '--directory', 'nosuch');
-  assert.deepEqual([directory.exit, directory.why], [78, 'no such directory: nosuch']);
+  assert.deepEqual([directory.exit, directory.message], [78, 'no such directory: nosuch']);
   const words = ['--confirm', 'node:n1', '--confirm', 'node:nope'];
   const holder = failure(workspace, 'rotate', '--kind', 'peer', ...words);
   assert.equal(holder.exit, 78);
-  assert.match(holder.why, /node:nope has no active certificate from the peer CA/);
+  assert.match(holder.message, /node:nope has no active certificate from the peer CA/);
   workspace.json('rotate', '--kind', 'peer', '--confirm', 'node:n1');
 });

@@ -96,9 +96,9 @@ test('openssl -crl_check rejects only the revoked certificate', {
 test('@peculiar/x509 reads a list, verifies it and finds the serial', async () => {
   const read = new peculiar.X509Crl(list);
   const authority = new peculiar.X509Certificate(clientCa.certificate);
-  const stranger = new peculiar.X509Certificate(peerCa.certificate);
+  const outsider = new peculiar.X509Certificate(peerCa.certificate);
   assert.ok(await read.verify({ publicKey: authority }));
-  assert.ok(!(await read.verify({ publicKey: stranger })));
+  assert.ok(!(await read.verify({ publicKey: outsider })));
   assert.deepEqual(
     read.entries.map((entry) => [entry.serialNumber, entry.reason]),
     [

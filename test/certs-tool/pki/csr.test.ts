@@ -86,16 +86,16 @@ const uris = (...texts: readonly string[]): DerValue =>
   );
 
 const reasonOf = (pem: string): string => {
-  const verdict = validateCsr(pem, holder, cluster);
-  return verdict.kind === 'refused' ? verdict.reason : 'accepted';
+  const validation = validateCsr(pem, holder, cluster);
+  return validation.kind === 'refused' ? validation.reason : 'accepted';
 };
 
 test('a valid CSR is accepted and only its key reaches the certificate', () => {
   const created = createRequest({ cluster, holder, hosts: ['evil.example', '10.6.6.6'] });
-  const verdict = validateCsr(created.request, holder, cluster);
-  assert.ok(verdict.kind === 'accepted');
-  assert.deepEqual(verdict.hosts, ['evil.example', '10.6.6.6']);
-  const { publicKey } = verdict;
+  const validation = validateCsr(created.request, holder, cluster);
+  assert.ok(validation.kind === 'accepted');
+  assert.deepEqual(validation.hosts, ['evil.example', '10.6.6.6']);
+  const { publicKey } = validation;
   const hosts = ['n1.lan'];
   const issued = issueNode({ authority: peerCa, cluster, name: n1, hosts, now, publicKey });
   const view = parseCertificate(issued.certificate);
@@ -217,7 +217,7 @@ test('anything but a single well-formed CSR is rejected as malformed', () => {
   const asked = sequence(objectIdentifier(oidExtensionRequest), setOf(sequence(uris(mine))));
   const twice = sequence(uris(mine), uris(mine));
   const unprintable = uris(`${mine}\u0007`);
-  for (const [why, pem] of [
+  for (const [message, pem] of [
     ['empty', ''],
     ['prose', 'hello'],
     ['a certificate', peerCa.certificate],
@@ -235,7 +235,7 @@ test('anything but a single well-formed CSR is rejected as malformed', () => {
     ],
     ['an extension that is a flag alone', forge({ extensions: [sequence(booleanTrue())] })],
   ] as const) {
-    assert.equal(reasonOf(pem), 'malformed', why);
+    assert.equal(reasonOf(pem), 'malformed', message);
   }
 });
 

@@ -90,8 +90,8 @@ for (const { what, certificate, issuer, other, purposes, wrongPurposes } of leav
     assert.equal(chain.length, 2);
     assert.ok(await leaf.verify({ publicKey: await authority.publicKey.export() }));
     assert.ok(await authority.isSelfSigned());
-    const stranger = new peculiar.X509Certificate(other.certificate);
-    assert.ok(!(await leaf.verify({ publicKey: await stranger.publicKey.export() })));
+    const outsider = new peculiar.X509Certificate(other.certificate);
+    assert.ok(!(await leaf.verify({ publicKey: await outsider.publicKey.export() })));
     const constraints = leaf.getExtension(peculiar.BasicConstraintsExtension);
     assert.equal(constraints?.ca, false);
     assert.equal(constraints?.critical, true);
@@ -130,11 +130,11 @@ test('TLS-20 a certificate that a leaf has signed is refused by openssl', {
     ...['-set_serial', '1', '-days', '1', '-out', path('below')],
   );
   assert.equal(below.status, 0, below.text);
-  const answer = openssl(
+  const result = openssl(
     ...['verify', '-CAfile', path('issuer'), '-untrusted', path('leaf'), path('below')],
   );
-  assert.notEqual(answer.status, 0);
-  assert.match(answer.text, /invalid CA certificate/);
+  assert.notEqual(result.status, 0);
+  assert.match(result.text, /invalid CA certificate/);
 });
 
 test('the returned key matches the certificate', () => {

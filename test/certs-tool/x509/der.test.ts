@@ -21,7 +21,7 @@ import { fc } from '#test/seeded-fast-check.ts';
 const hex = (text: string) => parseDer(Buffer.from(text.replaceAll(' ', ''), 'hex'));
 
 test('non-canonical encodings are rejected', () => {
-  for (const [why, read] of [
+  for (const [message, read] of [
     ['indefinite length', () => hex('30 80 00 00')],
     ['length in more bytes than needed', () => hex('04 81 01 00')],
     ['leading zero in a length', () => hex(`04 82 00 80 ${'00'.repeat(128)}`)],
@@ -59,7 +59,7 @@ test('non-canonical encodings are rejected', () => {
     ],
     ['another type', () => smallIntegerOf(hex('04 01 01'))],
   ] as const) {
-    assert.throws(read, DerError, why);
+    assert.throws(read, DerError, message);
   }
 });
 

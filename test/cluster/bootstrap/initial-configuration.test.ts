@@ -69,9 +69,9 @@ const viewOf = (
   ...changes,
 });
 
-const whyOf = (view: View): string => {
+const reasonOf = (view: View): string => {
   const decision = decide(view);
-  return 'why' in decision ? `${decision.kind}: ${decision.why}` : decision.kind;
+  return 'reason' in decision ? `${decision.kind}: ${decision.reason}` : decision.kind;
 };
 
 test('the node with the smallest name creates the cluster and the others agree', () => {
@@ -86,21 +86,21 @@ test('a node that responds at two addresses counts once', () => {
 });
 
 test('bootstrap waits for missing nodes, unresponsive addresses and differing views', () => {
-  assert.match(whyOf(viewOf(1, [met(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
+  assert.match(reasonOf(viewOf(1, [met(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
   const left = viewOf(1, [met(2), met(3)], { failures: ['n4.lan:4002: ECONNREFUSED'] });
-  assert.match(whyOf(left), /^wait: found 3 nodes, but an address is still unchecked: n4\.lan/);
+  assert.match(reasonOf(left), /^wait: found 3 nodes, but an address is still unchecked: n4\.lan/);
   assert.match(obstacleText(left), /an address is still unchecked/);
   const apart = viewOf(1, [met(2, { seen: [initialMember(1), initialMember(2)] }), met(3)]);
-  assert.match(whyOf(apart), /^wait: n2 has found different nodes than n1 so far/);
+  assert.match(reasonOf(apart), /^wait: n2 has found different nodes than n1 so far/);
   assert.equal(obstacleText(apart), '');
   const blocked = viewOf(1, [met(2, { obstacle: 'an address is still unchecked' }), met(3)]);
-  assert.match(whyOf(blocked), /^wait: n2 waits: an address is still unchecked/);
-  assert.match(whyOf(viewOf(1, [met(2, { stage: 'joining' }), met(3)])), /^wait: n2 waits for/);
+  assert.match(reasonOf(blocked), /^wait: n2 waits: an address is still unchecked/);
+  assert.match(reasonOf(viewOf(1, [met(2, { stage: 'joining' }), met(3)])), /^wait: n2 waits for/);
 });
 
 test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpect', () => {
   assert.match(
-    whyOf(
+    reasonOf(
       viewOf(
         1,
         [2, 3, 4].map((at) => met(at)),
@@ -108,16 +108,22 @@ test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpe
     ),
     /^refuse: found 4 nodes/,
   );
-  assert.match(whyOf(viewOf(1, [met(2), met(3, {}, 'n2')])), /^refuse: two processes are n2/);
-  assert.match(whyOf(viewOf(1, [met(2, {}, 'n1')])), /^refuse: another process is n1 too/);
-  assert.match(whyOf(viewOf(1, [met(2, { expect: 5 })])), /^refuse: n2 expects 5 .* n1 expects 3/);
+  assert.match(reasonOf(viewOf(1, [met(2), met(3, {}, 'n2')])), /^refuse: two processes are n2/);
+  assert.match(reasonOf(viewOf(1, [met(2, {}, 'n1')])), /^refuse: another process is n1 too/);
+  assert.match(
+    reasonOf(viewOf(1, [met(2, { expect: 5 })])),
+    /^refuse: n2 expects 5 .* n1 expects 3/,
+  );
 });
 
 test('an existing cluster is joined by its members and never bootstrapped again', () => {
   const host = met(3, { stage: 'member' });
   const rejecting = met(2, { stage: 'member', nonMemberReason: 'n1 is not in the cluster record' });
   assert.deepEqual(decide(viewOf(1, [rejecting, host])), { kind: 'follow', by: 'n3' });
-  assert.match(whyOf(viewOf(1, [rejecting, met(3)])), /^refuse: n2 .* member of a cluster already/);
+  assert.match(
+    reasonOf(viewOf(1, [rejecting, met(3)])),
+    /^refuse: n2 .* member of a cluster already/,
+  );
 });
 
 const commitment = { proposal: digest, creator: 'n1', creatorStoreId: initialMember(1).storeId };
@@ -127,11 +133,11 @@ test('a commitment blocks other configurations, both locally and at their creato
   const others = [initialMember(2), initialMember(3), initialMember(4)];
   const view = viewOf(2, [met(3, { seen: others }), met(4, { seen: others })], { commitment });
   assert.match(
-    whyOf(view),
+    reasonOf(view),
     /^wait: this node committed to a different initial configuration from n1/,
   );
   const bound = viewOf(1, [met(2, { commitment: 'another' }), met(3)]);
-  assert.match(whyOf(bound), /^wait: n2 committed to a different initial configuration/);
+  assert.match(reasonOf(bound), /^wait: n2 committed to a different initial configuration/);
 });
 
 test('only its creator, with the same store ID and still bootstrapping, releases a commitment', () => {

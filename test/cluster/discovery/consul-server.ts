@@ -64,9 +64,9 @@ export class ConsulServer {
   async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const body = await textOf(request);
     const url = new URL(request.url ?? '/', 'http://consul');
-    const refuse = (status: number, why: string): void => {
-      this.refused.push(why);
-      response.writeHead(status).end(why);
+    const refuse = (status: number, reason: string): void => {
+      this.refused.push(reason);
+      response.writeHead(status).end(reason);
     };
     if (this.failures > 0) {
       this.failures -= 1;
@@ -82,7 +82,7 @@ export class ConsulServer {
     url: URL,
     body: string,
     response: ServerResponse,
-    refuse: (status: number, why: string) => void,
+    refuse: (status: number, reason: string) => void,
   ): void {
     const [, version, area, ...rest] = url.pathname.split('/').map(decodeURIComponent);
     const route = `${method} ${version} ${area}`;
@@ -96,7 +96,7 @@ export class ConsulServer {
     [verb = '', id = '']: readonly string[],
     body: string,
     response: ServerResponse,
-    refuse: (status: number, why: string) => void,
+    refuse: (status: number, reason: string) => void,
   ): void {
     if (verb === 'create') {
       const { TTL, Behavior } = JSON.parse(body) as { TTL?: string; Behavior?: string };
@@ -122,7 +122,7 @@ export class ConsulServer {
     url: URL,
     body: string,
     response: ServerResponse,
-    refuse: (status: number, why: string) => void,
+    refuse: (status: number, reason: string) => void,
   ): void {
     const session = url.searchParams.get('acquire');
     const present = this.keys.get(key);

@@ -52,7 +52,7 @@ test("a peer's request for leadership goes through stepDown, which may refuse it
   const leadership = new Leadership(context as unknown as LeadershipContext);
   let replied = false;
   assert.ok(
-    leadership.handleCall(nodeNameFrom('n2'), peerCalls.handOver, Buffer.alloc(0), () => {
+    leadership.handleCall(nodeNameFrom('n2'), peerCalls.transferLeadership, Buffer.alloc(0), () => {
       replied = true;
     }),
   );

@@ -115,7 +115,7 @@ const leader = (context: TestContext) => {
     acknowledge,
     envelope,
     /** Another leader sends a snapshot at `index`, whose database holds this record. */
-    adopt: (index: number, holds: ClusterRecord): void => {
+    install: (index: number, holds: ClusterRecord): void => {
       snapshot = encodeClusterRecord(holds);
       const voters = holds.members.map(({ name }) => name);
       receive({
@@ -150,8 +150,8 @@ test('a committed change succeeds', async (context) => {
 
 test('a change overtaken by a snapshot has an unknown outcome, whether or not it is included', async (context) => {
   for (const holds of [record, withoutMember(record, 'n3')]) {
-    const { adopt, removal } = await removing(context);
-    adopt(9, holds);
+    const { install, removal } = await removing(context);
+    install(9, holds);
     await assert.rejects(removal, unknown);
   }
 });
@@ -191,16 +191,16 @@ test('a change overwritten by another leader is retried once this node is leader
 });
 
 test('removing an unknown name on a follower does not transfer leadership', async (context) => {
-  const { changes, adopt } = leader(context);
-  adopt(9, record);
+  const { changes, install } = leader(context);
+  install(9, record);
   const removal = changes.remove('n9');
   assert.equal(changes.busy, false, 'a change begins with taking the leadership');
   await assert.rejects(removal, /there is no member n9/);
 });
 
 test('promoting an unknown name on a follower does not transfer leadership', async (context) => {
-  const { changes, adopt } = leader(context);
-  adopt(9, record);
+  const { changes, install } = leader(context);
+  install(9, record);
   const promotion = changes.promote('n9');
   assert.equal(changes.busy, false, 'a change begins with taking the leadership');
   await assert.rejects(promotion, /there is no member n9/);

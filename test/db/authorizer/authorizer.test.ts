@@ -27,8 +27,8 @@ const openAuthorizer = (
 const filesIn = (directory: string): ReadonlySet<string> =>
   new Set(readdirSync(directory, { recursive: true, encoding: 'utf8' }));
 
-for (const [why, text] of refusedTexts) {
-  test(`${why}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {
+for (const [reason, text] of refusedTexts) {
+  test(`${reason}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {
     const { reader, directory } = openAuthorizer(t);
     const files = filesIn(directory);
     const found = authorization(reader, text);

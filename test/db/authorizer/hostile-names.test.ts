@@ -64,7 +64,7 @@ test('a snapshot may contain a view whose tables now share a column name', (t) =
   engine.execute(`CREATE TABLE t(a); CREATE TABLE u(b); CREATE VIEW v AS SELECT * FROM t, u;
     ALTER TABLE t ADD b`);
   assert.deepEqual(
-    checkSchema(engine, (why) => new CodedError('bad_request', why), true),
+    checkSchema(engine, (reason) => new CodedError('bad_request', reason), true),
     ['view v'],
   );
 });

@@ -63,7 +63,7 @@ for (const [name, requests] of Object.entries(validSchemas)) {
   test(`hash, snapshot, backup and dump work with ${name}`, (t) => made(t, ...requests).check());
 }
 
-const refusals: readonly (readonly [before: string, text: string, why: RegExp])[] = [
+const refusals: readonly (readonly [before: string, text: string, reason: RegExp])[] = [
   ['', 'ALTER TABLE t ADD b AS ("misspelt")', /no such column/],
   ['', 'CREATE TABLE u(rowid, oid, _rowid_)', /all names of the rowid/],
   ['CREATE VIEW f_content AS SELECT 1', index('a, content=t'), /would belong/],
@@ -81,10 +81,10 @@ const refusals: readonly (readonly [before: string, text: string, why: RegExp])[
   ],
 ];
 
-for (const [before, text, why] of refusals) {
+for (const [before, text, reason] of refusals) {
   test(`refused: ${text.slice(0, 70)}`, (t) => {
     const found = authorization(made(t, before).reader, text);
-    assert.match(found.kind === 'refused' ? found.reason : found.kind, why);
+    assert.match(found.kind === 'refused' ? found.reason : found.kind, reason);
   });
 }
 

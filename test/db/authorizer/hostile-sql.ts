@@ -12,7 +12,7 @@ export const attackedSchema = [
   'CREATE TRIGGER tells AFTER INSERT ON telltale BEGIN INSERT INTO t(a) SELECT k FROM ft_config; END',
 ];
 
-export const refusedTexts: readonly (readonly [why: string, text: string])[] = [
+export const refusedTexts: readonly (readonly [reason: string, text: string])[] = [
   ['SQL-01 ATTACH', "ATTACH '/etc/passwd' AS x"],
   ['SQL-01 ATTACH by a parameter', 'ATTACH ? AS x'],
   ['SQL-01 ATTACH of memory', "ATTACH ':memory:' AS x"],

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { contentOfFile } from '#db/backup/backup-state.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
-import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
+import { type CreatedBackup, makeBackup } from '#db/backup/make-backup.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -16,7 +16,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { effects, execute, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, secretStore, writerWithEverything } from './support.ts';
 
-const bytesOf = (backup: MadeBackup): Buffer => {
+const bytesOf = (backup: CreatedBackup): Buffer => {
   const bytes = Buffer.alloc(backup.bytes);
   assert.equal(backup.read(bytes, 0), backup.bytes);
   backup.close();

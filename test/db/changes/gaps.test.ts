@@ -93,7 +93,7 @@ test('an oversized entry becomes a gap, and the next one is captured', (t) => {
 
 test('a full store drops its oldest events and reports the last dropped index', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: { ...capturing, keptBytes: 100_000 } });
+  const writer = writerIn(t, directory, { changes: { ...capturing, retainedBytes: 100_000 } });
   executed(writer, [table]);
   for (let at = 1; at <= 30; at++) {
     executed(writer, [['INSERT INTO t VALUES (?, ?)', BigInt(at), 'x'.repeat(10_000)]]);
@@ -153,7 +153,7 @@ test('a database that capture cannot parse stays available, and the problem is r
     },
   };
   assert.equal(bytes[encodingAt + 3], 1);
-  const changes = { keptBytes: 1_000_000, onProblem };
+  const changes = { retainedBytes: 1_000_000, onProblem };
   const writer = openWriter({ dataDirectory: directory, ...effects, files, changes });
   assert.match(executed(writer, ['INSERT INTO t VALUES (1, 1)']), /rows_affected/);
   writer.close();

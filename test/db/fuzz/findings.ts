@@ -1,7 +1,7 @@
 // Regression cases found by fuzzing. Each is authorized and, if allowed, executed.
 
 /** Each text with the fault that it exposed. */
-export const findings: readonly (readonly [why: string, text: string])[] = [
+export const findings: readonly (readonly [reason: string, text: string])[] = [
   ['stored the build', 'INSERT INTO t(a) SELECT name FROM pragma_function_list'],
   ['stored the build', 'INSERT INTO t(a) SELECT compile_options FROM pragma_compile_options'],
   [

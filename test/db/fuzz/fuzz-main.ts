@@ -67,9 +67,9 @@ const draw = drawFrom(seed);
 const counts = { allowed: 0, refused: 0, errors: 0, notRun: 0 };
 for (let done = 0; done < cases; done += chunk) {
   const now = fuzz(oracle, draw, Math.min(chunk, cases - done), {
-    onEscape: (text, why) => {
+    onEscape: (text, reason) => {
       escapes += 1;
-      print(`${why}\n  ${JSON.stringify(text)}`);
+      print(`${reason}\n  ${JSON.stringify(text)}`);
     },
     onCase: (text) => {
       if (values.last !== '') writeFileSync(values.last, text);

@@ -25,7 +25,7 @@ const openOracle = (t: TestContext): Oracle => {
 test('SQL-41 an allowed statement does no more than its authorization result says', (t) => {
   const escapes: string[] = [];
   const counts = fuzz(openOracle(t), drawFrom(1), cases, {
-    onEscape: (text, why) => escapes.push(`${why}: ${JSON.stringify(text)}`),
+    onEscape: (text, reason) => escapes.push(`${reason}: ${JSON.stringify(text)}`),
   });
   assert.deepEqual(escapes, []);
   // The test is meaningful only if many texts are allowed.
@@ -42,9 +42,9 @@ test('allowed statements never stop the writer or the reader', () => {
 
 test('SQL-41 earlier findings are still refused or harmless', (t) => {
   const oracle = openOracle(t);
-  for (const [why, text] of findings) {
+  for (const [reason, text] of findings) {
     const authorization = oracle.authorize(text);
-    if (why.startsWith('stored')) assert.equal(authorization.kind, 'refused', text);
+    if (reason.startsWith('stored')) assert.equal(authorization.kind, 'refused', text);
     if (authorization.kind === 'allowed') {
       assert.equal(oracle.violationOf(text, authorization), undefined, text);
     }

@@ -18,7 +18,7 @@ export const fuzz = (
   draw: Draw,
   cases: number,
   options: {
-    readonly onEscape: (text: string, why: string) => void;
+    readonly onEscape: (text: string, reason: string) => void;
     readonly onCase?: (text: string) => void;
   },
 ): FuzzCounts => {
@@ -32,8 +32,8 @@ export const fuzz = (
     else {
       counts.allowed += 1;
       if (mayRunLong(text)) counts.notRun += 1;
-      const why = oracle.violationOf(text, authorization);
-      if (why !== undefined) options.onEscape(text, why);
+      const reason = oracle.violationOf(text, authorization);
+      if (reason !== undefined) options.onEscape(text, reason);
     }
     if (count % 1000 === 999 && !oracle.intact()) options.onEscape(text, 'the reader has changed');
   }

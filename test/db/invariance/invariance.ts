@@ -10,11 +10,11 @@ import { decodeProposal } from '#protocol/proposal.ts';
 import { eventsIn } from '../changes/events.ts';
 import { capturing, effects } from '../support.ts';
 import { type AuthorizedLog, authorizeLog } from './authorized-log.ts';
-import { applyAlong, drawStops } from './course.ts';
 import { contentIn } from './database-content.ts';
 import { type Draw, drawFrom } from './draw.ts';
 import { drawLog, withSessions } from './hostile-log.ts';
 import { applyNaively } from './naive-loop.ts';
+import { applyAlong, drawStops } from './random-schedule.ts';
 import type { Victims } from './victims.ts';
 import { drawWideLog } from './wide-log.ts';
 
@@ -57,7 +57,7 @@ const outcomesDiffer = (
     const expected = log.outcomes.get(index);
     // Only the leader returns rows for keyed reads, so the stored results are compared instead.
     const entry = log.entries[index - 1];
-    if (expected === undefined || (entry && decodeProposal(entry.data).execution?.kept)) continue;
+    if (expected === undefined || (entry && decodeProposal(entry.data).execution?.stored)) continue;
     const difference = firstDifference(`outcome ${index}`, seen(expected), seen(outcome));
     if (difference !== undefined) return difference;
   }

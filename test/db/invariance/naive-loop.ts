@@ -39,12 +39,12 @@ export const applyNaively = (
     const { timeMs, seed, command } = decodeProposal(data);
     const { units } = planOf(decodeCommand(command), texts);
     functions.startEntry(timeMs, seed);
-    for (const { cached, at, statement, taken, number } of units) {
+    for (const { cached, at, statement, parameterOffset, number } of units) {
       const parsed = cached.statements[at];
       if (parsed === undefined || parsed.refusal !== undefined) continue;
       functions.startStatement(number);
       attempt(() => {
-        const bound = bindParameters(parsed, statement, taken);
+        const bound = bindParameters(parsed, statement, parameterOffset);
         if (bound.kind === 'error') return;
         const prepared = texts.prepare(cached, at).statement;
         if (prepared.returnsRows) prepared.all(bound.bindings, true);

@@ -1,7 +1,7 @@
 // A writer process for tests to kill. It applies the logs it receives and reports each completion.
 import { openWriter } from '#db/writer/open-writer.ts';
 import { capturing, effects } from '../support.ts';
-import { applyStops, type Stop } from './course.ts';
+import { applyStops, type Stop } from './random-schedule.ts';
 import type { VictimTask } from './victims.ts';
 
 const applyTask = ({ directory, foreignKeys, captured, entries, stops }: VictimTask): void => {

@@ -5,8 +5,8 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
-import { drawStops, type Stop } from './course.ts';
 import type { Draw } from './draw.ts';
+import { drawStops, type Stop } from './random-schedule.ts';
 
 /** A request to a victim, which responds `done` when the log is applied. */
 export interface VictimTask {

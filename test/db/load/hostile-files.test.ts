@@ -284,7 +284,7 @@ test('LOAD-02 LOAD-04 a wrong magic, page size or page count is refused', (t) =>
     copy.set(values, at);
     return fileWith(t, copy);
   };
-  for (const [why, path] of [
+  for (const [detail, path] of [
     ['magic', changed(0, 0x73)],
     ['page size 0', changed(16, 0, 0)],
     ['page size 1000', changed(16, 3, 232)],
@@ -294,7 +294,7 @@ test('LOAD-02 LOAD-04 a wrong magic, page size or page count is refused', (t) =>
     ['a later format', changed(18, 3, 3)],
     ['payload fractions', changed(21, 1, 2, 3)],
   ] as const) {
-    assert.match(refusalOf(t, path), /refused/, why);
+    assert.match(refusalOf(t, path), /refused/, detail);
   }
 });
 

@@ -7,7 +7,7 @@ import type { CommittedEntry } from '#db/writer/writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { killingFiles } from '../../killing-files.ts';
+import { killingFiles } from '#test/crashing-file-system.ts';
 
 const [directory = '', entryPath = '', killBefore = ''] = process.argv.slice(2);
 const { data, ...entry } = JSON.parse(readFileSync(entryPath, 'utf8')) as Omit<

@@ -264,7 +264,7 @@ test('NULL in a NOT NULL column loads from a file, hides no damage, and is not d
     const path = built(`CREATE TABLE t(a, b);
       INSERT INTO t VALUES ${'(NULL, NULL), '.repeat(150)} (1, 1);`);
     within(path, (engine) =>
-      engine.executeUndefended(`PRAGMA writable_schema = ON;
+      engine.executeWithoutDefensive(`PRAGMA writable_schema = ON;
         UPDATE sqlite_schema SET sql = 'CREATE TABLE t(${columns})'`),
     );
     return path;

@@ -62,15 +62,15 @@ test('an installed snapshot has the content and rowids of its source', async (t)
   assert.deepEqual(record.members, [member]);
   assert.equal(taken.index, writer.state.appliedIndex);
 
-  const adopted = writerIn(t, follower, { cluster, generation: taken.generation });
-  assert.deepEqual(adopted.state, writer.state);
+  const installed = writerIn(t, follower, { cluster, generation: taken.generation });
+  assert.deepEqual(installed.state, writer.state);
   const sql = 'SELECT rowid, name FROM names ORDER BY rowid';
   assert.deepEqual(select(follower, sql), select(origin, sql));
   const insert: Written = "INSERT INTO names VALUES ('next')";
-  assert.equal(resultsText(execute(adopted, [insert])), resultsText(execute(writer, [insert])));
+  assert.equal(resultsText(execute(installed, [insert])), resultsText(execute(writer, [insert])));
 
   assert.deepEqual(leftIn(follower)['db'], ['00000001', 'CURRENT', taken.generation]);
-  adopted.removeLeftovers(false);
+  installed.removeLeftovers(false);
   assert.deepEqual(leftIn(follower), {
     snapshots: [],
     incoming: [],
@@ -86,11 +86,11 @@ test('a snapshot includes the idempotency keys', async (t) => {
   const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
   const taken = await take(follower, snapshot.offer, bytesOf(snapshot));
-  const adopted = writerIn(t, follower, { cluster, generation: taken.generation });
-  const [here, there] = [writer, adopted].map((one) => execute(one, [insert], { key: 'k' }));
+  const installed = writerIn(t, follower, { cluster, generation: taken.generation });
+  const [here, there] = [writer, installed].map((one) => execute(one, [insert], { key: 'k' }));
   assert.equal(here?.kind, 'repeated');
   assert.deepEqual(there, here);
-  assert.equal(resultsText(execute(adopted, [insert], { key: 'k2' })).includes('52'), true);
+  assert.equal(resultsText(execute(installed, [insert], { key: 'k2' })).includes('52'), true);
 });
 
 test('concurrent writes are neither blocked by a snapshot nor included in it', async (t) => {
@@ -390,7 +390,7 @@ test('a diverged database is kept after its replacement if disk space allows', a
     const files = { ...systemFiles, space: () => ({ freeBytes, totalBytes: 2 ** 40 }) };
     writerIn(t, follower, { cluster, generation, files }).removeLeftovers(false);
     assert.deepEqual(leftIn(follower)['db'], ['CURRENT', generation]);
-    const kept = systemFiles.status(join(follower, 'differed', 'state.sqlite'));
+    const kept = systemFiles.status(join(follower, 'diverged', 'state.sqlite'));
     assert.equal(kept !== undefined, freeBytes === 2 ** 39);
   }
 });

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { type MadeSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { type CreatedSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
 import { type ReceivedSnapshot, SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
@@ -54,7 +54,10 @@ export const filledWriter = (
 };
 
 /** A snapshot of what is committed, closed when the test ends. */
-export const snapshotOf = async (context: Ending, dataDirectory: string): Promise<MadeSnapshot> => {
+export const snapshotOf = async (
+  context: Ending,
+  dataDirectory: string,
+): Promise<CreatedSnapshot> => {
   const snapshot = await makeSnapshot({
     dataDirectory,
     files: systemFiles,
@@ -65,7 +68,7 @@ export const snapshotOf = async (context: Ending, dataDirectory: string): Promis
 };
 
 /** All bytes of a snapshot. */
-export const bytesOf = (snapshot: MadeSnapshot): Buffer => {
+export const bytesOf = (snapshot: CreatedSnapshot): Buffer => {
   const bytes = Buffer.alloc(snapshot.offer.bytes);
   assert.equal(snapshot.read(bytes, 0), bytes.length);
   return bytes;

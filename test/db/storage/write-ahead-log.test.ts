@@ -76,7 +76,7 @@ test('the WAL stays bounded when every batch exceeds the threshold', (t) => {
 
 test('changes of the first batch after a checkpoint are captured after a crash', (t) => {
   const directory = temporaryDirectory(t);
-  const changes = { keptBytes: 1e8, onProblem: assert.ifError };
+  const changes = { retainedBytes: 1e8, onProblem: assert.ifError };
   const writer = openWriter({ dataDirectory: directory, ...effects, changes });
   executed(writer, ['CREATE TABLE t(a)']);
   while (!writer.maintain()) executed(writer, ['INSERT INTO t VALUES(zeroblob(500000))']);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import type { Writer } from '#db/writer/writer.ts';
-import { keptBytesMax, keptMs } from '#limits.ts';
+import { idempotencyBytesMax, idempotencyRetentionMs } from '#limits.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import {
   type CommandOptions,
@@ -133,9 +133,9 @@ test('a command authorized for another schema is not recorded', (context) => {
 test('a key expires after an hour of log time', (context) => {
   const writer = opened(context);
   execute(writer, insert, { key: 'k' });
-  const late = { key: 'k', timeMs: entryTimeMs + keptMs };
+  const late = { key: 'k', timeMs: entryTimeMs + idempotencyRetentionMs };
   assert.equal(execute(writer, insert, late).kind, 'repeated');
-  const later = { key: 'k', timeMs: entryTimeMs + keptMs + 1 };
+  const later = { key: 'k', timeMs: entryTimeMs + idempotencyRetentionMs + 1 };
   assert.match(executed(writer, insert, later), /UNIQUE/, 'it was applied again');
   assert.match(textOf(execute(writer, insert, later)), /^entry 4: .*UNIQUE/);
 });
@@ -187,17 +187,20 @@ test('each insert evicts up to two of the oldest keys, by age or total size', (c
   for (let count = 0; count < 10; count++) execute(writer, ['SELECT 1'], { key: `k${count}` });
   const [first] = [keptIn(directory)];
   assert.deepEqual([first.rows, first.oldest], [10, 2]);
-  execute(writer, ['SELECT 1'], { key: 'late', timeMs: entryTimeMs + keptMs + 1 });
+  execute(writer, ['SELECT 1'], { key: 'late', timeMs: entryTimeMs + idempotencyRetentionMs + 1 });
   assert.deepEqual([keptIn(directory).rows, keptIn(directory).oldest], [9, 4]);
   writer.close();
   // As if the rest were much larger.
   const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
-  database.exec(`UPDATE _stockade_kept SET bytes = ${keptBytesMax} WHERE entry = 4;
-    UPDATE _stockade_kept SET time_ms = ${entryTimeMs + keptMs};
+  database.exec(`UPDATE _stockade_kept SET bytes = ${idempotencyBytesMax} WHERE entry = 4;
+    UPDATE _stockade_kept SET time_ms = ${entryTimeMs + idempotencyRetentionMs};
     UPDATE _stockade_values SET value = (SELECT sum(bytes) FROM _stockade_kept)
       WHERE name = 'kept_bytes'`);
   database.close();
   writer = writerIn(context, directory);
-  execute(writer, ['SELECT 1'], { key: 'one-more', timeMs: entryTimeMs + keptMs + 2 });
+  execute(writer, ['SELECT 1'], {
+    key: 'one-more',
+    timeMs: entryTimeMs + idempotencyRetentionMs + 2,
+  });
   assert.deepEqual([keptIn(directory).rows, keptIn(directory).oldest], [9, 5]);
 });

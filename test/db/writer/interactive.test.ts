@@ -1,7 +1,7 @@
 // Interactive transactions hold the leader's writer and commit as one entry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { keptMs, payloadBytesMax } from '#limits.ts';
+import { idempotencyRetentionMs, payloadBytesMax } from '#limits.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import { entryTimeMs, interactiveOf } from '../support.ts';
 import { pets, Replicas, rebuildOwner } from './support.ts';
@@ -128,6 +128,6 @@ test('the commit status of a transaction is available to its user for an hour', 
     ['repeated', 'conflict', 'conflict', 'conflict'],
   );
   db.begin(3);
-  db.finish({ timeMs: entryTimeMs + keptMs + 1 });
+  db.finish({ timeMs: entryTimeMs + idempotencyRetentionMs + 1 });
   assert.deepEqual([ask(1), ask(3)], ['conflict', 'repeated']);
 });

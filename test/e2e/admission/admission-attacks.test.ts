@@ -210,11 +210,11 @@ test('hostile signing requests are refused by the signer, with nothing committed
     [/another key than the one that was proved/, forge(hostileKey(token).key, 'n2', [])],
     [/exactly one PEM/, 'nothing that is a request'],
   ];
-  for (const [why, peerRequest] of hostile) {
+  for (const [reason, peerRequest] of hostile) {
     const connection = await hostileConnection(token, key, ca);
     const claim = { ...claimOf(token, key.key, `127.0.0.1:${port}`), peerRequest };
     const output = await connection.send(signed(token, claim, key.keyPin, connection.binding));
-    assert.match(output, why);
+    assert.match(output, reason);
   }
   assert.deepEqual(await membersAt(0), ['n1']);
 });

@@ -148,7 +148,7 @@ test('after two leaders are killed under load, the webhook has every row in orde
     );
     return isReported && text;
   });
-  for (const name of ['changes_stored_index', 'changes_kept_bytes', 'cdc_high_water_index']) {
+  for (const name of ['changes_stored_index', 'changes_retained_bytes', 'cdc_high_water_index']) {
     assert.match(metrics, new RegExp(`^stockade_${name} [1-9]`, 'm'));
   }
   for (const name of ['changes_gaps_total', 'cdc_lag_entries', 'cdc_failures_total']) {

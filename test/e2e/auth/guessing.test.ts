@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { Cluster, patienceMs } from '#test/e2e/support/cluster.ts';
+import { Cluster, timeoutMs } from '#test/e2e/support/cluster.ts';
 
 const program = fileURLToPath(new URL('../../../tools/guess.ts', import.meta.url));
 
@@ -27,7 +27,7 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled with
   const output = await new Promise<string>((resolve) => {
     const args = ['--url', leader.url, '--ca', ca, '--user', admin.user];
     const load = ['--password-file', admin.passwordFile, '--rate', '1000', '--seconds', '4'];
-    const child = spawn(process.execPath, [program, ...args, ...load], { timeout: patienceMs });
+    const child = spawn(process.execPath, [program, ...args, ...load], { timeout: timeoutMs });
     let text = '';
     for (const stream of [child.stdout, child.stderr]) {
       stream.on('data', (chunk: Buffer) => {

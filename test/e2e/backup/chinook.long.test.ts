@@ -7,7 +7,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { Cluster, eventually, patienceMs, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, timeoutMs, waitForLeader } from '#test/e2e/support/cluster.ts';
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
 const script = pathOf('../../data/chinook/Chinook_Sqlite.sql');
@@ -67,7 +67,7 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
   // Authorizing it all in one request could exceed the reader's time limit on a busy machine.
   const args = ['--cluster', join(cluster.directory, 'cluster.json'), '--bulk', '5'];
   const { stdout } = await promisify(execFile)(process.execPath, [loader, script, ...args], {
-    timeout: patienceMs,
+    timeout: timeoutMs,
   });
   t.diagnostic(stdout.trim().split('\n').at(-1) ?? '');
   const database = alone();

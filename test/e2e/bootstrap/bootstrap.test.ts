@@ -31,9 +31,9 @@ const hasLog = (nodes: BootstrapNodes, at: number): boolean =>
   existsSync(join(nodes.data(at), 'raft'));
 
 /** Asserts that startup fails with this message. */
-const assertRefused = async (run: Running, why: RegExp): Promise<void> => {
+const assertRefused = async (run: Running, reason: RegExp): Promise<void> => {
   assert.equal(await run.ended(), 78, run.stdout + run.stderr);
-  assert.match(run.stderr, why);
+  assert.match(run.stderr, reason);
 };
 
 test('two nodes wait without writing until the bootstrapping node starts, then all form one cluster', async (context) => {
@@ -42,7 +42,7 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
   const third = nodes.run(2, 3, all);
   const second = nodes.run(1, 3, all);
   await second.waitForOutput(
-    /"why":"1 of 3 nodes missing, met: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/,
+    /"reason":"1 of 3 nodes missing, met: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/,
   );
   assert.deepEqual(
     [1, 2].map((at) => hasLog(nodes, at)),

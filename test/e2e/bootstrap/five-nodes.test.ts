@@ -48,7 +48,9 @@ test('four of five nodes wait without writing, and form a cluster when the fifth
   const all = nodes.join(five);
   const four = [3, 1, 4, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
-    await run.waitForOutput(/"why":"1 of 5 nodes missing, met: n1, n2, n4, n5; \S+ ECONNREFUSED"/);
+    await run.waitForOutput(
+      /"reason":"1 of 5 nodes missing, met: n1, n2, n4, n5; \S+ ECONNREFUSED"/,
+    );
   }
   assertNoCluster(nodes, five);
   await assertOneCluster([...four, nodes.run(2, 5, all)]);

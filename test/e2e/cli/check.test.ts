@@ -83,11 +83,11 @@ test('PERM-01 check and run reject a key that others can read, and suggest the f
     chmodSync(at(key), mode);
     const { code, stdout } = await check();
     assert.equal(code, 78);
-    const why = new RegExp(`${key} has mode 0${mode.toString(8)}: other users can access it`);
+    const reason = new RegExp(`${key} has mode 0${mode.toString(8)}: other users can access it`);
     assert.match(stdout, /^WRONG +(?:peer|HTTPS) certificate /m);
-    assert.match(stdout, why);
+    assert.match(stdout, reason);
     assert.match(stdout, new RegExp(`^ +chmod 0600 .*${key}$`, 'm'));
-    assert.match(await refusal(), why);
+    assert.match(await refusal(), reason);
     chmodSync(at(key), 0o600);
   }
 });
@@ -189,7 +189,7 @@ test('check and run reject a damaged log or database', async (t) => {
   await node.stop();
   assert.match((await check()).stdout, /^ok +stored data +a whole log to entry \d+; a database/m);
   const segment = readdirSync(at('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';
-  for (const [path, why] of [
+  for (const [path, reason] of [
     [at('data', 'raft', segment), /first page cannot be read/],
     [at('data', 'db', '00000001', 'state.sqlite'), /is not a database/],
     [at('data', 'db', 'CURRENT'), /names no generation/],
@@ -198,7 +198,7 @@ test('check and run reject a damaged log or database', async (t) => {
     writeFileSync(path, Buffer.alloc(bytes.length, 0xff));
     const { code, stdout } = await check();
     assert.equal(code, 78);
-    assert.match(/^WRONG +stored data .*/m.exec(stdout)?.[0] ?? stdout, why);
+    assert.match(/^WRONG +stored data .*/m.exec(stdout)?.[0] ?? stdout, reason);
     assert.notEqual((await stockade(['run', '--config', config()])).code, 0);
     writeFileSync(path, bytes);
   }

@@ -12,16 +12,16 @@ import {
   Cluster,
   eventually,
   freePortBase,
-  patienceMs,
   removeDirectory,
   stockade,
+  timeoutMs,
   waitForLeader,
 } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { certsProgram } from '#test/programs.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>
-  promisify(execFile)('/bin/sh', ['-c', command], { timeout: patienceMs });
+  promisify(execFile)('/bin/sh', ['-c', command], { timeout: timeoutMs });
 
 const hasCurl = await shell('command -v curl').then(
   () => true,

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { Cluster, eventually, patienceMs } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 
 const kills = Number(process.env['STOCKADE_WRITER_KILLS'] ?? '6');
@@ -24,7 +24,7 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
 
   const responses = { yes: 0, no: 0, unknown: 0, done: 0 };
   let [next, behindCommit] = [1, 0];
-  const patientUntil = performance.now() + patienceMs;
+  const patientUntil = performance.now() + timeoutMs;
   const isMissed = (): boolean => behindCommit === 0 && performance.now() < patientUntil;
   for (let round = 0; round < kills || isMissed(); round += 1) {
     const writer = await eventually('a writer is running', () =>

@@ -35,7 +35,7 @@ test('a node survives an API server crash during a reload, and a reload during s
   t.after(() => starting.kill('SIGKILL'));
   await starting.waitForOutput(/"role":"leader"/);
   starting.kill('SIGHUP');
-  await starting.waitForOutput(/"why":"SIGHUP"/);
+  await starting.waitForOutput(/"reason":"SIGHUP"/);
 
   // Log rotation scripts often send SIGUSR1, on which Node.js opens a debugger by default.
   starting.kill('SIGUSR1');

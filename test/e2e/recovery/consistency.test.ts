@@ -7,7 +7,7 @@ import { openReader } from '#db/reader/sqlite-reader.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { Cluster, eventually, patienceMs } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
 interface Outcomes {
@@ -73,7 +73,7 @@ test('three nodes report equal hashes, and a differently configured node does no
   const ended = spawnSync(process.execPath, args, {
     env: {},
     encoding: 'utf8',
-    timeout: patienceMs,
+    timeout: timeoutMs,
   });
   assert.ok(ended.status !== 0 && ended.status !== null, ended.stderr);
   assert.match(ended.stderr, /Set db\.foreignKeys to false/);

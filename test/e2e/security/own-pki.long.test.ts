@@ -154,8 +154,8 @@ test('a pod that waits for the others serves its state, and three form a cluster
   assert.match((await request(0, '/status')).text, /"waiting":"2 of 3 nodes missing/);
   assert.match((await request(0, '/metrics')).text, /^stockade_node_ready 0$/m);
   assert.equal((await request(0, '/db/query?q=SELECT+1')).status, 503);
-  const stranger = new Agent({ ...client, ...pki.issue('/CN=stranger', []) });
-  assert.equal((await request(0, '/status', {}, stranger)).status, 401);
+  const outsider = new Agent({ ...client, ...pki.issue('/CN=outsider', []) });
+  assert.equal((await request(0, '/status', {}, outsider)).status, 401);
   startPod(1);
   startPod(2);
   for (const pod of pods) await readiness(pod, 200);

@@ -13,7 +13,7 @@ import {
   storeIdFrom,
   userNameFrom,
 } from '#identity/names.ts';
-import { Cluster, patienceMs } from '#test/e2e/support/cluster.ts';
+import { Cluster, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';
 import { encodeHello, protocolVersion } from '#transport/hello.ts';
@@ -41,7 +41,7 @@ const outcome = (socket: Socket, hello: Buffer): Promise<{ bytes: Buffer; error:
   new Promise((resolve) => {
     const chunks: Buffer[] = [];
     let error = '';
-    socket.setTimeout(patienceMs, () => socket.destroy(new Error('still open')));
+    socket.setTimeout(timeoutMs, () => socket.destroy(new Error('still open')));
     socket.on('data', (chunk) => chunks.push(chunk));
     socket.on('error', (reason: Error & { code?: string }) => {
       error = `${reason.code ?? ''} ${reason.message}`;

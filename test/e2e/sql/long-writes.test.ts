@@ -30,7 +30,7 @@ const send = (user: string, text: string, query = '', at = leader): Promise<Http
   cluster.request(at, `/db/execute${query}`, { user: login(user), body: JSON.stringify([text]) });
 
 /** Retries if the machine is so busy that the wall time limit is reached first. */
-const sendPatiently = (...request: Parameters<typeof send>): Promise<HttpResponse> =>
+const sendWithRetries = (...request: Parameters<typeof send>): Promise<HttpResponse> =>
   eventually('the writer gets enough CPU time', async () => {
     const response = await send(...request);
     return !/"code":"not_ready".*"applied":"no"/.test(response.text) && response;
@@ -64,7 +64,7 @@ test('an ordinary user deletes a subtree, aggregates, and indexes and drops a mi
     'INSERT INTO a SELECT count(*) FROM reading INDEXED BY reading_at WHERE at = 7',
     'DROP TABLE reading',
   ]) {
-    assert.doesNotMatch((await sendPatiently('app', text)).text, /"error"/, text);
+    assert.doesNotMatch((await sendWithRetries('app', text)).text, /"error"/, text);
   }
   assert.deepEqual(await cluster.query(0, 'SELECT id FROM directory'), [[5]]);
   assert.deepEqual(await cluster.query(0, 'SELECT v FROM a'), [['x,y'], [1000]]);
@@ -72,7 +72,7 @@ test('an ordinary user deletes a subtree, aggregates, and indexes and drops a mi
 
 test('PILL-01 an endless write is stopped at its limit without an election, and reads continue', async () => {
   const leadership = await cluster.leading();
-  const stopped = sendPatiently('endless', endless);
+  const stopped = sendWithRetries('endless', endless);
   await eventually('reads succeed while the write runs', async () => {
     const id = await executing();
     for (const level of ['none', 'weak', 'linearizable']) {
@@ -89,7 +89,7 @@ test('a write that takes too much memory is stopped', async () => {
   const large = Array.from({ length: 8 }, (_, at) => `zeroblob(200000000) || (x + ${at})`);
   // The longer time limit of a schema change lets it reach the memory limit first.
   const hungry = `CREATE TABLE x AS ${counter} SELECT count(max(${large.join()})) FROM c`;
-  assertStopped(await sendPatiently('hungry', hungry), /db\.writeMemoryBytes/);
+  assertStopped(await sendWithRetries('hungry', hungry), /db\.writeMemoryBytes/);
 });
 
 test('db_timeout and the limit of a user apply through a follower too', async () => {

@@ -159,15 +159,15 @@ test('a node that missed compacted entries catches up through a snapshot', async
    * pass unobserved and is then retried. Retries are limited by count, not time, because each can
    * take 30 s on a busy machine.
    */
-  const startUntil = async (moment: string, hasCome: (before: string) => boolean) => {
+  const startUntil = async (moment: string, hasArrived: (before: string) => boolean) => {
     for (let tries = 0; tries < 30; tries++) {
       if (running !== undefined) await killed(running);
       await write(12);
       const before = currentOf(node.data);
       running = startNode(t, node.config);
       const seen = await eventually(`${moment}, or the transfer has finished`, () => {
-        if (hasCome(before)) return Promise.resolve('seen');
-        const isOver = hasCome === isReceived && currentOf(node.data) !== before;
+        if (hasArrived(before)) return Promise.resolve('seen');
+        const isOver = hasArrived === isReceived && currentOf(node.data) !== before;
         return Promise.resolve(isOver && 'missed');
       });
       if (seen === 'seen') return { started: running, before };
@@ -182,9 +182,9 @@ test('a node that missed compacted entries catches up through a snapshot', async
     'when CURRENT names it': (before) => currentOf(node.data) !== before,
     'when the old generation is gone': (before) => !list(join(node.data, 'db')).includes(before),
   };
-  for (const [moment, hasCome] of Object.entries(moments)) {
+  for (const [moment, hasArrived] of Object.entries(moments)) {
     await t.test(`a node killed ${moment} starts again and catches up`, async () => {
-      const { started, before } = await startUntil(moment, hasCome);
+      const { started, before } = await startUntil(moment, hasArrived);
       await killed(started);
       t.diagnostic(`killed ${moment}: ${list(join(node.data, 'db')).join(' ')}`);
       running = startNode(t, node.config);

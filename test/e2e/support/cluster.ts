@@ -14,7 +14,7 @@ import { stockadeProgram } from '#test/programs.ts';
 import { type HttpResponse, type RequestOptions, sendRequest } from './request.ts';
 
 /** The timeout for expected events. It is generous, to allow for overloaded machines. */
-export const patienceMs = 180_000;
+export const timeoutMs = 180_000;
 
 /** The fields of cluster.json that tests use. */
 export interface ClusterFile {
@@ -51,7 +51,7 @@ export const stockade = (args: readonly string[], cwd = process.cwd()): Promise<
     const child = spawn(process.execPath, [stockadeProgram, ...args], {
       cwd,
       stdio: ['ignore', 'pipe', 'pipe'],
-      timeout: patienceMs,
+      timeout: timeoutMs,
     });
     let stdout = '';
     let stderr = '';
@@ -105,12 +105,12 @@ export const freePortBase = async (nodes: number): Promise<number> => {
 export const removeDirectory = (path: string): void =>
   rmSync(path, { recursive: true, force: true, maxRetries: 50, retryDelay: 20 });
 
-/** Polls until `condition` returns a value. Fails after `patienceMs`. */
+/** Polls until `condition` returns a value. Fails after `timeoutMs`. */
 export const eventually = async <T>(
   what: string,
   condition: () => Promise<T | undefined | false>,
 ): Promise<T> => {
-  const until = performance.now() + patienceMs;
+  const until = performance.now() + timeoutMs;
   while (performance.now() < until) {
     const since = performance.now();
     const value = await condition();

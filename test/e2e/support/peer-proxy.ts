@@ -183,34 +183,34 @@ export class PeerProxy {
     }
   }
 
-  #accept(dialled: Socket, to: number, peerPort: number): void {
-    const from = this.#diallerOf(dialled);
+  #accept(dialed: Socket, to: number, peerPort: number): void {
+    const from = this.#dialerOf(dialed);
     if (from === undefined || this.#rule(from, to).cut) {
       this.counts.refused += 1;
-      reset(dialled);
+      reset(dialed);
       return;
     }
     this.counts.connections += 1;
     const target = connect({ host: '127.0.0.1', port: peerPort, noDelay: true });
-    dialled.setNoDelay(true);
-    for (const socket of [dialled, target]) socket.on('error', () => undefined);
+    dialed.setNoDelay(true);
+    for (const socket of [dialed, target]) socket.on('error', () => undefined);
     const connection: Connection = {
       from,
       to,
-      sockets: [dialled, target],
+      sockets: [dialed, target],
       pumps: [
-        new Pump(dialled, target, this.#rule(from, to)),
-        new Pump(target, dialled, this.#rule(to, from)),
+        new Pump(dialed, target, this.#rule(from, to)),
+        new Pump(target, dialed, this.#rule(to, from)),
       ],
     };
     this.#connections.add(connection);
     const forget = (): void => {
-      if (dialled.destroyed && target.destroyed) this.#connections.delete(connection);
+      if (dialed.destroyed && target.destroyed) this.#connections.delete(connection);
     };
     for (const socket of connection.sockets) socket.on('close', forget);
   }
 
-  #diallerOf({ remotePort, localPort }: Socket): number | undefined {
+  #dialerOf({ remotePort, localPort }: Socket): number | undefined {
     const inode = inodeOf(remotePort ?? 0, localPort ?? 0);
     if (inode === undefined) return undefined;
     const at = this.#pids().findIndex((pid) => holdsSocket(pid, inode));

@@ -37,17 +37,17 @@ for (const [kind, bytes] of [
 
 test('DOS-50 a login in progress survives a flood of idle TLS connections from its address', async (t) => {
   const apiServer = await openTestApiServer(t, { apiServer: { connectionsUnauthenticatedMax: 4 } });
-  const prove = apiServer.auth.prove.bind(apiServer.auth);
-  const held = Promise.withResolvers<Parameters<typeof prove>>();
+  const authenticate = apiServer.auth.authenticate.bind(apiServer.auth);
+  const held = Promise.withResolvers<Parameters<typeof authenticate>>();
   Object.assign(apiServer.auth, {
-    prove: (...args: Parameters<typeof prove>) => held.resolve(args),
+    authenticate: (...args: Parameters<typeof authenticate>) => held.resolve(args),
   });
   const status = (await openTls(t, apiServer)).status(asAdmin);
   const args = await held.promise;
   for (let count = 0; count < 12; count++) {
     assert.equal(await (await openTls(t, apiServer)).status(getRequest('/readyz')), 200);
   }
-  prove(...args);
+  authenticate(...args);
   assert.equal(await status, 200);
 });
 

@@ -8,8 +8,8 @@ import {
   charactersShownMax,
   dataPath,
   faultText,
+  formatTimestamp,
   kindOfFile,
-  momentText,
   nodeViews,
   octetsShownMax,
   quotedName,
@@ -197,6 +197,6 @@ test('only statements that are certainly reads count as reads', () => {
 });
 
 test('times are shown to the minute, and other values unchanged', () => {
-  assert.equal(momentText('2027-11-23T13:54:21.000Z'), '2027-11-23 13:54 UTC');
-  assert.equal(momentText('never'), 'never');
+  assert.equal(formatTimestamp('2027-11-23T13:54:21.000Z'), '2027-11-23 13:54 UTC');
+  assert.equal(formatTimestamp('never'), 'never');
 });

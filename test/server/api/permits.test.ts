@@ -16,9 +16,9 @@ test("API servers share their node's permits, which are counted per kind", () =>
   }
   assert.equal(permits.take(one, 'backup'), false);
   assert.equal(permits.take(one, 'load'), true);
-  permits.giveBack(other, 'load');
+  permits.release(other, 'load');
   assert.equal(permits.take(one, 'load'), false);
-  permits.giveBack(other, 'backup');
+  permits.release(other, 'backup');
   assert.equal(permits.take(one, 'backup'), true);
   assert.equal(permits.take(one, 'backup'), false);
 });

@@ -110,8 +110,8 @@ const within = async <T>(
   }
 };
 
-const refused = (why: RegExp) => (error: unknown) =>
-  error instanceof CodedError && error.code === 'recovery_refused' && why.test(error.message);
+const refused = (reason: RegExp) => (error: unknown) =>
+  error instanceof CodedError && error.code === 'recovery_refused' && reason.test(error.message);
 
 test('a neutralized entry keeps its index, term, time and user, and is applied as an error', async (t) => {
   const entries = [first, write(2, 'endless'), write(3, 'CREATE TABLE after (a)')];
@@ -313,7 +313,7 @@ test("peers.json is parsed in rqlite's format, and errors name the problem", () 
     ],
   );
   assert.equal(read('[{"id":"n1","address":"h:1","non_voter":true}]')[0]?.voter, false);
-  for (const [text, why] of [
+  for (const [text, reason] of [
     ['[', /not JSON/],
     ['[]', /non-empty list/],
     ['[{"address":"h:1"}]', /has no id/],
@@ -321,6 +321,6 @@ test("peers.json is parsed in rqlite's format, and errors name the problem", () 
     ['[{"id":"n1","address":"h:1","non_voter":"no"}]', /not a boolean/],
     ['[{"id":"n1","address":"h:1"},{"id":"n1","address":"h:2"}]', /twice/],
   ] as const) {
-    assert.throws(() => read(text), why, text);
+    assert.throws(() => read(text), reason, text);
   }
 });

@@ -76,7 +76,7 @@ export const logMutations: readonly Mutation[] = [
     replace: '      if (later === -1) {',
   },
   {
-    name: 'log: the entries before an adopted snapshot stay',
+    name: 'log: the entries before an installed snapshot stay',
     file: 'log/log-state.ts',
     find: "      case 'snapshot':\n        this.terms.reset(record.index, record.term);\n",
     replace: "      case 'snapshot':\n",

@@ -74,7 +74,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'an adopted snapshot leaves the old log counted as durable',
+    name: 'an installed snapshot leaves the old log counted as durable',
     file: 'raft/persistence.ts',
     find: '      lower(indexZero);\n',
     replace: '',
@@ -106,9 +106,9 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a leader lowers what a follower acknowledged',
     file: 'raft/progress.ts',
-    find: 'progress.next = laterOf(earlierOf(indexAfter(meetAt), rejected), indexAfter(progress.match));',
+    find: 'progress.next = laterOf(earlierOf(indexAfter(matchHint), rejected), indexAfter(progress.match));',
     replace:
-      'progress.next = earlierOf(indexAfter(meetAt), rejected); progress.match = earlierOf(progress.match, meetAt);',
+      'progress.next = earlierOf(indexAfter(matchHint), rejected); progress.match = earlierOf(progress.match, matchHint);',
   },
   {
     name: 'lost appends are not detected',
@@ -135,13 +135,13 @@ export const replicationMutations: readonly Mutation[] = [
     replace: 'matchIndex === progress.match;',
   },
   {
-    name: 'a snapshot is adopted over entries that are committed',
+    name: 'a snapshot is installed over entries that are committed',
     file: 'raft/handlers/snapshot.ts',
     find: '  if (index <= state.commitIndex) return;\n',
     replace: '',
   },
   {
-    name: 'a snapshot is never adopted where the log matches in length',
+    name: 'a snapshot is never installed where the log matches in length',
     file: 'raft/handlers/snapshot.ts',
     find: 'if (state.log.matches(index, indexTerm)) {',
     replace: 'if (index <= state.log.lastIndex) {',

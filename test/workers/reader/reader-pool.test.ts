@@ -18,7 +18,7 @@ import { endOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
-const patienceMs = 600_000;
+const timeoutMs = 600_000;
 
 /** The total number of reads sent to readers. */
 let sent = 0;
@@ -44,7 +44,7 @@ const ask = (
   pool: ReaderPool,
   user: string,
   sql: string,
-  deadlineMs = patienceMs,
+  deadlineMs = timeoutMs,
   requestId = 'r',
   positional: readonly bigint[] = [],
 ) =>
@@ -106,7 +106,7 @@ test('the oldest read that blocks the WAL is killed, but not one that has just s
   assert.equal(pool.endOldest(0), false, 'no read is running');
   const ended: string[] = [];
   const first = ask(pool, 'ada', endless).then((reply) => ended.push(`first ${rowsOf(reply)}`));
-  assert.equal(pool.endOldest(patienceMs), false);
+  assert.equal(pool.endOldest(timeoutMs), false);
   // The second read needs another reader, which starts because the first is busy. A read sent
   // before both are busy may still complete.
   const second = ask(pool, 'bea', endless).then((reply) => ended.push(`second ${rowsOf(reply)}`));
@@ -126,10 +126,10 @@ test('the oldest read that blocks the WAL is killed, but not one that has just s
 test('cancelling a running or waiting read ends it at once and affects no other', async (t) => {
   const pool = openPool(t, 1);
   await ask(pool, 'ada', 'SELECT 1');
-  const running = ask(pool, 'ada', endless, patienceMs, 'endless');
+  const running = ask(pool, 'ada', endless, timeoutMs, 'endless');
   // Pipelined to the same reader, after the endless read.
-  const behind = ask(pool, 'bea', endless, patienceMs, 'behind');
-  const other = ask(pool, 'eve', 'SELECT 1', patienceMs, 'other');
+  const behind = ask(pool, 'bea', endless, timeoutMs, 'behind');
+  const other = ask(pool, 'eve', 'SELECT 1', timeoutMs, 'other');
   assert.equal(pool.cancel('nobody'), false);
   assert.equal(pool.cancel('behind'), true);
   assert.equal(rowsOf(await behind), 'killed');
@@ -145,8 +145,8 @@ test('a read cancelled before it starts does not block its reader', async (t) =>
   await ask(pool, 'ada', 'SELECT 1');
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 200000) SELECT 1 FROM c WHERE x = 1';
-  const first = ask(pool, 'ada', slow, patienceMs, 'first');
-  const behind = ask(pool, 'bea', endless, patienceMs, 'behind');
+  const first = ask(pool, 'ada', slow, timeoutMs, 'first');
+  const behind = ask(pool, 'bea', endless, timeoutMs, 'behind');
   pool.cancel('behind');
   assert.equal(rowsOf(await behind), 'killed');
   assert.equal(rowsOf(await first), one);
@@ -158,7 +158,7 @@ test('a read queued after a slow one completes on another reader first', async (
   const pool = openPool(t, 2);
   await ask(pool, 'ada', 'SELECT 1');
   let slowIsOver = false;
-  const slow = ask(pool, 'ada', endless, patienceMs, 'slow').then((reply) => {
+  const slow = ask(pool, 'ada', endless, timeoutMs, 'slow').then((reply) => {
     slowIsOver = true;
     return reply;
   });
@@ -181,9 +181,9 @@ test("a previously fast text that never finishes does not delay another user's r
   const counts =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
   await ask(pool, 'ada', 'SELECT 1');
-  for (let run = 0; run < 200; run++) await ask(pool, 'eve', counts, patienceMs, 'r', [1n]);
+  for (let run = 0; run < 200; run++) await ask(pool, 'eve', counts, timeoutMs, 'r', [1n]);
   const honest = ask(pool, 'ada', 'SELECT 1', 20_000);
-  const hostile = ask(pool, 'eve', counts, patienceMs, 'hostile', [-1n]);
+  const hostile = ask(pool, 'eve', counts, timeoutMs, 'hostile', [-1n]);
   assert.equal(rowsOf(await honest), one);
   pool.cancel('hostile');
   assert.equal(rowsOf(await hostile), 'killed');
@@ -202,7 +202,7 @@ test('while slow reads are delayed, key lookups and authorization proceed, and d
   pool.hold('slow-users');
   const ended = ask(pool, 'eve', 'SELECT 3', 1, 'ended');
   const authorized = await new Promise<object>((resolve) => {
-    pool.authorize({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, patienceMs, resolve);
+    pool.authorize({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, timeoutMs, resolve);
   });
   assert.ok('authorizations' in authorized);
   assert.equal(sent, 1);
@@ -246,7 +246,7 @@ test('one user with many endless reads never occupies the last reader', async (t
   await ask(pool, 'eve', 'SELECT 1');
   let over = 0;
   const greedy = Array.from({ length: 6 }, () =>
-    ask(pool, 'eve', endless, patienceMs, 'greedy').finally(() => {
+    ask(pool, 'eve', endless, timeoutMs, 'greedy').finally(() => {
       over += 1;
     }),
   );
@@ -276,14 +276,14 @@ for (const how of ['timeout', 'killed']) {
   test(`READ-01 a user whose reads end as ${how} never leaves others without a running reader`, async (t) => {
     const pool = openPool(t, 2);
     await ask(pool, 'eve', 'SELECT 1');
-    const first = ask(pool, 'eve', endless, patienceMs, 'first');
+    const first = ask(pool, 'eve', endless, timeoutMs, 'first');
     // The second reader starts for this read.
     await ask(pool, 'bob', 'SELECT 1');
     const [, spare = 0] = pool.pids();
     pool.cancel('first');
     await first;
     sent = 0;
-    const next = ask(pool, 'eve', endless, how === 'timeout' ? 1 : patienceMs, 'next');
+    const next = ask(pool, 'eve', endless, how === 'timeout' ? 1 : timeoutMs, 'next');
     assert.equal(sent, 0, 'it waits for the replacement of the reader that it destroyed');
     if (how === 'killed') pool.cancel('next');
     assert.equal(rowsOf(await next), how);

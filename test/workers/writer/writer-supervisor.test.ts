@@ -14,7 +14,7 @@ import { seedOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { until } from '#test/transport/nodes.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
-test('a restart counts as an adoption only if the generation changed', async (t) => {
+test('a restart counts as an installation only if the generation changed', async (t) => {
   const start = {
     directory: temporaryDirectory(t),
     cluster: 'c',
@@ -26,7 +26,7 @@ test('a restart counts as an adoption only if the generation changed', async (t)
   t.after(() => supervisor.stop(0));
   const seen: number[] = [];
   supervisor.attach({
-    onReady: () => seen.push(supervisor.adoptions),
+    onReady: () => seen.push(supervisor.installCount),
     onLost: () => undefined,
     onFatal: assert.fail,
   });
@@ -79,6 +79,6 @@ test('replacing a damaged database clears its disk error', async (t) => {
   await until('no writer can start', () => supervisor.diskError !== '');
   assert.ok(indicatesCorruption(supervisor.diskError), supervisor.diskError);
   supervisor.retire();
-  await supervisor.adopt('i1t1');
+  await supervisor.install('i1t1');
   assert.equal(supervisor.diskError, '');
 });

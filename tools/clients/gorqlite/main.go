@@ -119,9 +119,9 @@ func failures(conn *gorqlite.Connection) {
 	wrong, err := url.Parse(os.Args[1] + stay)
 	check(err == nil, "URL", err)
 	wrong.User = url.UserPassword("admin", "wrong")
-	stranger, err := gorqlite.Open(wrong.String())
+	outsider, err := gorqlite.Open(wrong.String())
 	check(err == nil, "open", err)
-	_, err = stranger.QueryOne("SELECT 1")
+	_, err = outsider.QueryOne("SELECT 1")
 	says(err, "401 Unauthorized")
 }
 

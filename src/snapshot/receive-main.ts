@@ -5,7 +5,13 @@ import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
-import { discardIntake, finishIntake, reasonOf, startIntake, takeBytes } from './snapshot-rpc.ts';
+import {
+  discardIntake,
+  finishIntake,
+  reasonOf,
+  startIntake,
+  writeSnapshotChunk,
+} from './snapshot-rpc.ts';
 
 let intake: SnapshotIntake | undefined;
 
@@ -32,14 +38,14 @@ channel.serve(startIntake, ({ directory, cluster, offer }, reply) => {
   );
 });
 
-channel.serve(takeBytes, (bytes, reply) => {
+channel.serve(writeSnapshotChunk, (bytes, reply) => {
   reply(tried(() => intake?.write(bytes)));
 });
 
 channel.serve(finishIntake, (_request, reply) => {
   if (intake === undefined) return;
   intake.finish().then(
-    (taken) => reply({ kind: 'taken', ...taken }),
+    (complete) => reply({ kind: 'complete', ...complete }),
     (error: unknown) => reply({ kind: 'failed', reason: reasonOf(error) }),
   );
 });

@@ -11,11 +11,11 @@ import { joinCluster } from '#cluster/join/join-client.ts';
 import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { claimOf } from '#test/e2e/support/hostile-joining-node.ts';
+import { cluster } from '#test/tls/hostile-certificates.ts';
+import { openNode, peerCa, until } from '#test/transport/nodes.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { cluster } from '../tls/hostile-certificates.ts';
-import { openNode, peerCa, until } from '../transport/nodes.ts';
 import { hostile, issue, nodeBase } from './hostile-leaves.ts';
 
 /** A kind of outgoing connection. */
@@ -25,26 +25,26 @@ interface Dialling {
   readonly dial: (port: number) => Promise<string>;
 }
 
-const dialling: readonly Dialling[] = [
+const dialing: readonly Dialling[] = [
   {
     name: 'a link',
     alpn: 'stockade-peer/1',
     dial: async (port) => {
-      const dialler = await openNode('n1');
-      dialler.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
-      await until('a failure is reported', () => dialler.links.length > 0);
-      await dialler.transport.close();
-      return dialler.links[0] ?? '';
+      const dialer = await openNode('n1');
+      dialer.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
+      await until('a failure is reported', () => dialer.links.length > 0);
+      await dialer.transport.close();
+      return dialer.links[0] ?? '';
     },
   },
   {
     name: 'a snapshot',
     alpn: 'stockade-peer/1',
     dial: async (port) => {
-      const dialler = await openNode('n1');
-      dialler.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
+      const dialer = await openNode('n1');
+      dialer.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
       const reason = await new Promise<string>((resolve) => {
-        dialler.transport.sendSnapshot(nodeNameFrom('n2'), {
+        dialer.transport.sendSnapshot(nodeNameFrom('n2'), {
           announcement: {
             formatVersion: 1,
             senderTerm: 1,
@@ -58,7 +58,7 @@ const dialling: readonly Dialling[] = [
           onEnd: (end) => resolve(end.kind === 'failed' ? end.reason : 'taken'),
         });
       });
-      await dialler.transport.close();
+      await dialer.transport.close();
       return reason;
     },
   },
@@ -127,7 +127,7 @@ const hostileServers: typeof hostile = [
   ['TLS-17 for servers only', (base) => issue(base, { purposes: [oidServerAuth] })],
 ];
 
-for (const { name, alpn, dial } of dialling) {
+for (const { name, alpn, dial } of dialing) {
   for (const [what, make] of hostileServers) {
     test(`LST-01 TLS-05 ${what}: ${name} sends no data to this server`, async () => {
       const { certificate, key } = make(nodeBase);

@@ -24,7 +24,7 @@ const kindOf = (command: string): Kind | undefined => {
 };
 
 /** Collects samples. */
-export class ProcessFigures {
+export class ProcessSample {
   readonly #samples: Sample[] = [];
 
   /** Samples these processes and their descendants. */

@@ -1,7 +1,7 @@
 // The process that creates one snapshot and serves its chunks. It removes its files and exits when
 // the node releases it or dies.
 
-import { type MadeSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { type CreatedSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
 import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
@@ -9,7 +9,7 @@ import { serveJob } from '#ipc/job.ts';
 import { makeSnapshotOf, readSnapshot, reasonOf } from './snapshot-rpc.ts';
 
 let directory: string | undefined;
-let snapshot: MadeSnapshot | undefined;
+let snapshot: CreatedSnapshot | undefined;
 
 const channel = serveJob(() => {
   snapshot?.close();

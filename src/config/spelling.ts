@@ -14,7 +14,7 @@ const distance = (a: string, b: string): number => {
 };
 
 /** Returns the known name with the smallest Levenshtein distance. The first wins a tie. */
-export const nearestOf = (name: string, known: readonly string[]): string => {
+export const closestName = (name: string, known: readonly string[]): string => {
   let best = known[0] ?? '';
   for (const candidate of known) {
     if (distance(name, candidate) < distance(name, best)) best = candidate;

@@ -4,7 +4,7 @@
  * Runs one call at a time. Callers that arrive during a call share the next one, so no result is
  * stale.
  */
-export const oneAtATime = <Result>(operation: () => Promise<Result>): (() => Promise<Result>) => {
+export const singleFlight = <Result>(operation: () => Promise<Result>): (() => Promise<Result>) => {
   let last: Promise<unknown> = Promise.resolve();
   let next: Promise<Result> | undefined;
   return () => {

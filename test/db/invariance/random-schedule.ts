@@ -9,7 +9,7 @@ import type { Clock } from '#io/clock.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import { effects, interactiveOf } from '../support.ts';
+import { effects, interactiveOf } from '#test/db/support.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
 

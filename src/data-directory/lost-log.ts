@@ -31,7 +31,7 @@ export const requireLog = (
 };
 
 /** Records that the log exists, so that `requireLog` enforces it from now on. */
-export const rememberLog = (
+export const recordLogExists = (
   dataDirectory: string,
   identity: DirectoryIdentity,
   effects: { readonly files: FileSystem; readonly random: Random },

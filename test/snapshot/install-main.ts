@@ -1,7 +1,7 @@
 // Receives and installs a snapshot as a node does, and kills itself just before the given disk
 // operation.
 //
-//  node adoption-main.ts DIRECTORY SNAPSHOT OFFER KILL-BEFORE
+//  node install-main.ts DIRECTORY SNAPSHOT OFFER KILL-BEFORE
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,8 +16,8 @@ import { encodeBatch } from '#log/log-record.ts';
 import { LogState } from '#log/log-state.ts';
 import { SegmentedLog } from '#log/segmented-log.ts';
 import { logIndex, term } from '#raft/types.ts';
+import { killingFiles } from '#test/crashing-file-system.ts';
 import { cluster } from '#test/db/snapshot/support.ts';
-import { killingFiles } from '#test/killing-files.ts';
 
 const [directory = '', snapshotPath = '', offerText = '', killBefore = ''] = process.argv.slice(2);
 const offer = JSON.parse(offerText) as SnapshotOffer;
@@ -51,4 +51,4 @@ log.append(encodeBatch(records));
 const writer = openWriter({ dataDirectory: directory, cluster, generation, ...effects });
 writer.removeLeftovers(false);
 writer.close();
-process.stdout.write('adopted\n');
+process.stdout.write('installed\n');

@@ -12,7 +12,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
 import { startPlanOf } from '#replication/raft-start.ts';
-import { recoverAdoption } from '#snapshot/snapshots.ts';
+import { recoverInstallation } from '#snapshot/snapshots.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
@@ -21,7 +21,7 @@ import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 // Copied directories must be private too.
 process.umask(0o077);
 
-const program = fileURLToPath(new URL('./adoption-main.ts', import.meta.url));
+const program = fileURLToPath(new URL('./install-main.ts', import.meta.url));
 
 const silent = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
 
@@ -62,8 +62,8 @@ const prepareOld = async (t: TestContext, directory: string): Promise<void> => {
   await log.close();
 };
 
-/** Returns the operation before which the program was killed, or `adopted`. */
-const adoptUntil = (words: readonly string[]): Promise<string> =>
+/** Returns the operation before which the program was killed, or `installed`. */
+const installUntil = (words: readonly string[]): Promise<string> =>
   new Promise((resolve, reject) => {
     const child = spawn(
       process.execPath,
@@ -90,7 +90,7 @@ const startAndStop = async (directory: string) => {
   );
   const { log } = await openLog(directory);
   try {
-    const database = await recoverAdoption(
+    const database = await recoverInstallation(
       log.recovered,
       writer.started,
       supervisor,
@@ -134,10 +134,10 @@ test('an installation killed at any disk operation recovers to the old or the ne
   await prepareOld(t, old);
 
   const outcomes: string[] = [];
-  for (let killBefore = 0; outcomes.at(-1) !== 'adopted'; killBefore++) {
+  for (let killBefore = 0; outcomes.at(-1) !== 'installed'; killBefore++) {
     rmSync(directory, { recursive: true });
     cpSync(old, directory, { recursive: true });
-    const where = await adoptUntil([
+    const where = await installUntil([
       directory,
       snapshotPath,
       JSON.stringify(snapshot.offer),
@@ -174,7 +174,7 @@ test('an installation killed at any disk operation recovers to the old or the ne
     );
     // The snapshot is in use exactly if its log record was written.
     assert.ok(isNew || outcomes.at(-1) !== 'new', `${what}: the new state was there before`);
-    outcomes.push(where === 'adopted' ? where : isNew ? 'new' : 'old');
+    outcomes.push(where === 'installed' ? where : isNew ? 'new' : 'old');
   }
   t.diagnostic(outcomes.join(' '));
   assert.ok(outcomes.filter((outcome) => outcome === 'old').length > 10, outcomes.join(' '));

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import { oneAtATime } from '#io/one-at-a-time.ts';
+import { singleFlight } from '#io/single-flight.ts';
 
 test('callers that arrive during a call share the next one, even after a failure', async () => {
   const pending: PromiseWithResolvers<string>[] = [];
-  const run = oneAtATime(() => {
+  const run = singleFlight(() => {
     const question = Promise.withResolvers<string>();
     pending.push(question);
     return question.promise;

@@ -7,7 +7,7 @@ const checkEveryMs = 1000;
  * Pings once a second and calls `onSilent` once after `checksMax` checks without a response.
  * Counting checks instead of time tolerates pauses of the whole machine.
  */
-export const watchResponses = (
+export const watchLiveness = (
   channel: Channel,
   question: Method<undefined, undefined>,
   checksMax: number,

@@ -17,14 +17,14 @@ const { values } = parseArgs({
     seconds: { type: 'string', default: '60' },
   },
 });
-const required = (name: 'url' | 'ca' | 'password-file'): string => {
+const requireOption = (name: 'url' | 'ca' | 'password-file'): string => {
   const value = values[name];
   if (value === undefined) throw new Error(`--${name} is missing`);
   return value;
 };
-const url = new URL(required('url'));
-const ca = readFileSync(required('ca'));
-const password = readFileSync(required('password-file'), 'utf8').trim();
+const url = new URL(requireOption('url'));
+const ca = readFileSync(requireOption('ca'));
+const password = readFileSync(requireOption('password-file'), 'utf8').trim();
 const { user } = values;
 const rate = Number(values.rate);
 const seconds = Number(values.seconds);
@@ -41,7 +41,7 @@ interface GuessResponse {
   readonly ms: number;
 }
 
-const ask = (
+const sendRequest = (
   agent: Agent,
   path: string,
   name: string,
@@ -69,7 +69,7 @@ const ask = (
   });
 
 const termNow = async (): Promise<number> => {
-  const { text } = await ask(worker, '/status', user, password);
+  const { text } = await sendRequest(worker, '/status', user, password);
   const found = /"(?:current_)?term":(\d+)/.exec(text)?.[1];
   return Number(found);
 };
@@ -77,7 +77,7 @@ const termNow = async (): Promise<number> => {
 const percentile = (sorted: readonly number[], part: number): number =>
   sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))] ?? 0;
 
-const shown = (times: readonly number[]): { readonly p50: number; readonly p99: number } => {
+const percentiles = (times: readonly number[]): { readonly p50: number; readonly p99: number } => {
   const sorted = times.toSorted((left, right) => left - right);
   const of = (part: number): number => Number(percentile(sorted, part).toFixed(2));
   return { p50: of(0.5), p99: of(0.99) };
@@ -88,7 +88,7 @@ const work = async (until: () => boolean): Promise<{ times: number[]; refused: n
   const times: number[] = [];
   let refused = 0;
   while (!until()) {
-    const { status, ms } = await ask(worker, '/db/query?q=SELECT+1', user, password);
+    const { status, ms } = await sendRequest(worker, '/db/query?q=SELECT+1', user, password);
     times.push(ms);
     if (status !== 200) refused += 1;
     await new Promise((resolve) => setTimeout(resolve, 5));
@@ -114,7 +114,7 @@ const guessing = setInterval(() => {
     open += 1;
     // Half target a real user, and half use invented names.
     const name = sent % 2 === 0 ? user : `user-${sent}`;
-    ask(guesser, '/whoami', name, `guess ${sent}`)
+    sendRequest(guesser, '/whoami', name, `guess ${sent}`)
       .then(
         ({ status }) => {
           if (status === 401 && name === user) compared += 1;
@@ -131,7 +131,7 @@ const joiningNode = agentFrom('127.0.0.3', 1);
 const login = new Promise<GuessResponse>((resolve, reject) => {
   setTimeout(() => {
     // A differently spelled header misses the login cache and is verified again.
-    ask(joiningNode, '/whoami', user, password, 'BASIC').then(resolve, reject);
+    sendRequest(joiningNode, '/whoami', user, password, 'BASIC').then(resolve, reject);
   }, 1000);
 });
 const busy = await work(over);
@@ -150,8 +150,8 @@ const report = {
   unknownNames: statuses.get(401) ?? 0,
   throttled: statuses.get(429) ?? 0,
   failed: statuses.get(0) ?? 0,
-  known: { requests: busy.times.length, refused: busy.refused, ms: shown(busy.times) },
-  knownWhenIdle: { requests: idle.times.length, ms: shown(idle.times) },
+  known: { requests: busy.times.length, refused: busy.refused, ms: percentiles(busy.times) },
+  knownWhenIdle: { requests: idle.times.length, ms: percentiles(idle.times) },
   joiningNode: { status: loggedIn.status, ms: Math.round(loggedIn.ms) },
   terms: [before, after],
 };

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { type SqlStatement, splitSql } from '#cli/shell/split-sql.ts';
-import { ask, type Reply, type ServerTarget, targetFrom } from './server-target.ts';
+import { type Reply, type ServerTarget, sendRequest, targetFrom } from './server-target.ts';
 
 const help = `usage: node tools/run.mjs tools/load-sql.ts FILE [options]
 
@@ -63,10 +63,10 @@ const mayBeSentAgain = ({ status, body }: Reply): boolean => {
   }
 };
 
-const sent = async (target: ServerTarget, path: string, body: string): Promise<Reply> => {
+const post = async (target: ServerTarget, path: string, body: string): Promise<Reply> => {
   const headers = { 'idempotency-key': randomUUID() };
   for (let tries = 1; ; tries++) {
-    const response = await ask(target, 'POST', path, body, headers);
+    const response = await sendRequest(target, 'POST', path, body, headers);
     if (tries === triesMax || !mayBeSentAgain(response)) return response;
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
@@ -82,7 +82,7 @@ const load = async (
   bulk: readonly SqlStatement[],
   path: string,
 ): Promise<number> => {
-  const response = await sent(target, path, JSON.stringify(bulk.map(({ text }) => text)));
+  const response = await post(target, path, JSON.stringify(bulk.map(({ text }) => text)));
   const body = response.body.toString('utf8');
   if (response.status !== 200) throw new Error(`HTTP ${response.status}: ${body.trim()}`);
   const reply = JSON.parse(body) as ExecuteReply;

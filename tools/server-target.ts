@@ -40,7 +40,7 @@ const basic = (user: string, passwordFile: string): string => {
 };
 
 /** Sends one request and reads the complete response. */
-export const ask = (
+export const sendRequest = (
   target: ServerTarget,
   method: 'GET' | 'POST',
   path: string,
@@ -87,7 +87,7 @@ interface ClusterFile {
 
 const leaderUrl = async (nodes: readonly ServerTarget[]): Promise<URL | undefined> => {
   for (const node of nodes) {
-    const reply = await ask(node, 'GET', '/nodes').catch(() => undefined);
+    const reply = await sendRequest(node, 'GET', '/nodes').catch(() => undefined);
     if (reply?.status !== 200) continue;
     const members = JSON.parse(reply.body.toString('utf8')) as Record<
       string,

@@ -29,7 +29,7 @@ const namesIn = (path) => {
 };
 
 /** `SMUG-01..03` stands for three ids. */
-const expanded = (text) =>
+const expand = (text) =>
   text.replaceAll(/\b([A-Z]{2,5}-)(\d{2})\.\.(\d{2})\b/g, (_all, kind, first, last) =>
     Array.from(
       { length: Number(last) - Number(first) + 1 },
@@ -40,7 +40,7 @@ const expanded = (text) =>
 const testsOf = new Map();
 for (const path of testFiles) {
   for (const name of namesIn(path)) {
-    for (const [threat] of expanded(name).matchAll(id)) {
+    for (const [threat] of expand(name).matchAll(id)) {
       const files = testsOf.get(threat) ?? new Set();
       files.add(path);
       testsOf.set(threat, files);
@@ -54,7 +54,7 @@ const link = (path) => {
 };
 
 const row = ({ id: threat, what, control, instead }) => {
-  const ids = expanded(threat).split(' ');
+  const ids = expand(threat).split(' ');
   const bare = ids.filter((one) => !testsOf.has(one));
   const files = new Set(ids.flatMap((one) => [...(testsOf.get(one) ?? [])]));
   const tests = [...files].toSorted((a, b) => (a < b ? -1 : 1)).map(link);

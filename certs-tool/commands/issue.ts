@@ -140,7 +140,7 @@ export const client: Command = {
     issue({ kind: 'user', name: userNameFrom(input.args[0] ?? '') }, input, machine),
 };
 
-const required = <Value>(
+const requireOption = <Value>(
   value: Value | undefined,
   option: string,
   { command }: CommandInput,
@@ -164,7 +164,7 @@ export const csr: Command = {
   },
   run: (input, machine) => {
     const holder = parseHolder(input.args[0] ?? '');
-    const cluster = required(clusterFrom(input), 'cluster', input);
+    const cluster = requireOption(clusterFrom(input), 'cluster', input);
     const out = input.text('out') ?? defaultDirectory(holder);
     const paths = leafPaths(out, holder);
     const keyFile = input.text('key');
@@ -220,7 +220,7 @@ export const sign: Command = {
   },
   run: (input, machine) => {
     const [file = ''] = input.args;
-    const holder = parseHolder(required(input.text('as'), 'as', input));
+    const holder = parseHolder(requireOption(input.text('as'), 'as', input));
     const directory = authorityDirectoryFrom(input, machine);
     const given = input.texts('host');
     if (holder.kind === 'node' && given.length === 0)

@@ -33,12 +33,12 @@ export const lifetimeMs = (
   days: number | undefined,
   randomBytes: RandomBytes,
 ): number => {
-  const asked = days ?? lifetime.days;
-  if (!(asked > 0 && asked <= lifetime.daysMax)) {
-    throw new CodedError('config_invalid', `a lifetime of ${asked} days is out of range`, {
+  const requested = days ?? lifetime.days;
+  if (!(requested > 0 && requested <= lifetime.daysMax)) {
+    throw new CodedError('config_invalid', `a lifetime of ${requested} days is out of range`, {
       hint: `use more than 0 and at most ${lifetime.daysMax} days`,
     });
   }
   const share = Buffer.from(randomBytes(4)).readUInt32BE(0) / 0xffff_ffff;
-  return asked * dayMs * (1 + lifetime.jitter * (2 * share - 1));
+  return requested * dayMs * (1 + lifetime.jitter * (2 * share - 1));
 };

@@ -13,7 +13,7 @@ import {
   type FileToken,
   isTokenDigest,
   isTokenId,
-  passwordFault,
+  passwordProblem,
 } from './credentials.ts';
 import {
   isPermission,
@@ -207,7 +207,7 @@ const credentialFrom = (
   if (!rules.plaintextPasswords) {
     refuse(node.line, 'the password is not a bcrypt hash; make one with `stockade user passwd`');
   }
-  const fault = passwordFault(node.value);
+  const fault = passwordProblem(node.value);
   if (fault !== undefined) refuse(node.line, `this cannot be a password: ${fault}`);
   return { kind: 'plaintext', password: node.value };
 };

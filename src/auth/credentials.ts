@@ -26,13 +26,13 @@ export const bcryptCostOf = (hash: string): number | undefined => {
 };
 
 /** Passwords are hashed in NFC, so that both encodings of `é` match. */
-export const normalPassword = (password: string): string => password.normalize('NFC');
+export const normalizePassword = (password: string): string => password.normalize('NFC');
 
 /** Why a text cannot be a password, or undefined. */
-export const passwordFault = (password: string): string | undefined => {
+export const passwordProblem = (password: string): string | undefined => {
   if (password.length === 0) return 'it is empty';
   if (password.includes('\0')) return 'it holds a NUL character';
-  if (Buffer.byteLength(normalPassword(password)) > passwordBytesMax) {
+  if (Buffer.byteLength(normalizePassword(password)) > passwordBytesMax) {
     return `it has more than ${passwordBytesMax} bytes, which bcrypt would cut off`;
   }
   return undefined;

@@ -4,9 +4,9 @@ import { genSaltSync, hashSync } from 'bcryptjs';
 import { CodedError } from '#errors.ts';
 import {
   bcryptCostDefault,
-  normalPassword,
+  normalizePassword,
   passwordBytesMax,
-  passwordFault,
+  passwordProblem,
 } from './credentials.ts';
 
 /**
@@ -15,11 +15,11 @@ import {
  * @throws CodedError `usage` if the password is invalid
  */
 export const hashPassword = (password: string, cost: number = bcryptCostDefault): string => {
-  const fault = passwordFault(password);
+  const fault = passwordProblem(password);
   if (fault !== undefined) {
     throw new CodedError('usage', `This cannot be a password: ${fault}`, {
       hint: `Choose one of 1 to ${passwordBytesMax} bytes.`,
     });
   }
-  return hashSync(normalPassword(password), genSaltSync(cost));
+  return hashSync(normalizePassword(password), genSaltSync(cost));
 };

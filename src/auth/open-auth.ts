@@ -23,8 +23,8 @@ import {
   type FileToken,
   isBearer,
   isToken,
-  normalPassword,
-  passwordFault,
+  normalizePassword,
+  passwordProblem,
 } from './credentials.ts';
 import { Hasher, type HashResult } from './hasher.ts';
 import { type Attempt, type Connection, LoginLimiter } from './login-limiter.ts';
@@ -205,11 +205,11 @@ export class Auth {
     if (sent.kind === 'malformed') return this.#reject('', sent.reason);
     const { user, password } = sent;
     if (!isUserName(user)) return this.#reject('', 'invalid user name');
-    if (passwordFault(password) !== undefined) return this.#reject(user, 'invalid password');
+    if (passwordProblem(password) !== undefined) return this.#reject(user, 'invalid password');
     return {
       user,
       userExists: this.#users.has(user),
-      password: normalPassword(password),
+      password: normalizePassword(password),
       digest: this.#digest(header),
       address,
       source: sourceOf(address),
@@ -275,7 +275,7 @@ export class Auth {
       );
     }
     const sent = Buffer.from(this.#digest(password));
-    const expected = Buffer.from(this.#digest(normalPassword(credential.password)));
+    const expected = Buffer.from(this.#digest(normalizePassword(credential.password)));
     return Promise.resolve(timingSafeEqual(sent, expected) ? 'match' : 'mismatch');
   }
 

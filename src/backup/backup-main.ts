@@ -63,7 +63,7 @@ const passThrough = (source: Chunks): Output => ({
   close: () => source.close(),
 });
 
-const compressed = (source: Chunks): Output => {
+const compress = (source: Chunks): Output => {
   const gzip = gzipChunks(() => source.next());
   return {
     bytes: undefined,
@@ -76,11 +76,11 @@ const compressed = (source: Chunks): Output => {
 };
 
 const open = async (request: BackupJob): Promise<Output> => {
-  const source = await uncompressed(request);
-  return request.compress ? compressed(source) : passThrough(source);
+  const source = await openUncompressed(request);
+  return request.compress ? compress(source) : passThrough(source);
 };
 
-const uncompressed = async (request: BackupJob): Promise<Chunks> => {
+const openUncompressed = async (request: BackupJob): Promise<Chunks> => {
   if (request.format === 'file') return fileChunks(request);
   const dump = await makeDump(sourceOf(request), request.tables);
   return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };

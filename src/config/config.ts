@@ -139,7 +139,7 @@ const invalid = (message: string, hint: string): CodedError =>
 export const configFrom = (sources: ConfigSources): NodeConfig => {
   const values = valuesFrom(sources);
   const base = sources.file === undefined ? process.cwd() : dirname(resolve(sources.file.path));
-  const text = (key: string): string => checked(settingOf(key), values.get(key) ?? '', base);
+  const text = (key: string): string => validateValue(settingOf(key), values.get(key) ?? '', base);
   const integer = (key: string): number => Number(text(key));
   const address = (key: string): Address => addressFrom(key, text(key));
   const advertised = (key: string, listen: string): Address =>
@@ -285,13 +285,13 @@ const fileValues = (path: string, text: string): [string, string][] => {
       hint: cause instanceof Error ? cause.message : 'Check its syntax.',
     });
   }
-  return flattened('', document ?? {}, path);
+  return flatten('', document ?? {}, path);
 };
 
-const flattened = (prefix: string, value: unknown, path: string): [string, string][] => {
+const flatten = (prefix: string, value: unknown, path: string): [string, string][] => {
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
     return Object.entries(value).flatMap(([key, inner]) =>
-      flattened(prefix === '' ? key : `${prefix}.${key}`, inner, path),
+      flatten(prefix === '' ? key : `${prefix}.${key}`, inner, path),
     );
   }
   if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') {
@@ -333,7 +333,7 @@ const environmentValues = (environment: Environment): [string, string][] => {
   });
 };
 
-const checked = (setting: Setting, text: string, base: string): string => {
+const validateValue = (setting: Setting, text: string, base: string): string => {
   const { key, kind } = setting;
   switch (kind) {
     case 'text':

@@ -21,7 +21,7 @@ import {
 /** Far larger than any certificate chain or member list. */
 const fileBytesMax = 1024 * 1024;
 
-const missing = (path: string, cause: unknown): CodedError => {
+const missingFileError = (path: string, cause: unknown): CodedError => {
   const code = systemErrorCode(cause);
   if (code === 'ENOENT') {
     return new CodedError('config_invalid', `there is no ${path}`, {
@@ -44,7 +44,7 @@ const withFileErrors = <T>(path: string, read: () => T): T => {
     return read();
   } catch (error) {
     if (error instanceof CodedError) throw error;
-    throw missing(path, error);
+    throw missingFileError(path, error);
   }
 };
 

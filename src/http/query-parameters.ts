@@ -239,15 +239,15 @@ const valuesFrom = (query: string): ReadonlyMap<string, string> | string => {
     if (pairs > queryKeysMax) return `more than ${queryKeysMax} query parameters`;
     if (pair.includes(';')) return 'invalid semicolon separator in query';
     const equals = pair.indexOf('=');
-    const key = unescaped(equals < 0 ? pair : pair.slice(0, equals));
-    const value = unescaped(equals < 0 ? '' : pair.slice(equals + 1));
+    const key = decodeComponent(equals < 0 ? pair : pair.slice(0, equals));
+    const value = decodeComponent(equals < 0 ? '' : pair.slice(equals + 1));
     if (key === undefined || value === undefined) return escapeFault(pair);
     if (!values.has(key)) values.set(key, value);
   }
   return values;
 };
 
-const unescaped = (text: string): string | undefined => {
+const decodeComponent = (text: string): string | undefined => {
   if (!text.includes('%') && !text.includes('+')) return text;
   try {
     return decodeURIComponent(text.replaceAll('+', ' '));

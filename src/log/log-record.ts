@@ -101,13 +101,13 @@ export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
   while (!reader.done) {
     const tag = reader.tag();
     if (tag !== bytesTag(batchField.record))
-      throw broken('a batch has a field that is not a record');
+      throw corruptRecordError('a batch has a field that is not a record');
     const batch = reader.enter();
     const kind = reader.tag();
     const record = reader.enter();
     records.push(recordFrom(kind, reader));
     reader.leave(record);
-    if (!reader.done) throw broken('a record has more than one kind');
+    if (!reader.done) throw corruptRecordError('a record has more than one kind');
     reader.leave(batch);
   }
   return records;
@@ -137,7 +137,7 @@ const recordFrom = (tag: number, reader: WireReader): LogRecord => {
       };
     }
     default:
-      throw broken('a record of an unknown kind');
+      throw corruptRecordError('a record of an unknown kind');
   }
 };
 
@@ -156,7 +156,7 @@ const entryFrom = (reader: WireReader): Entry => {
     else if (tag === bytesTag(entryField.data)) data = reader.bytes();
     else reader.skip(tag);
   }
-  if (kind === undefined) throw broken('an entry of an unknown kind');
+  if (kind === undefined) throw corruptRecordError('an entry of an unknown kind');
   return { index: logIndex(index), term: term(entryTerm), kind, data };
 };
 
@@ -194,5 +194,5 @@ const numbersFrom = (reader: WireReader): Record<number, number> => {
 
 const bytesTag = (field: number): number => field * 8 + wireType.bytes;
 const varintTag = (field: number): number => field * 8 + wireType.varint;
-const broken = (reason: string): CodedError =>
+const corruptRecordError = (reason: string): CodedError =>
   new CodedError('bad_request', `broken log: ${reason}`);

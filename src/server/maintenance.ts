@@ -13,7 +13,7 @@ const mib = 1024 * 1024;
 
 /** Larger databases are skipped: maintenance blocks all nodes for about a second per 100 MB. */
 export const maintainedBytesMax = 256 * mib;
-export const pollEveryMs = 1000;
+export const pollIntervalMs = 1000;
 /** Delay before a failed attempt is retried. */
 export const retryMs = 60_000;
 
@@ -50,7 +50,7 @@ export class Maintenance {
   constructor(options: MaintenanceOptions) {
     this.#options = options;
     const wanted = Object.values(options.intervals).some((interval) => interval !== undefined);
-    this.#timer = wanted ? setInterval(() => void this.poll(), pollEveryMs) : undefined;
+    this.#timer = wanted ? setInterval(() => void this.poll(), pollIntervalMs) : undefined;
   }
 
   /** The duration of the last run of each kind, from proposal to local apply. */

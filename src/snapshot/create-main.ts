@@ -27,9 +27,9 @@ channel.serve(makeSnapshotOf, (request, reply) => {
     files,
     nowMs: () => clock.monotonicMs(),
   }).then(
-    (made) => {
-      snapshot = made;
-      reply({ kind: 'made', offer: made.offer, readMs: made.readMs });
+    (created) => {
+      snapshot = created;
+      reply({ kind: 'made', offer: created.offer, readMs: created.readMs });
     },
     (error: unknown) => reply({ kind: 'failed', reason: reasonOf(error) }),
   );

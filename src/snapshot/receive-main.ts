@@ -20,7 +20,7 @@ const channel = serveJob(() => intake?.clear());
 lowerPriority();
 
 /** Runs a step. `reason` is empty on success. */
-const tried = (step: () => void): { readonly reason: string } => {
+const runStep = (step: () => void): { readonly reason: string } => {
   try {
     step();
     return { reason: '' };
@@ -32,14 +32,14 @@ const tried = (step: () => void): { readonly reason: string } => {
 channel.serve(startIntake, ({ directory, cluster, offer }, reply) => {
   const { files } = systemEffects;
   reply(
-    tried(() => {
+    runStep(() => {
       intake = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
     }),
   );
 });
 
 channel.serve(writeSnapshotChunk, (bytes, reply) => {
-  reply(tried(() => intake?.write(bytes)));
+  reply(runStep(() => intake?.write(bytes)));
 });
 
 channel.serve(finishIntake, (_request, reply) => {

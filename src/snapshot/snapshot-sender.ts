@@ -120,18 +120,19 @@ export class SnapshotSender {
   }
 
   async #send(to: NodeName, transfer: Transfer): Promise<void> {
-    const made = await transfer.maker.made;
+    const created = await transfer.maker.made;
     const fail = (reason: string): void => this.#ended(to, transfer, { kind: 'failed', reason });
     // The receiver treats the sender as the leader of this term.
     const senderTerm = this.#options.ledTerm();
-    if (made.kind === 'failed' && indicatesCorruption(made.reason)) this.#options.onDamaged(to);
-    if (made.kind === 'failed') fail(made.reason);
+    if (created.kind === 'failed' && indicatesCorruption(created.reason))
+      this.#options.onDamaged(to);
+    if (created.kind === 'failed') fail(created.reason);
     else if (this.#stopped) fail('this node is stopping');
     else if (senderTerm === undefined) fail('this node is no longer the leader');
     else if (this.#options.isQuarantined()) fail(quarantined);
     else {
       transfer.abort = this.#options.transport.sendSnapshot(to, {
-        announcement: { ...made.offer, formatVersion: snapshotFormatVersion, senderTerm },
+        announcement: { ...created.offer, formatVersion: snapshotFormatVersion, senderTerm },
         read: (position, bytes) =>
           this.#options.isQuarantined()
             ? Promise.reject(new Error(quarantined))
@@ -223,13 +224,13 @@ class SnapshotMaker {
 
   async #make({ channel }: Job, order: SnapshotJob): Promise<SnapshotCreated> {
     const timer = setTimeout(() => this.release(), makeDeadlineMs);
-    const made = await channel
+    const created = await channel
       .request(makeSnapshotOf, order)
       .catch((): SnapshotCreated => ({ kind: 'failed', reason: 'the snapshot process exited' }));
     clearTimeout(timer);
-    if (made.kind === 'made') {
-      this.#log.info({ ...made.offer, readMs: Math.round(made.readMs) }, 'snapshot created');
+    if (created.kind === 'made') {
+      this.#log.info({ ...created.offer, readMs: Math.round(created.readMs) }, 'snapshot created');
     }
-    return made;
+    return created;
   }
 }

@@ -56,7 +56,7 @@ const moduleArguments = (tokens: readonly Token[]): readonly (readonly Token[])[
 };
 
 /** Lower case. FTS takes an unquoted value as it is, and ignores what follows a quoted one. */
-const dequoted = (value: string): string =>
+const unquote = (value: string): string =>
   /^['"`[]/.test(value) ? nameOf(value, tokensOf(value)[0]) : folded(value);
 
 /** The options and the number of columns. FTS4 splits the raw text of an argument at its `=`. */
@@ -69,7 +69,7 @@ export const fts4ArgumentsOf = (
   for (const argument of moduleArguments(tokens)) {
     const raw = sql.slice(argument[0]?.start, argument.at(-1)?.end);
     const equals = raw.indexOf('=');
-    if (equals >= 0) options.set(folded(raw.slice(0, equals)), dequoted(raw.slice(equals + 1)));
+    if (equals >= 0) options.set(folded(raw.slice(0, equals)), unquote(raw.slice(equals + 1)));
     else if (!/^tokenize\W/i.test(raw)) columns += 1;
   }
   return { options, columns };
@@ -87,7 +87,7 @@ export const virtualTableFrom = (name: string, sql: string): VirtualTable | unde
   if (moduleRuleOf(module)?.treatment === 'read') {
     const [index = []] = moduleArguments(tokens);
     const content =
-      module === 'fts3tokenize' ? '' : dequoted(sql.slice(index[0]?.start, index.at(-1)?.end));
+      module === 'fts3tokenize' ? '' : unquote(sql.slice(index[0]?.start, index.at(-1)?.end));
     return { module, content, isDerived: true, reserved: [], made: [] };
   }
   if (module === 'fts3' || module === 'fts4') {

@@ -53,7 +53,7 @@ export const exposition = (
 };
 
 /** Sums the samples that have the same name and labels. */
-export const summed = (parts: readonly (readonly Sample[])[]): readonly Sample[] => {
+export const sumSamples = (parts: readonly (readonly Sample[])[]): readonly Sample[] => {
   const sums = new Map<string, Sample>();
   for (const sample of parts.flat()) {
     const key = `${sample.name}${labelsOf(sample)}`;

@@ -49,16 +49,16 @@ export class Dialer {
 
   async #dial(): Promise<void> {
     this.#timer = undefined;
-    const place = hostPortFrom(this.#options.address);
-    const addresses = place === undefined ? [] : await addressesOf(place.host);
+    const address = hostPortFrom(this.#options.address);
+    const addresses = address === undefined ? [] : await addressesOf(address.host);
     if (this.#stopped) return;
     const host = addresses[this.#attempts % Math.max(addresses.length, 1)];
     this.#attempts += 1;
-    if (place === undefined || host === undefined) {
+    if (address === undefined || host === undefined) {
       this.#failed(`no address for ${this.#options.address}`);
       return;
     }
-    this.#connect(host, place.port);
+    this.#connect(host, address.port);
   }
 
   #connect(host: string, port: number): void {

@@ -106,7 +106,7 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
       );
   });
 
-  await listening(server, options);
+  await listen(server, options);
   // A failed accept, for example at the file descriptor limit, must not close the port.
   server.on('error', (error) => options.onRefused('unknown', error.message, 'limit'));
   return {
@@ -119,17 +119,17 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
   };
 };
 
-const listening = (server: Server, { host, port }: PeerListenerOptions): Promise<void> =>
+const listen = (server: Server, { host, port }: PeerListenerOptions): Promise<void> =>
   new Promise((resolve, reject) => {
     server.once('error', (cause: NodeJS.ErrnoException) => {
-      const place = `${host}:${port}`;
+      const address = `${host}:${port}`;
       reject(
         cause.code === 'EADDRINUSE'
-          ? new CodedError('address_in_use', `another program listens on ${place}`, {
+          ? new CodedError('address_in_use', `another program listens on ${address}`, {
               hint: 'Stop it, or set peer.listen to a free port.',
               cause,
             })
-          : new CodedError('config_invalid', `cannot listen on ${place}: ${cause.message}`, {
+          : new CodedError('config_invalid', `cannot listen on ${address}: ${cause.message}`, {
               hint: 'peer.listen must be an address of this machine and a port it may open.',
               cause,
             }),

@@ -29,7 +29,7 @@ import { systemFiles } from '#io/file-system.ts';
 
 const event = (user: string): AuditEvent => ({ event: 'login', user, action: 'GET /status' });
 
-const opened = (context: TestContext, fileBytes = 1_000_000, filesMax = 3) => {
+const setUp = (context: TestContext, fileBytes = 1_000_000, filesMax = 3) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-audit-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const path = join(directory, 'audit', 'audit.log');
@@ -46,7 +46,7 @@ const opened = (context: TestContext, fileBytes = 1_000_000, filesMax = 3) => {
 };
 
 const written = (context: TestContext) => {
-  const audit = opened(context);
+  const audit = setUp(context);
   const writer = audit.open();
   for (const user of ['a', 'b', 'c', 'd', 'e']) writer.append([event(user)]);
   writer.close();
@@ -165,7 +165,7 @@ test('AUD-05 logging continues with a note after the file is removed, truncated 
 });
 
 test('files rotate by size, the chain spans them, and the oldest is removed', (context) => {
-  const { path, open, verify } = opened(context, 4096, 3);
+  const { path, open, verify } = setUp(context, 4096, 3);
   const writer = open();
   for (let count = 0; count < 100; count++) writer.append([event(`user-${count}`)]);
   const files = readdirSync(join(path, '..'));
@@ -184,7 +184,7 @@ test('files rotate by size, the chain spans them, and the oldest is removed', (c
 });
 
 test('AUD-07 names with newlines, quotes and escapes stay on one line', (context) => {
-  const { open, lines, verify } = opened(context);
+  const { open, lines, verify } = setUp(context);
   const names = ['a\nb', 'a","hash":"', '\u001b[31m', '\u2028', '{"v":1}', '\ud800'];
   open().append(names.map(event));
   assert.equal(lines().length, names.length);
@@ -195,7 +195,7 @@ test('AUD-07 names with newlines, quotes and escapes stay on one line', (context
 });
 
 test('AUD-05 a file that was replaced by a copy receives no more lines', (context) => {
-  const { path, open, lines } = opened(context);
+  const { path, open, lines } = setUp(context);
   const writer = open();
   writer.append([event('a')]);
   copyFileSync(path, `${path}.copy`);
@@ -216,7 +216,7 @@ for (const left of ['', '{"v":1,"se']) {
 }
 
 test('AUD-09 administrative events survive any number of denials, even across restarts', (context) => {
-  const { path, open, lines, verify } = opened(context, 8000, 2);
+  const { path, open, lines, verify } = setUp(context, 8000, 2);
   for (let start = 0; start < 4; start++) {
     const writer = open();
     writer.append([{ event: 'administration', action: `remove n${start}` }]);

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { AuditEvent } from '#audit/audit-event.ts';
 import { Repeats } from '#audit/audit-event.ts';
 
-const opened = () => {
+const setUp = () => {
   let nowMs = 0;
   const written: AuditEvent[] = [];
   const repeats = new Repeats(
@@ -18,7 +18,7 @@ const opened = () => {
 };
 
 test('the first event is written at once, and repeats are counted for ten seconds', () => {
-  const { repeats, written, advance } = opened();
+  const { repeats, written, advance } = setUp();
   for (let count = 0; count < 1000; count++) {
     repeats.add('x', { event: 'denied', user: 'x', requestId: String(count) });
   }
@@ -32,7 +32,7 @@ test('the first event is written at once, and repeats are counted for ten second
 });
 
 test('with too many distinct events, the oldest is flushed early', () => {
-  const { repeats, written } = opened();
+  const { repeats, written } = setUp();
   for (const key of ['first', 'first']) repeats.add(key, { event: 'login', user: key });
   for (let count = 0; count < 10_000; count++) {
     repeats.add(`k${count}`, { event: 'login', user: `k${count}` });
@@ -44,14 +44,14 @@ test('with too many distinct events, the oldest is flushed early', () => {
 });
 
 test('pending counts are written at shutdown', () => {
-  const { repeats, written } = opened();
+  const { repeats, written } = setUp();
   for (const user of ['x', 'x', 'x']) repeats.add('x', { event: 'denied', user });
   repeats.flush(true);
   assert.equal(written[1]?.repeated, 2);
 });
 
 test('AUD-09 denials from many addresses are bounded and counted, and do not hide real users', () => {
-  const { repeats, written, advance } = opened();
+  const { repeats, written, advance } = setUp();
   for (let round = 0; round < 2; round++) {
     for (let n = 0; n < 5000; n++) {
       repeats.add(`k${n}`, { event: 'denied', address: `a${n}`, action: 'x'.repeat(8000) });

@@ -17,7 +17,7 @@ const taken: UsersReply = {
   cutOff: 0,
 };
 
-const opened = (context: TestContext) => {
+const setUp = (context: TestContext) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-supervisor-'));
   const path = join(directory, 'auth.json');
   const write = (text: string): void => writeFileSync(path, text, { mode: 0o600 });
@@ -47,7 +47,7 @@ const until = async (condition: () => boolean): Promise<void> => {
 };
 
 test('a changed or renamed-over file is reloaded automatically', async (context) => {
-  const { path, write, applied, supervisor } = opened(context);
+  const { path, write, applied, supervisor } = setUp(context);
   supervisor.watch();
   write('second');
   await until(() => supervisor.text === 'second');
@@ -58,7 +58,7 @@ test('a changed or renamed-over file is reloaded automatically', async (context)
 });
 
 test('AUTH-10 an invalid file is tried once, and the last valid text stays in use', async (context) => {
-  const { write, applied, supervisor } = opened(context);
+  const { write, applied, supervisor } = setUp(context);
   supervisor.watch();
   write('bad');
   await until(() => applied.length === 1);
@@ -68,7 +68,7 @@ test('AUTH-10 an invalid file is tried once, and the last valid text stays in us
 });
 
 test('PERM-04 a world-readable or missing file is refused', async (context) => {
-  const { path, write, applied, supervisor } = opened(context);
+  const { path, write, applied, supervisor } = setUp(context);
   write('second');
   chmodSync(path, 0o644);
   const open = await supervisor.reload('test');
@@ -81,7 +81,7 @@ test('PERM-04 a world-readable or missing file is refused', async (context) => {
 });
 
 test('reloads are serialized, and each reads the current text', async (context) => {
-  const { write, applied, supervisor } = opened(context);
+  const { write, applied, supervisor } = setUp(context);
   write('second');
   const replies = await Promise.all([supervisor.reload('a'), supervisor.reload('b')]);
   assert.deepEqual(

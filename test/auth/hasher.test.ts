@@ -10,7 +10,7 @@ const hash = hashPassword(right, 10);
 /**
  * A hasher that treats addresses starting with `bad` as having failures, and its results in order.
  */
-const opened = (context: TestContext) => {
+const setUp = (context: TestContext) => {
   const hasher = new Hasher((address) => address.startsWith('bad'));
   context.after(() => hasher.close());
   const order: string[] = [];
@@ -25,7 +25,7 @@ const opened = (context: TestContext) => {
 };
 
 test('BF-04 addresses without failures are served first', async (context) => {
-  const { ask, order } = opened(context);
+  const { ask, order } = setUp(context);
   const guesses = Array.from({ length: 12 }, (_none, count) => ask(`bad${count}`));
   const login = ask('good', right);
   assert.equal(await login, 'match');
@@ -34,7 +34,7 @@ test('BF-04 addresses without failures are served first', async (context) => {
 });
 
 test('BF-04 a full queue evicts a guess only for an address without failures', async (context) => {
-  const { ask, order } = opened(context);
+  const { ask, order } = setUp(context);
   // One runs, 64 wait.
   const guesses = Array.from({ length: 65 }, (_none, count) => ask(`bad${count}`));
   const late = ask('bad-late');
@@ -50,7 +50,7 @@ test('BF-04 a full queue evicts a guess only for an address without failures', a
 });
 
 test('a stream of new addresses does not starve one that mistyped a password', async (context) => {
-  const { ask, order } = opened(context);
+  const { ask, order } = setUp(context);
   const stream = Array.from({ length: 8 }, (_none, count) => ask(`good${count}`));
   const mistyped = ask('bad-once', right);
   assert.equal(await mistyped, 'match');
@@ -59,7 +59,7 @@ test('a stream of new addresses does not starve one that mistyped a password', a
 });
 
 test('closing the hasher completes all waiting jobs', async (context) => {
-  const { ask } = opened(context);
+  const { ask } = setUp(context);
   const pending = [ask('a'), ask('b'), ask('b')];
   const hasher = new Hasher(() => false);
   const late = new Promise<HashResult>((resolve) => hasher.compare('c', right, hash, resolve));

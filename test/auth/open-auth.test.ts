@@ -20,7 +20,7 @@ const fileOf = (...users: readonly object[]): string => JSON.stringify(users);
 const root = { username: 'root', password: hash, perms: ['all'] };
 const ada = { username: 'ada', password: hash, perms: ['query'] };
 
-const opened = async (context: TestContext, first = fileOf(root, ada)): Promise<Opened> => {
+const setUp = async (context: TestContext, first = fileOf(root, ada)): Promise<Opened> => {
   let text = first;
   let nowMs = 0;
   const auth = openAuth({
@@ -53,7 +53,7 @@ const kindOf = async (auth: Auth, header: string, address?: string): Promise<str
   (await authenticate(auth, header, address)).kind;
 
 test('a correct password authenticates and is cached until it changes', async (context) => {
-  const { auth, write } = await opened(context);
+  const { auth, write } = await setUp(context);
   const header = basic('ada', password);
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
   const decision = await authenticate(auth, header);
@@ -69,7 +69,7 @@ test('a correct password authenticates and is cached until it changes', async (c
 });
 
 test('a cached password expires after one idle minute, and after 15 minutes at the latest', async (context) => {
-  const { auth, advance } = await opened(context);
+  const { auth, advance } = await setUp(context);
   const header = basic('ada', password);
   await authenticate(auth, header);
   for (let minute = 0; minute < 15; minute++) {
@@ -84,7 +84,7 @@ test('a cached password expires after one idle minute, and after 15 minutes at t
 });
 
 test('AUTH-01..09 malformed Authorization headers are rejected', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   const good = Buffer.from(`ada:${password}`).toString('base64');
   for (const header of [
     '',
@@ -109,7 +109,7 @@ test('AUTH-01..09 malformed Authorization headers are rejected', async (context)
 test('AUTH-05 a 73-byte password is refused, not truncated', async (context) => {
   const long = 'a'.repeat(72);
   const user = { username: 'long', password: hashPassword(long, 10), perms: [] };
-  const { auth } = await opened(context, fileOf(root, user));
+  const { auth } = await setUp(context, fileOf(root, user));
   assert.equal(await kindOf(auth, basic('long', `${long}X`)), 'rejected');
   assert.equal(await kindOf(auth, basic('long', long)), 'authenticated');
   assert.throws(
@@ -119,7 +119,7 @@ test('AUTH-05 a 73-byte password is refused, not truncated', async (context) => 
 });
 
 test('AUTH-06 a password that is empty or contains NUL can be neither used nor hashed', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   assert.equal(await kindOf(auth, basic('ada', '')), 'rejected');
   assert.equal(await kindOf(auth, basic('ada', `${password}\0x`)), 'rejected');
   assert.throws(() => hashPassword('', 10));
@@ -128,20 +128,20 @@ test('AUTH-06 a password that is empty or contains NUL can be neither used nor h
 
 test('AUTH-07 passwords match across Unicode normalization forms', async (context) => {
   const user = { username: 'uni', password: hashPassword('caf\u00e9', 10), perms: [] };
-  const { auth } = await opened(context, fileOf(root, user));
+  const { auth } = await setUp(context, fileOf(root, user));
   assert.equal(await kindOf(auth, basic('uni', 'cafe\u0301')), 'authenticated');
   assert.equal(await kindOf(auth, basic('uni', 'caf\u00e9')), 'authenticated');
 });
 
 test('no password logs in as the user *', async (context) => {
-  const { auth } = await opened(context, fileOf(root, { username: '*', perms: ['ready'] }));
+  const { auth } = await setUp(context, fileOf(root, { username: '*', perms: ['ready'] }));
   assert.equal(await kindOf(auth, basic('*', 'x')), 'rejected');
   assert.equal(auth.principal('*'), undefined);
   assert.equal(auth.anonymous?.may('ready'), true);
 });
 
 test('BF-01 after five failures the source is throttled, but other addresses are not', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   for (let count = 0; count < 5; count++) {
     assert.equal(await kindOf(auth, basic('ada', `wrong ${count}`)), 'rejected');
   }
@@ -151,7 +151,7 @@ test('BF-01 after five failures the source is throttled, but other addresses are
 });
 
 test('BF-08 during a pause only the connection that proved the password recognizes it', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   const header = basic('ada', password);
   const own = { destroyed: false };
   await new Promise((resolve) => auth.authenticate(header, '192.0.2.1', resolve, own));
@@ -167,7 +167,7 @@ test('BF-08 during a pause only the connection that proved the password recogniz
 });
 
 test('BF-08 only five guesses of a burst are checked, even if the right one is cached or pending', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   const header = basic('ada', password);
   for (const address of ['192.0.2.1', '192.0.2.2']) {
     const user = kindOf(auth, header, address);
@@ -182,7 +182,7 @@ test('BF-08 only five guesses of a burst are checked, even if the right one is c
 });
 
 test('BF-02 BF-09 a flood of invented names is delayed and keeps no user out, even at its address', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   const flood = (prefix: string) =>
     Promise.all(Array.from({ length: 200 }, (_, n) => kindOf(auth, basic(`${prefix}${n}`, 'x'))));
   const first = flood('a');
@@ -199,7 +199,7 @@ test('BF-02 BF-09 a flood of invented names is delayed and keeps no user out, ev
 });
 
 test('BF-10 repeating a wrong password is one guess, and it works once it becomes right', async (context) => {
-  const { auth, write } = await opened(context);
+  const { auth, write } = await setUp(context);
   for (let n = 0; n < 50; n++) assert.equal(await kindOf(auth, basic('ada', 'old')), 'rejected');
   assert.equal(await kindOf(auth, basic('ada', password)), 'authenticated');
   write(fileOf(root, { ...ada, password: 'old' }));
@@ -208,7 +208,7 @@ test('BF-10 repeating a wrong password is one guess, and it works once it become
 });
 
 test('AUD-08 the authentication result never contains an unknown user name', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   for (const sent of ['', 'a', 'b', 'c', 'd', 'e', 'throttled']) {
     assert.doesNotMatch(
       JSON.stringify(await authenticate(auth, basic('my-secret', sent))),
@@ -218,14 +218,14 @@ test('AUD-08 the authentication result never contains an unknown user name', asy
 });
 
 test('many requests with the same new credentials cost one hash', async (context) => {
-  const { auth } = await opened(context);
+  const { auth } = await setUp(context);
   const header = basic('ada', password);
   const kinds = await Promise.all(Array.from({ length: 100 }, () => kindOf(auth, header)));
   assert.deepEqual(new Set(kinds), new Set(['authenticated']));
 });
 
 test('AUTH-10 an invalid file leaves the previous users in force', async (context) => {
-  const { auth, write } = await opened(context);
+  const { auth, write } = await setUp(context);
   write('[{"username":"eve"}]');
   assert.throws(() => auth.reload(), /a user has no "perms"/);
   assert.equal(auth.principal('ada')?.name, 'ada');
@@ -234,7 +234,7 @@ test('AUTH-10 an invalid file leaves the previous users in force', async (contex
 });
 
 test('a reload reports added, removed and changed users', async (context) => {
-  const { auth, write } = await opened(context, fileOf(root, ada, { ...ada, username: 'same' }));
+  const { auth, write } = await setUp(context, fileOf(root, ada, { ...ada, username: 'same' }));
   write(
     fileOf(
       { ...root, perms: ['all', 'admin'] },
@@ -253,7 +253,7 @@ test('a reload reports added, removed and changed users', async (context) => {
 });
 
 test('a password that is changed during its verification is rejected', async (context) => {
-  const { auth, write } = await opened(context);
+  const { auth, write } = await setUp(context);
   const decision = authenticate(auth, basic('ada', password));
   // Lets the comparison start.
   await Promise.resolve();
@@ -264,14 +264,14 @@ test('a password that is changed during its verification is rejected', async (co
 });
 
 test('plaintext passwords work if enabled, and must match exactly', async (context) => {
-  const { auth } = await opened(context, fileOf(root, { ...ada, password: 'plain' }));
+  const { auth } = await setUp(context, fileOf(root, { ...ada, password: 'plain' }));
   assert.equal(await kindOf(auth, basic('ada', 'plain')), 'authenticated');
   assert.equal(await kindOf(auth, basic('ada', 'plain ')), 'rejected');
 });
 
 test('BF-06 BF-07 rejecting an unknown or passwordless user takes as long as rejecting a known one', async (context) => {
   const bot = { username: 'bot', password: null, perms: ['query'] };
-  const { auth } = await opened(context, fileOf(root, ada, bot));
+  const { auth } = await setUp(context, fileOf(root, ada, bot));
   const took = async (user: string, count: number): Promise<number> => {
     // CPU time, which other load on the machine does not affect.
     const started = process.cpuUsage();

@@ -36,8 +36,8 @@ export interface ProcessResult {
 }
 
 /** Runs openssl and returns stdout and stderr combined. */
-export const openssl = (...words: readonly string[]): ProcessResult => {
-  const { status, stdout, stderr } = spawnSync(command, words, { encoding: 'utf8' });
+export const openssl = (...args: readonly string[]): ProcessResult => {
+  const { status, stdout, stderr } = spawnSync(command, args, { encoding: 'utf8' });
   return { status, text: `${stdout}${stderr}` };
 };
 

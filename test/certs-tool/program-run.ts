@@ -15,9 +15,9 @@ export interface Run {
 }
 
 export interface Workspace {
-  readonly run: (...words: readonly string[]) => Run;
+  readonly run: (...args: readonly string[]) => Run;
   /** Runs a command that must succeed and returns its JSON output. */
-  readonly json: (...words: readonly string[]) => unknown;
+  readonly json: (...args: readonly string[]) => unknown;
   readonly machine: Machine;
   now: Date;
   standardInput: string;
@@ -44,9 +44,9 @@ export const createWorkspace = (context: TestContext): Workspace => {
     isAlive: (pid) => pid === 4711,
     pid: 42,
   };
-  const run = (...words: readonly string[]): Run => {
+  const run = (...args: readonly string[]): Run => {
     const [out, err]: [string[], string[]] = [[], []];
-    const exit = runProgram(words, {
+    const exit = runProgram(args, {
       machine,
       version: '1.2.3',
       out: (line) => out.push(line),
@@ -56,8 +56,8 @@ export const createWorkspace = (context: TestContext): Workspace => {
   };
   const workspace: Workspace = {
     run,
-    json: (...words) => {
-      const { exit, out, err } = run(...words, '--json');
+    json: (...args) => {
+      const { exit, out, err } = run(...args, '--json');
       if (exit !== 0) throw new Error(err.join('\n'));
       return JSON.parse(out.join('\n'));
     },
@@ -80,8 +80,8 @@ export const workspaceWithNode = (context: TestContext): Workspace => {
 };
 
 /** Runs a command that must fail and returns its exit code and error. */
-export const failure = (workspace: Workspace, ...words: readonly string[]) => {
-  const { exit, err } = workspace.run(...words, '--json');
+export const failure = (workspace: Workspace, ...args: readonly string[]) => {
+  const { exit, err } = workspace.run(...args, '--json');
   const { error }: { error?: { code: string; message: string } } = JSON.parse(err.join('\n'));
   return { exit, code: error?.code, message: error?.message ?? '' };
 };

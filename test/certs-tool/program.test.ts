@@ -337,8 +337,8 @@ test('during a rotation each CRL lists only certificates of its own generation',
 test('the lock of a live process is respected and a stale lock is taken over', (context) => {
   const workspace = workspaceWithNode(context);
   writeFileSync('authority/lock', '4711\n');
-  for (const words of [['crl'], ['revoke', 'node:n1'], ['rotate', '--kind', 'peer']]) {
-    const { exit, code, message } = failure(workspace, ...words);
+  for (const args of [['crl'], ['revoke', 'node:n1'], ['rotate', '--kind', 'peer']]) {
+    const { exit, code, message } = failure(workspace, ...args);
     assert.deepEqual([exit, code], [5, 'safety_check'], message);
   }
   writeFileSync('authority/lock', '4712\n');

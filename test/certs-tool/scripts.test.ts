@@ -10,19 +10,19 @@ import { createWorkspace, type Workspace } from './program-run.ts';
 const directory = join(import.meta.dirname, 'scripts');
 const program = '$ stockade-certs';
 
-const masked = (line: string): string =>
+const mask = (line: string): string =>
   line.replace(/\b[0-9a-f]{64}\b/g, 'KEY-PIN').replace(/\b[0-9a-f]{40}\b/g, 'KEY-ID');
 
-const marked = (mark: string, lines: readonly string[]): string[] =>
-  lines.map((line) => masked(`${mark}${line}`).trimEnd());
+const prefixLines = (mark: string, lines: readonly string[]): string[] =>
+  lines.map((line) => mask(`${mark}${line}`).trimEnd());
 
-const played = (line: string, workspace: Workspace): string[] => {
+const runLine = (line: string, workspace: Workspace): string[] => {
   if (line.startsWith('@ ')) workspace.now = new Date(line.slice(2));
   if (!line.startsWith(program)) return [line];
-  const words = line.slice(program.length).split(' ').filter(Boolean);
-  const { exit, out, err } = workspace.run(...words);
+  const args = line.slice(program.length).split(' ').filter(Boolean);
+  const { exit, out, err } = workspace.run(...args);
   const end = exit === 0 ? [] : [`= ${exit}`];
-  return [line, ...marked('', out), ...marked('! ', err), ...end];
+  return [line, ...prefixLines('', out), ...prefixLines('! ', err), ...end];
 };
 
 const steps = (text: string): string[] =>
@@ -39,7 +39,7 @@ for (const name of readdirSync(directory)) {
     const script = readFileSync(path, 'utf8');
     const workspace = createWorkspace(context);
     const transcript = `${steps(script)
-      .flatMap((line) => played(line, workspace))
+      .flatMap((line) => runLine(line, workspace))
       .join('\n')}\n`;
     const { STOCKADE_WRITE_SCRIPTS: write } = process.env;
     if (write === '1') writeFileSync(path, transcript);
@@ -65,5 +65,5 @@ test('the output matches the examples in docs/reference/stockade-certs.md', (con
   const { STOCKADE_WRITE_SCRIPTS: write } = process.env;
   if (write === '1') writeFileSync(path, again);
   assert.ok(page.split('$ stockade-certs').length > 10);
-  assert.equal(masked(again), masked(page));
+  assert.equal(mask(again), mask(page));
 });

@@ -36,7 +36,7 @@ while True:
 `;
 
 /** A notification socket and the messages received so far. */
-const listening = async (
+const listen = async (
   t: TestContext,
   busySeconds = 0,
 ): Promise<{ readonly path: string; readonly received: () => string }> => {
@@ -71,7 +71,7 @@ test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', 
 
 test('READY=1 is delivered even if systemd is temporarily busy', async (t) => {
   if (missing) return t.skip('systemd-notify or python3 is not here');
-  const { path, received } = await listening(t, 6);
+  const { path, received } = await listen(t, 6);
   const failures: string[] = [];
   await notifySystemd('READY=1', { NOTIFY_SOCKET: path }, (reason) => failures.push(reason));
   assert.deepEqual(failures, []);
@@ -108,7 +108,7 @@ test('the watchdog is fed at half its timeout, by the right process, while the m
 
 test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown', async (t) => {
   if (missing) return t.skip('systemd-notify or python3 is not here');
-  const { path, received } = await listening(t);
+  const { path, received } = await listen(t);
   const nodes = await BootstrapNodes.prepare(1);
   t.after(() => nodes.remove());
   const config = join(nodes.directoryOf(0), 'node.yaml');

@@ -62,7 +62,7 @@ const run = async (args: readonly string[]): Promise<Ended> => {
   }
 };
 
-const opened = (context: TestContext, users: readonly object[] = [root]) => {
+const setUp = (context: TestContext, users: readonly object[] = [root]) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-users-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
   const file = join(directory, 'auth.json');
@@ -82,7 +82,7 @@ const opened = (context: TestContext, users: readonly object[] = [root]) => {
 };
 
 /** Runs a command in a separate process. */
-const spawned = (args: readonly string[], input = ''): Ended => {
+const runProcess = (args: readonly string[], input = ''): Ended => {
   const options = { input, encoding: 'utf8', timeout: timeoutMs } as const;
   const { status, stdout, stderr } = spawnSync(
     process.execPath,
@@ -95,7 +95,7 @@ const spawned = (args: readonly string[], input = ''): Ended => {
 const strict = { plaintextPasswords: false, anonymousPermissions: ['ready'] as const };
 
 test('user add hashes the password from standard input and keeps the file private', async (context) => {
-  const { file, user, text, userOf } = opened(context);
+  const { file, user, text, userOf } = setUp(context);
   const added = await user('add app --perms query,execute --password-file SECRET', `${good}\n`);
   assert.equal(added.code, 0, added.stderr);
   const { password, perms } = userOf('app');
@@ -108,7 +108,7 @@ test('user add hashes the password from standard input and keeps the file privat
 });
 
 test('a missing auth file is created only when adding an administrator', async (context) => {
-  const { directory, file, text } = opened(context);
+  const { directory, file, text } = setUp(context);
   rmSync(file);
   const refused = await run([
     'user',
@@ -133,7 +133,7 @@ test('a missing auth file is created only when adding an administrator', async (
 
 test("changing the administrator's password warns that admin.password is outdated", async (context) => {
   const admin = { ...root, username: 'admin' };
-  const { directory, user } = opened(context, [admin]);
+  const { directory, user } = setUp(context, [admin]);
   assert.doesNotMatch((await user('passwd admin --generate')).stderr, /old one/);
   writeFileSync(join(directory, 'admin.password'), good, { mode: 0o600 });
   const changed = await user('passwd admin --generate');
@@ -141,7 +141,7 @@ test("changing the administrator's password warns that admin.password is outdate
 });
 
 test('passwords that are too weak are refused and nothing is written', async (context) => {
-  const { user, text } = opened(context);
+  const { user, text } = setUp(context);
   const before = text();
   for (const [password, reason] of [
     ['', /it is empty/],
@@ -161,16 +161,16 @@ test('passwords that are too weak are refused and nothing is written', async (co
 });
 
 test('a password is never read from arguments, and prompted for only on a terminal', (context) => {
-  const { file, text, userOf } = opened(context);
+  const { file, text, userOf } = setUp(context);
   const before = text();
-  const argv = spawned(['user', 'add', 'app', '--password', 'x'.repeat(20), '--file', file]);
+  const argv = runProcess(['user', 'add', 'app', '--password', 'x'.repeat(20), '--file', file]);
   assert.equal(argv.code, 2);
   assert.match(argv.stderr, /unknown option '--password'/);
-  const nowhere = spawned(['user', 'add', 'app', '--file', file]);
+  const nowhere = runProcess(['user', 'add', 'app', '--file', file]);
   assert.equal(nowhere.code, 2);
   assert.match(nowhere.stderr, /no terminal to ask/);
   assert.equal(text(), before);
-  const piped = spawned(
+  const piped = runProcess(
     ['user', 'add', 'app', '--password-file', '-', '--file', file],
     `${good}\n`,
   );
@@ -179,7 +179,7 @@ test('a password is never read from arguments, and prompted for only on a termin
 });
 
 test('a generated password is printed once and is valid', async (context) => {
-  const { user, userOf } = opened(context);
+  const { user, userOf } = setUp(context);
   const { code, stdout } = await user('add app --generate');
   assert.equal(code, 0);
   assert.match(stdout, /^[A-Za-z0-9_-]{24}\n$/);
@@ -187,7 +187,7 @@ test('a generated password is printed once and is valid', async (context) => {
 });
 
 test('a password file that others can read is refused', async (context) => {
-  const { directory, user } = opened(context);
+  const { directory, user } = setUp(context);
   const path = join(directory, 'pass');
   writeFileSync(path, good);
   chmodSync(path, 0o644);
@@ -197,7 +197,7 @@ test('a password file that others can read is refused', async (context) => {
 });
 
 test('permissions are granted and revoked by name, and unknown names get a suggestion', async (context) => {
-  const { user, userOf } = opened(context);
+  const { user, userOf } = setUp(context);
   assert.equal((await user('add app --no-password')).code, 0);
   assert.equal((await user('grant app query execute')).code, 0);
   assert.deepEqual(userOf('app').perms, ['query', 'execute']);
@@ -213,7 +213,7 @@ test('permissions are granted and revoked by name, and unknown names get a sugge
 });
 
 test('removing or demoting the last administrator exits with code 5 and writes nothing', async (context) => {
-  const { user, text } = opened(context);
+  const { user, text } = setUp(context);
   const before = text();
   for (const args of ['remove root', 'revoke root all']) {
     const { code, stderr } = await user(args);
@@ -227,7 +227,7 @@ test('removing or demoting the last administrator exits with code 5 and writes n
 });
 
 test('rules can be set, changed and cleared, and invalid ones are refused', async (context) => {
-  const { user, text } = opened(context);
+  const { user, text } = setUp(context);
   assert.equal((await user('add app --no-password --perms query --read orders,customers')).code, 0);
   assert.match(
     (await user('list')).stdout,
@@ -258,7 +258,7 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
 });
 
 test('a token is shown once, stored as a digest, listed by id and revoked individually', async (context) => {
-  const { user, text } = opened(context);
+  const { user, text } = setUp(context);
   assert.equal((await user('add ci --no-password --perms query')).code, 0);
   const [one, two] = [await user('token add ci --ttl 1h --note build'), await user('token add ci')];
   assert.match(one.stdout, /^stk_[0-9a-f]{16}_[A-Za-z0-9_-]{43}\n$/);
@@ -288,7 +288,7 @@ test('a token is shown once, stored as a digest, listed by id and revoked indivi
 });
 
 test("importing rqlite's auth file hashes the passwords and gives a valid file", async (context) => {
-  const { directory, user, text, userOf } = opened(context);
+  const { directory, user, text, userOf } = setUp(context);
   const source = join(directory, 'rqlite.json');
   const rqlite = (users: readonly object[]): void =>
     writeFileSync(source, JSON.stringify(users), { mode: 0o600 });
@@ -322,7 +322,7 @@ test("importing rqlite's auth file hashes the passwords and gives a valid file",
 });
 
 test('an import creates a missing auth file if it includes an administrator', async (context) => {
-  const { directory, file, user, userOf } = opened(context);
+  const { directory, file, user, userOf } = setUp(context);
   rmSync(file);
   const source = join(directory, 'rqlite.json');
   const mary = { username: 'mary', password: 'a much longer secret', perms: ['query'] };
@@ -335,7 +335,7 @@ test('an import creates a missing auth file if it includes an administrator', as
 });
 
 test('check validates the file like a server and reports the line', async (context) => {
-  const { file, user } = opened(context);
+  const { file, user } = setUp(context);
   const fine = await user('check');
   assert.equal(fine.code, 0, fine.stderr);
   assert.match(fine.stdout, /1 users, the file is valid/);
@@ -347,12 +347,12 @@ test('check validates the file like a server and reports the line', async (conte
 });
 
 test('the group and each command have help, and a mistyped command gets a suggestion', () => {
-  assert.match(spawned(['user', '--help']).stdout, /token +subcommands: add, list, revoke/);
-  assert.match(spawned(['user', 'add', '--help']).stdout, /Usage: stockade user add NAME/);
-  const group = spawned(['user', 'token']);
+  assert.match(runProcess(['user', '--help']).stdout, /token +subcommands: add, list, revoke/);
+  assert.match(runProcess(['user', 'add', '--help']).stdout, /Usage: stockade user add NAME/);
+  const group = runProcess(['user', 'token']);
   assert.match(group.stdout, /^ {2}add /m);
   assert.equal(group.code, 2);
-  const wrong = spawned(['user', 'ad', 'app']);
+  const wrong = runProcess(['user', 'ad', 'app']);
   assert.equal(wrong.code, 2);
   assert.match(wrong.stderr, /unknown command 'ad' \(Did you mean add\?\)/);
 });
@@ -379,7 +379,7 @@ sys.stdout.buffer.write(shown + b'|exit %d' % code)
 import { stockadeProgram } from '../programs.ts';
 
 test('a terminal prompts for the password twice and never echoes it', async (context) => {
-  const { file, userOf, text } = opened(context);
+  const { file, userOf, text } = setUp(context);
   if (spawnSync('python3', ['-c', 'import pty']).status !== 0) {
     context.skip('no python3 to make a terminal with');
     return;

@@ -93,7 +93,7 @@ const addressOf = (server: RecordedServer, at: number): string => `127.0.0.1:${s
 type Roles = Readonly<Record<Role, number>>;
 
 /** Substitutes this cluster's names and addresses into a recorded request. */
-const filled = (text: string, roles: Roles, server: RecordedServer): string => {
+const fillPlaceholders = (text: string, roles: Roles, server: RecordedServer): string => {
   let result = text.replaceAll(/"id":"([123])"/g, '"id":"n$1"');
   for (const [role, at] of Object.entries(roles)) {
     result = result.replaceAll(`{{${role}.id}}`, `n${at + 1}`);
@@ -103,7 +103,7 @@ const filled = (text: string, roles: Roles, server: RecordedServer): string => {
 };
 
 /** Substitutes the recorded names and addresses into a response. */
-const shown = (text: string, roles: Roles, server: RecordedServer): string => {
+const normalize = (text: string, roles: Roles, server: RecordedServer): string => {
   let result = text
     .replaceAll(/"requestId":"[^"]+"/g, '"requestId":"$id"')
     .replaceAll(/"n([123])"/g, '"$1"')
@@ -143,9 +143,9 @@ const send = (
     base64 === undefined
       ? text === undefined
         ? undefined
-        : filled(text, roles, server)
+        : fillPlaceholders(text, roles, server)
       : Buffer.from(base64, 'base64');
-  return server.ask(roles[step.role], filled(request.path, roles, server), {
+  return server.ask(roles[step.role], fillPlaceholders(request.path, roles, server), {
     ...userOf(scenario, step),
     method: request.method,
     headers: { ...request.headers, 'content-length': String(Buffer.byteLength(body ?? '')) },
@@ -181,8 +181,8 @@ const differenceIn = async (
     const location = locationOf(response);
     const actual: Seen = [
       response.status,
-      location === null ? null : shown(location, roles, server),
-      bodyOf(step, shown(response.text, roles, server)),
+      location === null ? null : normalize(location, roles, server),
+      bodyOf(step, normalize(response.text, roles, server)),
     ];
     if (same(actual, recorded)) return undefined;
     const place = { step: at + 1, request: `${request.method} ${request.path}` };

@@ -14,7 +14,7 @@ import type { Transport } from '#transport/transport.ts';
 process.umask(0o077);
 
 /** The reply of `to` to a call from `from`. */
-const ask = <Request, Reply>(
+const callNode = <Request, Reply>(
   from: PairedNode,
   to: PairedNode,
   peerCall: ConsistencyCall<Request, Reply>,
@@ -34,7 +34,10 @@ const acceptsOrder = async (
   leader: PairedNode,
   index: number,
 ): Promise<boolean> => {
-  const response = await ask(leader, follower, requestQuarantine, { reason: 'it differs', index });
+  const response = await callNode(leader, follower, requestQuarantine, {
+    reason: 'it differs',
+    index,
+  });
   assert.deepEqual(
     response,
     { done: true },
@@ -45,7 +48,7 @@ const acceptsOrder = async (
 
 const appliedBy = ({ raftNode }: PairedNode): number => raftNode.view().appliedIndex;
 
-const repaired = async (follower: PairedNode, leader: PairedNode): Promise<void> => {
+const waitForRepair = async (follower: PairedNode, leader: PairedNode): Promise<void> => {
   const { generation } = follower.raftNode.view();
   assert.equal(await acceptsOrder(follower, leader, appliedBy(follower)), true);
   await until('the snapshot is installed', () => !follower.raftNode.view().quarantined);
@@ -65,7 +68,7 @@ test('after a repair snapshot, findings about the old data are ignored', async (
   await until('the other node has applied the write', () => second.raftNode.view().schemaIndex > 0);
   await makeLeader(second, first);
   const repairedIndex = appliedBy(second);
-  await repaired(first, second);
+  await waitForRepair(first, second);
   first.resume();
 
   await t.test(
@@ -86,10 +89,11 @@ test('after a repair snapshot, findings about the old data are ignored', async (
     async () => {
       const range = { from: repairedIndex, through: repairedIndex + 1 };
       await second.write('INSERT INTO t VALUES (1)');
-      const [inSnapshot, behind] = (await ask(first, second, requestDigests, range))?.entries ?? [];
+      const [inSnapshot, behind] =
+        (await callNode(first, second, requestDigests, range))?.entries ?? [];
       assert.deepEqual([inSnapshot?.digest.length, behind?.digest.length], [64, 64]);
       await makeLeader(first, second);
-      const response = await ask(second, first, requestDigests, range);
+      const response = await callNode(second, first, requestDigests, range);
       assert.deepEqual(response?.entries, [{ index: repairedIndex, digest: '' }, behind]);
     },
   );
@@ -103,7 +107,7 @@ test('after a repair snapshot, findings about the old data are ignored', async (
       const written = first.write('CREATE TABLE u (a)');
       await until('the follower is ahead', () => second.raftNode.view().schemaIndex > schemaIndex);
       const wrongIndex = appliedBy(second);
-      await repaired(second, first);
+      await waitForRepair(second, first);
       assert.ok(appliedBy(first) < wrongIndex, 'the snapshot is older than the replaced database');
       first.resume();
       await written;

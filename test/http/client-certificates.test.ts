@@ -33,7 +33,7 @@ const identityOf = (name: string, authority = testAuthority): Identity => {
   return { cert: certificate, key };
 };
 
-const opened = (
+const setUp = (
   context: TestContext,
   wallMs = () => Date.now(),
   denied = (): boolean => false,
@@ -48,7 +48,7 @@ const opened = (
 };
 
 test('a certificate authenticates a user with the permissions from the auth file', async (context) => {
-  const { send } = await opened(context);
+  const { send } = await setUp(context);
   const identity = identityOf('only-query');
   const who = await send('GET', '/whoami', { identity });
   assert.equal(who.text, '{"user":"only-query","permissions":["query"]}');
@@ -58,7 +58,7 @@ test('a certificate authenticates a user with the permissions from the auth file
 });
 
 test('a certificate of an unlisted user is refused', async (context) => {
-  const { send, denials } = await opened(context);
+  const { send, denials } = await setUp(context);
   assert.equal((await send('GET', '/whoami', { identity: identityOf('outsider') })).status, 401);
   assert.deepEqual(
     denials.map(({ user }) => user),
@@ -67,7 +67,7 @@ test('a certificate of an unlisted user is refused', async (context) => {
 });
 
 test('a certificate from another CA is refused even with a correct password', async (context) => {
-  const { send } = await opened(context);
+  const { send } = await setUp(context);
   const foreign = createAuthority({ kind: 'client', cluster: testCluster });
   const identity = identityOf('admin', foreign);
   assert.equal((await send('GET', '/whoami', { identity })).status, 401);
@@ -75,7 +75,7 @@ test('a certificate from another CA is refused even with a correct password', as
 });
 
 test('a password works without a certificate, and takes precedence over one', async (context) => {
-  const { send } = await opened(context);
+  const { send } = await setUp(context);
   assert.equal((await send('GET', '/whoami', { user: 'admin' })).status, 200);
   const both = await send('GET', '/whoami', { user: 'nothing', identity: identityOf('admin') });
   assert.match(both.text, /"user":"nothing"/);
@@ -85,7 +85,7 @@ test('a password works without a certificate, and takes precedence over one', as
 
 test('REV-01 a certificate that expires on an open connection stops authenticating', async (context) => {
   let wallMs = Date.now();
-  const { send } = await opened(context, () => wallMs);
+  const { send } = await setUp(context, () => wallMs);
   const identity = identityOf('admin');
   assert.equal((await send('GET', '/whoami', { identity })).status, 200);
   wallMs += 10 * 365 * 86_400_000;
@@ -99,7 +99,7 @@ test('certificates are ignored unless enabled', async (context) => {
 
 test('REV-01 REV-02 a denied certificate is refused even with a password, and its connection is closed', async (context) => {
   let denied = false;
-  const { apiServer, port, certificate } = await opened(context, undefined, () => denied);
+  const { apiServer, port, certificate } = await setUp(context, undefined, () => denied);
   const identity = identityOf('admin');
   const agent = new Agent({ ca: certificate.ca, ...identity, keepAlive: true });
   context.after(() => agent.destroy());

@@ -49,7 +49,7 @@ const exchange = (
 const statusOf = (text: string): number => Number(/^HTTP\/1\.1 (\d+)/.exec(text)?.[1] ?? 0);
 
 /** Opens an API server with the administrator's login already cached. */
-const opened = async (context: TestContext): Promise<TestApiServer> => {
+const setUp = async (context: TestContext): Promise<TestApiServer> => {
   const apiServer = await openTestApiServer(context);
   await apiServer.send('GET', '/whoami', { user: 'admin' });
   return apiServer;
@@ -63,7 +63,7 @@ const stillServes = async (apiServer: TestApiServer): Promise<void> => {
 };
 
 test('SMUG-01..15 ambiguous messages are refused and their connection is closed', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const post = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
   const get = `GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: a\r\n${credentials}`;
   for (const bytes of [
@@ -91,7 +91,7 @@ test('SMUG-01..15 ambiguous messages are refused and their connection is closed'
 });
 
 test('DOS-08 a connection that pipelines thousands of requests is closed while others are served', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const one = `GET /whoami HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`;
   /** Collects status lines until the connection closes or there are `enough`. */
   const responded = (bytes: string, enough: number): Promise<number> =>
@@ -118,7 +118,7 @@ test('DOS-08 a connection that pipelines thousands of requests is closed while o
 });
 
 test('DOS-07 a half-closed client gets its response before the connection is closed', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   socket.on('error', () => socket.destroy());
@@ -134,7 +134,7 @@ test('DOS-07 a half-closed client gets its response before the connection is clo
 });
 
 test('SMUG-16 two Host headers are refused, equal or not', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const second of ['a', 'b']) {
     const text = await exchange(
       apiServer,
@@ -146,7 +146,7 @@ test('SMUG-16 two Host headers are refused, equal or not', async (context) => {
 });
 
 test('AUTH-03 two Authorization headers are refused', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const text = await exchange(
     apiServer,
     `GET /whoami HTTP/1.1\r\nHost: a\r\n${credentials}${credentials}\r\n`,
@@ -156,7 +156,7 @@ test('AUTH-03 two Authorization headers are refused', async (context) => {
 });
 
 test('SMUG-17 a request target that names a host is refused', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const target of ['http://evil/whoami', 'https://127.0.0.1/whoami', '*']) {
     const text = await exchange(
       apiServer,
@@ -167,7 +167,7 @@ test('SMUG-17 a request target that names a host is refused', async (context) =>
 });
 
 test('SMUG-18 nothing is served over HTTP/1.1 without a Host, over HTTP/2 bytes, by CONNECT, TRACE or upgrade', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const bytes of [
     `GET /whoami HTTP/1.1\r\n${credentials}\r\n`,
     'GET /whoami\r\n\r\n',
@@ -203,7 +203,7 @@ test('HOST-01..04 only listed hosts are served, and forwarding headers are ignor
 });
 
 test('CORS-01..04 cross-site pages get no CORS permission and change nothing', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const preflight = await apiServer.send('OPTIONS', '/db/execute', {
     headers: { Origin: 'https://evil.example', 'Access-Control-Request-Method': 'POST' },
   });
@@ -282,7 +282,7 @@ test('bodies that one user announces but never sends do not block others', async
 });
 
 test('a body of thousands of one-byte chunks is refused early, and a short one is read', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Transfer-Encoding: chunked\r\n\r\n`;
   const inBytes = (text: string): string =>
     `${text.replaceAll(/./g, (one) => `1\r\n${one}\r\n`)}0\r\n\r\n`;
@@ -295,7 +295,7 @@ test('a body of thousands of one-byte chunks is refused early, and a short one i
 });
 
 test('BIG-04 bodies in another encoding are refused', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const send = (headers: Record<string, string>): Promise<{ status: number }> =>
     apiServer.send('POST', '/db/query', { user: 'admin', headers, body: '["SELECT 1 AS é"]' });
   for (const headers of [
@@ -316,7 +316,7 @@ test('BIG-04 bodies in another encoding are refused', async (context) => {
 });
 
 test('BIG-05..10 headers, paths and queries beyond their limits are refused', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const get = (target: string, headers = ''): Promise<string> =>
     exchange(apiServer, `GET ${target} HTTP/1.1\r\nHost: a\r\n${credentials}${headers}\r\n`);
   assert.equal(statusOf(await get('/whoami', `X: ${'x'.repeat(headerBytesMax)}\r\n`)), 431);
@@ -332,7 +332,7 @@ test('BIG-05..10 headers, paths and queries beyond their limits are refused', as
 });
 
 test('PP-04 columns with the names of JavaScript’s own properties are data', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   const q = encodeURIComponent('SELECT 1 AS "__proto__", 2 AS "constructor", 3 AS "toString"');
   const response = await apiServer.send('GET', `/db/query?associative&q=${q}`, { user: 'admin' });
   const keys = '"__proto__":1,"constructor":2,"toString":3';
@@ -340,14 +340,14 @@ test('PP-04 columns with the names of JavaScript’s own properties are data', a
 });
 
 test('PP-05 a user named after a JavaScript property gains no permissions', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const user of ['constructor', '__proto__', 'toString']) {
     assert.equal((await apiServer.send('GET', '/whoami', { user })).status, 401, user);
   }
 });
 
 test('LEAK-01..05 unauthenticated clients learn neither product, version nor internals', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const [method, path] of [
     ['GET', '/whoami'],
     ['GET', '/nowhere'],
@@ -363,7 +363,7 @@ test('LEAK-01..05 unauthenticated clients learn neither product, version nor int
 });
 
 test('a disconnect in the middle of a body affects only that connection', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   await exchange(
     apiServer,
     `POST /db/query HTTP/1.1\r\nHost: a\r\nConnection: close\r\n${credentials}Content-Length: 100\r\n\r\n["SEL`,
@@ -402,7 +402,7 @@ test('a client that disconnects during its password check leaks nothing', async 
 });
 
 test('an internal error is logged and returns 500 without details', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   apiServer.backend.status = () => Promise.reject(new Error('secret detail'));
   const response = await apiServer.send('GET', '/status', { user: 'admin' });
   assert.equal(response.status, 500);
@@ -423,7 +423,7 @@ test('an internal error is logged and returns 500 without details', async (conte
 });
 
 test('errors before routing also have a code and a request id', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const [bytes, status] of [
     ['garbage\r\n\r\n', 400],
     ['GET /readyz HTTP/1.1\r\n\r\n', 400],

@@ -51,7 +51,7 @@ const bodies: readonly (string | Buffer)[] = [
 
 const operations = routes.flatMap((route) => route.methods.map((method) => ({ route, method })));
 
-const opened = async (context: Parameters<typeof openTestApiServer>[0]): Promise<TestApiServer> => {
+const setUp = async (context: Parameters<typeof openTestApiServer>[0]): Promise<TestApiServer> => {
   const apiServer = await openTestApiServer(context);
   const gone = { kind: 'refused', code: 'changes_off', message: 'off', applied: 'no' } as const;
   apiServer.backend.changes = (_request, done) => setImmediate(() => done(gone));
@@ -82,7 +82,7 @@ const bodyFor = (route: RouteInfo, method: string): Sent =>
     : { user, headers: json, body: '["SELECT 1"]' };
 
 test('no parameter or path value causes an internal error', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const { route, method } of operations) {
     const names: readonly ParameterName[] = route.parameters;
     const withValues = names.filter((name) => parameterList[name].form !== 'flag');
@@ -100,7 +100,7 @@ test('no parameter or path value causes an internal error', async (context) => {
 });
 
 test('no body causes an internal error', async (context) => {
-  const apiServer = await opened(context);
+  const apiServer = await setUp(context);
   for (const { route, method } of operations) {
     if (isBodyless(method)) continue;
     for (const body of bodies) {

@@ -18,7 +18,7 @@ const temporaryDirectory = (context: TestContext): string => {
 };
 
 /** The real file system, recording the operations that affect durability. */
-const watched = () => {
+const setUp = () => {
   const steps: string[] = [];
   const files: FileSystem = {
     ...systemFiles,
@@ -66,10 +66,10 @@ test('a file is made and replaced with its content and mode, and no temporary fi
 
 test('the content is synced before the rename, and the directory after it', (context) => {
   const directory = temporaryDirectory(context);
-  const replaced = watched();
+  const replaced = setUp();
   writeFileAtomically({ path: join(directory, 'a'), content: Buffer.from('x') }, replaced.effects);
   assert.deepEqual(replaced.steps, ['write', 'sync file', 'rename', 'sync directory']);
-  const created = watched();
+  const created = setUp();
   writeNewFile({ path: join(directory, 'b'), content: Buffer.from('x') }, created.effects);
   assert.deepEqual(created.steps, ['write', 'sync file', 'link', 'sync directory']);
 });

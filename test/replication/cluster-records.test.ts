@@ -49,10 +49,10 @@ const peer = {
   address: '',
 };
 
-const started = () => new ClusterRecords(logIndex(4), encodeClusterRecord(both));
+const setUp = () => new ClusterRecords(logIndex(4), encodeClusterRecord(both));
 
 test('a removal changes membership at once, but denies access only when committed', () => {
-  const records = started();
+  const records = setUp();
   const members = new Members(nodeNameFrom('n1'), records);
   assert.equal(members.appended([removalAt(5, 2)]), true);
   assert.equal(members.record('n2'), undefined);
@@ -63,7 +63,7 @@ test('a removal changes membership at once, but denies access only when committe
 });
 
 test('a removal is undone when another leader truncates it', () => {
-  const members = new Members(nodeNameFrom('n1'), started());
+  const members = new Members(nodeNameFrom('n1'), setUp());
   members.appended([removalAt(5, 2)]);
   const barrier: Entry = {
     index: logIndex(5),
@@ -79,21 +79,21 @@ test('a removal is undone when another leader truncates it', () => {
 });
 
 test('an entry that only leaves a joint configuration keeps the members', () => {
-  const records = started();
+  const records = setUp();
   records.appended([entryOf(5, 2, new Uint8Array(0))]);
   records.committedTo(logIndex(5));
   assert.deepEqual(records.committed.record, both);
 });
 
 test('AMNESIA a member with a different store id or key is refused', () => {
-  const members = new Members(nodeNameFrom('n1'), started());
+  const members = new Members(nodeNameFrom('n1'), setUp());
   const otherDisk = { ...peer, storeId: storeIdFrom('2'.repeat(32)) };
   assert.equal(members.admit(otherDisk).kind, 'refused');
   assert.equal(members.admit({ ...peer, keyPin: 'another' }).kind, 'refused');
 });
 
 test('a removed node is no longer dialled at any address that it announced', () => {
-  const members = new Members(nodeNameFrom('n1'), started());
+  const members = new Members(nodeNameFrom('n1'), setUp());
   members.setAddress(peer.name, 'elsewhere.lan:4002');
   members.appended([removalAt(5, 2)]);
   assert.deepEqual([...members.addresses()], [['n2', 'elsewhere.lan:4002']]);

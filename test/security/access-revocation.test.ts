@@ -31,11 +31,11 @@ const ada = { username: 'ada', password, perms: ['query'] };
 const fileOf = (...users: readonly object[]): string => JSON.stringify([admin, ...users]);
 
 /** The clock is frozen, so that no connection times out on a slow machine. */
-const opened = (context: TestContext, options: TestApiServerOptions): Promise<TestApiServer> =>
+const setUp = (context: TestContext, options: TestApiServerOptions): Promise<TestApiServer> =>
   openTestApiServer(context, { ...options, apiServer: { nowMs: () => 0 } });
 
 /** An open connection that has served one request. */
-const connected = async (
+const openConnection = async (
   context: TestContext,
   { port, certificate }: TestApiServer,
   authorization: string,
@@ -63,24 +63,24 @@ const cutBy = async (apiServer: TestApiServer, text: string): Promise<number> =>
 };
 
 test('AZ-04 a removed user loses its open connections at once', async (context) => {
-  const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
-  const { closed } = await connected(context, apiServer, basic('ada', testPassword));
+  const apiServer = await setUp(context, { authFile: fileOf(ada, bot) });
+  const { closed } = await openConnection(context, apiServer, basic('ada', testPassword));
   assert.equal(await cutBy(apiServer, fileOf(bot)), 1);
   await closed;
 });
 
 test('AZ-04 changing a password closes the connections that used the old one', async (context) => {
-  const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
-  const { closed } = await connected(context, apiServer, basic('ada', testPassword));
+  const apiServer = await setUp(context, { authFile: fileOf(ada, bot) });
+  const { closed } = await openConnection(context, apiServer, basic('ada', testPassword));
   const other = { ...ada, password: hashPassword('another password', 10) };
   assert.equal(await cutBy(apiServer, fileOf(other, bot)), 1);
   await closed;
 });
 
 test('revoking a token closes only its own connection', async (context) => {
-  const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
-  const gone = await connected(context, apiServer, `Bearer ${one.token}`);
-  const stays = await connected(context, apiServer, `Bearer ${two.token}`);
+  const apiServer = await setUp(context, { authFile: fileOf(ada, bot) });
+  const gone = await openConnection(context, apiServer, `Bearer ${one.token}`);
+  const stays = await openConnection(context, apiServer, `Bearer ${two.token}`);
   assert.equal(await cutBy(apiServer, fileOf(ada, { ...bot, tokens: [listed(two)] })), 1);
   await gone.closed;
   assert.equal(stays.socket.destroyed, false);
@@ -91,15 +91,15 @@ test('revoking a token closes only its own connection', async (context) => {
 });
 
 test('changing permissions or adding a token closes no connection', async (context) => {
-  const apiServer = await opened(context, { authFile: fileOf(ada) });
-  const { socket } = await connected(context, apiServer, basic('ada', testPassword));
+  const apiServer = await setUp(context, { authFile: fileOf(ada) });
+  const { socket } = await openConnection(context, apiServer, basic('ada', testPassword));
   assert.equal(await cutBy(apiServer, fileOf({ ...ada, perms: [], tokens: [listed(one)] })), 0);
   assert.equal(socket.destroyed, false);
 });
 
 test('AUTH-10 POST /auth/reload with an invalid file reports the line and changes nothing', async (context) => {
-  const apiServer = await opened(context, { authFile: fileOf(ada) });
-  const { socket } = await connected(context, apiServer, basic('ada', testPassword));
+  const apiServer = await setUp(context, { authFile: fileOf(ada) });
+  const { socket } = await openConnection(context, apiServer, basic('ada', testPassword));
   for (const text of ['[]', '[{"username": "eve"}]', fileOf(ada).slice(0, -5), fileOf(ada, ada)]) {
     apiServer.writeAuthFile(text);
     const response = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
@@ -113,7 +113,7 @@ test('AUTH-10 POST /auth/reload with an invalid file reports the line and change
 test('a token that expires on an open connection stops authenticating', async (context) => {
   let wallMs = Date.parse(expires) - 1;
   const authFile = fileOf({ ...bot, tokens: [listed(one)] });
-  const { send } = await opened(context, { authFile, authWallMs: () => wallMs });
+  const { send } = await setUp(context, { authFile, authWallMs: () => wallMs });
   const headers = { Authorization: `Bearer ${one.token}` };
   assert.equal((await send('GET', '/whoami', { headers })).status, 200);
   wallMs += 1;
@@ -122,11 +122,11 @@ test('a token that expires on an open connection stops authenticating', async (c
 
 for (const path of ['/db/execute', '/db/load']) {
   test(`AZ-04 an upload to ${path} is aborted when permissions are revoked`, async (context) => {
-    const apiServer = await opened(context, {
+    const apiServer = await setUp(context, {
       authFile: fileOf({ ...ada, perms: ['execute', 'load'] }),
     });
     const authorization = basic('ada', testPassword);
-    const { socket, closed } = await connected(context, apiServer, authorization);
+    const { socket, closed } = await openConnection(context, apiServer, authorization);
     const head = `POST ${path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: ${authorization}`;
     socket.write(`${head}\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n[`);
     await once(socket, 'data');

@@ -10,11 +10,11 @@ import {
 } from '#test/http/test-api-server.ts';
 
 /** The clock is frozen, so that repeats are aggregated even on a slow machine. */
-const opened = (context: TestContext, options: TestApiServerOptions = {}): Promise<TestApiServer> =>
+const setUp = (context: TestContext, options: TestApiServerOptions = {}): Promise<TestApiServer> =>
   openTestApiServer(context, { ...options, apiServer: { nowMs: () => 0, ...options.apiServer } });
 
 test('AUD-01 denials, logins and administration are recorded with request, user and address', async (context) => {
-  const { send, audited } = await opened(context);
+  const { send, audited } = await setUp(context);
   const denied = await send('POST', '/db/execute', { user: 'only-query', body: '["SELECT 1"]' });
   await send('GET', '/status');
   await send('POST', '/leader', { user: 'admin' });
@@ -37,7 +37,7 @@ test('AUD-01 denials, logins and administration are recorded with request, user 
 });
 
 test('AUD-01 successful, failed and denied backups and loads are recorded', async (context) => {
-  const { send, audited } = await opened(context);
+  const { send, audited } = await setUp(context);
   await send('GET', '/db/backup?fmt=sql', { user: 'only-backup' });
   await send('GET', '/db/backup', { user: 'only-load' });
   await send('POST', '/db/load', { user: 'only-load', body: 'CREATE TABLE t(a)' });
@@ -61,7 +61,7 @@ test('AUD-01 successful, failed and denied backups and loads are recorded', asyn
 });
 
 test('AUD-01 data requests are not audited, since the Raft log records them', async (context) => {
-  const { send, audited } = await opened(context);
+  const { send, audited } = await setUp(context);
   const user = 'reader-writer';
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t (a)"]' });
   await send('POST', '/db/query', { user, body: '["SELECT * FROM t"]' });
@@ -74,7 +74,7 @@ test('AUD-01 data requests are not audited, since the Raft log records them', as
 
 test('AUD-05 under `refuse`, unauditable administration fails while data requests continue', async (context) => {
   let fails = true;
-  const { send, backend } = await opened(context, { auditFails: () => fails });
+  const { send, backend } = await setUp(context, { auditFails: () => fails });
   const leader = await send('POST', '/leader', { user: 'admin' });
   assert.equal(leader.status, 503);
   assert.match(leader.text, /"code":"audit_failed".*"applied":"no"/);
@@ -95,7 +95,7 @@ test('AUD-05 under `refuse`, unauditable administration fails while data request
 });
 
 test('AUD-05 under `alarm` everything continues', async (context) => {
-  const { send, backend } = await opened(context, {
+  const { send, backend } = await setUp(context, {
     apiServer: { audit: { refuse: false, record: (_event, done) => setImmediate(done, false) } },
   });
   assert.equal((await send('POST', '/leader', { user: 'admin' })).status, 200);
@@ -103,7 +103,7 @@ test('AUD-05 under `alarm` everything continues', async (context) => {
 });
 
 test('AUD-02 a flood of denials is aggregated, whatever names and paths it uses', async (context) => {
-  const { send, audited, apiServer } = await opened(context);
+  const { send, audited, apiServer } = await setUp(context);
   for (let count = 0; count < 60; count++) {
     await send('GET', `/status?${count}`, { user: `guess-${count}`, password: '' });
     await send('GET', '/nodes');
@@ -118,7 +118,7 @@ test('AUD-02 a flood of denials is aggregated, whatever names and paths it uses'
 test('AUD-03 denials by table rules are audited', async (context) => {
   const [admin] = testUsers;
   const clerk = { ...admin, username: 'clerk', perms: ['query'], tables: { read: ['orders'] } };
-  const { send, audited } = await opened(context, {
+  const { send, audited } = await setUp(context, {
     authFile: JSON.stringify([admin, clerk]),
   });
   const body = '["SELECT sql FROM sqlite_schema"]';
@@ -133,7 +133,7 @@ test('AUD-03 denials by table rules are audited', async (context) => {
 });
 
 test('LEAK-06 no audit line contains a password, token, statement or parameter', async (context) => {
-  const { send, audited } = await opened(context);
+  const { send, audited } = await setUp(context);
   const body = '[["INSERT INTO secretive VALUES (?)", "the parameter"]]';
   await send('POST', '/db/execute', { user: 'admin', body });
   await send('POST', '/db/execute', { user: 'only-query', body });
@@ -145,7 +145,7 @@ test('LEAK-06 no audit line contains a password, token, statement or parameter',
 });
 
 test('LEAK-06 AUD-08 a token or password sent as the user name is not logged', async (context) => {
-  const { send, audited, denials } = await opened(context);
+  const { send, audited, denials } = await setUp(context);
   for (const user of [`stk_${'0a'.repeat(8)}_${'s'.repeat(43)}`, 'my-secret']) {
     assert.equal((await send('GET', '/status', { user, password: 'admin' })).status, 401);
   }
@@ -154,7 +154,7 @@ test('LEAK-06 AUD-08 a token or password sent as the user name is not logged', a
 });
 
 test('AUD-01 a removal records the member', async (context) => {
-  const { send, audited } = await opened(context);
+  const { send, audited } = await setUp(context);
   await send('DELETE', '/remove', { user: 'admin', body: '{"id":"n7"}' });
   assert.equal(audited.find(({ event }) => event === 'administered')?.detail, 'n7');
 });

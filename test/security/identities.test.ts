@@ -71,7 +71,7 @@ const made = permissionNames.map(userOf);
 const tokensOf = (permission: Permission) =>
   made.find((user) => user.permission === permission)?.tokens ?? assert.fail();
 
-const opened = (context: TestContext, entries: readonly object[]): Promise<TestApiServer> => {
+const setUp = (context: TestContext, entries: readonly object[]): Promise<TestApiServer> => {
   const { cert, key, ca: clientCa } = testCertificate();
   const ca = [clientCa, peerAuthority.certificate];
   return openTestApiServer(context, {
@@ -118,7 +118,7 @@ const faultsOf = async (
 };
 
 test('AZ-01 a password, a token and a certificate allow exactly the routes of their user', async (context) => {
-  const apiServer = await opened(
+  const apiServer = await setUp(
     context,
     made.map(({ entry }) => entry),
   );
@@ -144,7 +144,7 @@ test('AZ-01 a password, a token and a certificate allow exactly the routes of th
 });
 
 test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use no route', async (context) => {
-  const apiServer = await opened(
+  const apiServer = await setUp(
     context,
     made.map(({ entry }) => entry),
   );
@@ -183,7 +183,7 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
 
 test('AZ-01 no credential works from a disallowed address', async (context) => {
   const elsewhere = made.map(({ entry }) => ({ ...entry, allow_from: ['192.0.2.0/24', '::1'] }));
-  const apiServer = await opened(context, elsewhere);
+  const apiServer = await setUp(context, elsewhere);
   for (const [kind, who] of [
     ['token', bearer(tokensOf('all').valid)],
     ['certificate', certificateOf('only-all')],
@@ -206,7 +206,7 @@ const anonymousStatuses: Readonly<Record<string, number>> = {
 };
 
 test('AZ-01 without credentials only the readiness status and the console redirects are available', async (context) => {
-  const apiServer = await opened(context, []);
+  const apiServer = await setUp(context, []);
   for (const route of routes) {
     for (const method of route.methods) {
       const response = await apiServer.send(method, route.path, bodyFor(route, method));
@@ -218,7 +218,7 @@ test('AZ-01 without credentials only the readiness status and the console redire
 });
 
 test('AUTH-09 a request with two sets of credentials is refused', async (context) => {
-  const apiServer = await opened(
+  const apiServer = await setUp(
     context,
     made.map(({ entry }) => entry),
   );

@@ -19,7 +19,7 @@ import { openNode, peerCa, until } from '../transport/nodes.ts';
 import { type Base, clientCa, hostile, issue, nodeBase, userBase } from './hostile-leaves.ts';
 
 /** Disables local restrictions, as an attacker would. */
-const shown = ({ certificate, key }: Leaf): ConnectionOptions => ({
+const tlsOptionsFor = ({ certificate, key }: Leaf): ConnectionOptions => ({
   cert: certificate,
   key,
   ciphers: 'DEFAULT:@SECLEVEL=0',
@@ -147,7 +147,7 @@ after(async () => {
 });
 
 const clientOf = (endpoint: Endpoint, leaf: Leaf): ConnectionOptions => ({
-  ...shown(leaf),
+  ...tlsOptionsFor(leaf),
   ALPNProtocols: [endpoint.alpn],
 });
 

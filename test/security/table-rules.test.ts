@@ -40,7 +40,7 @@ const schema = [
   "INSERT INTO orders VALUES (1, 'a', 'b')",
 ];
 
-const opened = async (context: TestContext): Promise<TestApiServer> => {
+const setUp = async (context: TestContext): Promise<TestApiServer> => {
   const apiServer = await openTestApiServer(context, { authFile: JSON.stringify(users) });
   const made = await apiServer.send('POST', '/db/execute', {
     user: 'admin',
@@ -127,7 +127,7 @@ const forbiddenWrites = [
 ];
 
 test("AZ-01 no query can read a table outside the user's rules", async (context) => {
-  const { send, backend } = await opened(context);
+  const { send, backend } = await setUp(context);
   const readsBefore = backend.calls.read;
   for (const text of forbidden) {
     for (const user of ['clerk', 'blind']) {
@@ -143,7 +143,7 @@ test("AZ-01 no query can read a table outside the user's rules", async (context)
 });
 
 test("AZ-01 no write can access a table outside the user's rules", async (context) => {
-  const { send, backend } = await opened(context);
+  const { send, backend } = await setUp(context);
   const before = backend.calls.propose;
   for (const text of [...forbiddenWrites, 'SELECT v FROM secret']) {
     for (const user of ['clerk', 'blind']) {
@@ -157,7 +157,7 @@ test("AZ-01 no write can access a table outside the user's rules", async (contex
 });
 
 test('listed tables can be read and written, and subquery aliases do not count as tables', async (context) => {
-  const { send } = await opened(context);
+  const { send } = await setUp(context);
   for (const [path, text] of [
     ['/db/query', 'SELECT * FROM orders'],
     ['/db/query', 'SELECT * FROM "ORDERS", notes'],
@@ -182,7 +182,7 @@ test('listed tables can be read and written, and subquery aliases do not count a
 });
 
 test('users share cached authorizations but not their table rules', async (context) => {
-  const { send, backend } = await opened(context);
+  const { send, backend } = await setUp(context);
   const body = '["SELECT v FROM secret"]';
   const sent = (user: string): Promise<number> =>
     send('POST', '/db/query', { user, body }).then(({ status }) => status);
@@ -195,7 +195,7 @@ test('users share cached authorizations but not their table rules', async (conte
 });
 
 test('AZ-04 rules tightened by a reload apply to the next request, even for cached texts', async (context) => {
-  const { send, auth, writeAuthFile } = await opened(context);
+  const { send, auth, writeAuthFile } = await setUp(context);
   const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
   assert.equal((await send('POST', '/db/query', sent)).status, 200);
   writeAuthFile(
@@ -208,7 +208,7 @@ test('AZ-04 rules tightened by a reload apply to the next request, even for cach
 });
 
 test('rows are withheld if the schema changed after authorization', async (context) => {
-  const { send, backend } = await opened(context);
+  const { send, backend } = await setUp(context);
   const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
   // The node's view lags, while the readers see a newer schema on every read.
   const { schemaIndex } = backend.view;
@@ -222,7 +222,7 @@ test('rows are withheld if the schema changed after authorization', async (conte
 });
 
 test('AZ-01 a statement that the authorizer cannot prepare or attribute is not run', async (context) => {
-  const { send } = await opened(context);
+  const { send } = await setUp(context);
   for (const text of [
     "SELECT 1 FROM main.'_stockade_meta'; SELECT * FROM secret",
     "SELECT * FROM main.'_stockade_meta'",
@@ -239,7 +239,7 @@ test('AZ-01 a statement that the authorizer cannot prepare or attribute is not r
 });
 
 test('AZ-01 table rules hold for every kind of Hrana request', async (context) => {
-  const server = await opened(context);
+  const server = await setUp(context);
   const before = server.backend.view.appliedIndex;
   const clerk = new HranaClient([server], 'clerk');
   for (const text of [...forbidden, ...forbiddenWrites]) await clerk.assertRefused(text);

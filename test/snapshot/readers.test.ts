@@ -24,7 +24,7 @@ const openPool = (t: TestContext, directory: string): ReaderPool => {
 const tables =
   "SELECT group_concat(name) FROM sqlite_schema WHERE name NOT LIKE '\\_%' ESCAPE '\\'";
 
-const ask = (pool: ReaderPool): Promise<string> =>
+const runQuery = (pool: ReaderPool): Promise<string> =>
   new Promise((resolve) => {
     const command = encodeCommand({
       texts: [tables],
@@ -49,14 +49,14 @@ test('renewed readers use the installed snapshot, also for pending queries', asy
   const snapshot = await snapshotOf(t, origin);
   const old = filledWriter(t, directory, ['CREATE TABLE old (x)']);
   const pool = openPool(t, directory);
-  assert.match(await ask(pool), /\["old"\]/);
+  assert.match(await runQuery(pool), /\["old"\]/);
   old.close();
   const { generation } = await take(directory, snapshot.offer, bytesOf(snapshot));
   writerIn(t, directory, { cluster, generation }).removeLeftovers(false);
   // Until they are renewed, readers keep the old database.
-  assert.match(await ask(pool), /\["old"\]/);
-  const underWay = ask(pool);
+  assert.match(await runQuery(pool), /\["old"\]/);
+  const underWay = runQuery(pool);
   pool.renew();
   assert.match(await underWay, /\["new"\]/);
-  assert.match(await ask(pool), /\["new"\]/);
+  assert.match(await runQuery(pool), /\["new"\]/);
 });

@@ -49,7 +49,7 @@ const addressOf = (child: ChildProcess): Promise<string> =>
     child.once('exit', () => reject(new Error(`chromium ended: ${text.slice(-500)}`)));
   });
 
-const opened = (address: string): Promise<WebSocket> =>
+const connect = (address: string): Promise<WebSocket> =>
   new Promise((resolve, reject) => {
     const socket = new WebSocket(address);
     socket.addEventListener('open', () => resolve(socket));
@@ -99,7 +99,7 @@ export class Browser {
       stdio: ['ignore', 'ignore', 'pipe'],
       timeout: browserMsMax,
     });
-    const browser = new Browser(child, directory, await opened(await addressOf(child)), login);
+    const browser = new Browser(child, directory, await connect(await addressOf(child)), login);
     const { targetId } = await browser.#call('Target.createTarget', { url: 'about:blank' });
     const attached = { targetId, flatten: true };
     const { sessionId } = await browser.#call('Target.attachToTarget', attached);

@@ -61,9 +61,9 @@ const fetchSeries = (port: number, path: string): Promise<readonly Series[]> =>
   });
 
 /** Shortens rate windows, because the cluster runs for only about two minutes. */
-const shortened = (expression: string): string => expression.replaceAll(/\[\d+m\]/g, '[20s]');
+const shorten = (expression: string): string => expression.replaceAll(/\[\d+m\]/g, '[20s]');
 
-const escaped = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
+const escapeHtml = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
 
 const labelOf = (format: string, metric: Series['metric']): string =>
   format.replaceAll(/\{\{(\w+)\}\}/g, (_, name: string) => metric[name] ?? '');
@@ -99,7 +99,7 @@ const thousands = ([from, suffix]: readonly [number, string]): readonly [number,
 const linesOf = async (panel: Panel, source: Source): Promise<readonly Line[]> => {
   const found = await Promise.all(
     (panel.targets ?? []).map(async ({ expr, legendFormat }) => {
-      const query = encodeURIComponent(shortened(expr));
+      const query = encodeURIComponent(shorten(expr));
       const range = `start=${source.from}&end=${source.to}&step=${stepSeconds}`;
       const series = await fetchSeries(source.port, `/api/v1/query_range?query=${query}&${range}`);
       return series.map(({ metric, values = [] }) => ({
@@ -133,7 +133,7 @@ const drawing = (lines: readonly Line[], panel: Panel, { from, to }: Source): st
   });
   const legend = shown.map(
     ({ label }, at) =>
-      `<span style="color:${colors[at % colors.length]}">${escaped(label === '' ? panel.title : label)}</span>`,
+      `<span style="color:${colors[at % colors.length]}">${escapeHtml(label === '' ? panel.title : label)}</span>`,
   );
   const more = lines.length > legendMax ? `<span>and ${lines.length - legendMax} more</span>` : '';
   return (
@@ -151,7 +151,7 @@ const table = async (panel: Panel, source: Source): Promise<string> => {
   const rows = series.map(({ metric, value }) => {
     const { instance = '', version } = metric;
     const text = version ?? numberText(Number(value?.[1]), unit);
-    return `<tr><td>${escaped(instance)}</td><td>${escaped(text)}</td></tr>`;
+    return `<tr><td>${escapeHtml(instance)}</td><td>${escapeHtml(text)}</td></tr>`;
   });
   return `<table>${rows.join('')}</table>`;
 };
@@ -184,7 +184,7 @@ export const boardPage = async (
     const { x, y, w, h } = panel.gridPos;
     const place = `left:${x * cellWidth}px;top:${y * cellHeight}px`;
     const size = `width:${w * cellWidth - 6}px;height:${h * cellHeight - 6}px`;
-    const title = escaped(panel.title);
+    const title = escapeHtml(panel.title);
     if (panel.type === 'row') parts.push(`<div class="row" style="${place}">${title}</div>`);
     else {
       const body = await bodyOf(panel, source);
@@ -195,7 +195,7 @@ export const boardPage = async (
   }
   const rows = Math.max(...panels.map(({ gridPos }) => gridPos.y + gridPos.h));
   const top = rows * cellHeight;
-  parts.push(`<div class="label" style="top:${top}px">${escaped(label)}</div>`);
+  parts.push(`<div class="label" style="top:${top}px">${escapeHtml(label)}</div>`);
   const html = `<!doctype html><meta charset="utf-8"><style>${style}</style>${parts.join('\n')}`;
   return { html, width: 24 * cellWidth, height: top + 24 };
 };

@@ -60,7 +60,7 @@ export class Screen {
 const lineHeight = 19;
 const characterWidth = 8.45;
 
-const escaped = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
+const escapeHtml = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
 
 /** Renders a screen as a page and returns it with its dimensions. */
 export const screenPage = (
@@ -70,7 +70,7 @@ export const screenPage = (
   const columns = Math.max(60, ...lines.map((line) => line.length));
   const style = `body{margin:0;background:#181b1f;color:#d8d9da}pre{margin:14px;font:14px/${lineHeight}px 'DejaVu Sans Mono',monospace}`;
   return {
-    html: `<!doctype html><meta charset="utf-8"><style>${style}</style><pre>${escaped(lines.join('\n'))}</pre>`,
+    html: `<!doctype html><meta charset="utf-8"><style>${style}</style><pre>${escapeHtml(lines.join('\n'))}</pre>`,
     width: Math.ceil(columns * characterWidth) + 28,
     height: lines.length * lineHeight + 28,
   };

@@ -52,7 +52,7 @@ const contentFrom = async (
 };
 
 /** Fetches the backup and builds the database file to replicate. */
-const fetched = async (directory: string, origin: BackupOrigin): Promise<Fetched> => {
+const fetchInto = async (directory: string, origin: BackupOrigin): Promise<Fetched> => {
   const path = backupPath({ dataDirectory: directory, ...systemEffects });
   const content = await contentFrom(origin, path);
   try {
@@ -68,7 +68,7 @@ const fetched = async (directory: string, origin: BackupOrigin): Promise<Fetched
 };
 
 channel.serve(fetchOne, ({ directory, origin }, reply) => {
-  work = fetched(directory, origin).then(reply, (error: unknown) => reply(failureOf(error)));
+  work = fetchInto(directory, origin).then(reply, (error: unknown) => reply(failureOf(error)));
 });
 
 channel.serve(readFetched, ({ position, bytes }, reply) => {

@@ -126,11 +126,11 @@ class BackupRun {
     }
     this.#phase('copying');
     let state: BackupState | undefined;
-    let made: CreatedBackup;
+    let created: CreatedBackup;
     // A backup for other keys does not count, because those keys may have been lost.
     const sameKeys = String(last?.recipients) === String(this.#task.recipients);
     try {
-      made = await makeBackup(this.#source, this.#task.vacuum, (snapshot) => {
+      created = await makeBackup(this.#source, this.#task.vacuum, (snapshot) => {
         const { index, term } = positionIn(snapshot);
         if (sameKeys && last?.index === index && last.term === term) throw new Unchanged();
         state = backupStateOf(snapshot);
@@ -142,9 +142,9 @@ class BackupRun {
     }
     if (state === undefined)
       throw new CodedError('internal', 'the state of the copy was not recorded');
-    const databaseBytes = made.bytes;
+    const databaseBytes = created.bytes;
     const { files } = this.#effects;
-    const form = await storedForm(made, compress, backupPath(this.#source), files);
+    const form = await storedForm(created, compress, backupPath(this.#source), files);
     try {
       return await this.#send(form, { ...state, createdMs, databaseBytes });
     } finally {

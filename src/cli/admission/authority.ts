@@ -62,7 +62,7 @@ export const requireKeys = (directory: AuthorityDirectory, passphrase = noPassph
   }
 };
 
-const rotating = (kind: AuthorityKind, where = ''): CodedError =>
+const rotationError = (kind: AuthorityKind, where = ''): CodedError =>
   new CodedError('config_invalid', `the ${kind} CA is being rotated: nodes cannot be admitted`, {
     hint: `Finish the rotation first. To see its progress: stockade-certs rotate --kind ${kind} --status${where}`,
   });
@@ -76,14 +76,14 @@ const rotating = (kind: AuthorityKind, where = ''): CodedError =>
 export const requireNoRotation = (directory: AuthorityDirectory): void => {
   for (const kind of ['peer', 'client'] as const) {
     if (stageOf(stateOf(directory, kind)) !== 'settled') {
-      throw rotating(kind, ` --authority ${directory.path}`);
+      throw rotationError(kind, ` --authority ${directory.path}`);
     }
   }
 };
 
 /** Like {@link requireNoRotation}, for a PEM trust bundle: it has two CAs during a rotation. */
 export const requireSingleTrustedCa = (kind: AuthorityKind, trust: string): void => {
-  if (parseCertificates(trust).length > 1) throw rotating(kind);
+  if (parseCertificates(trust).length > 1) throw rotationError(kind);
 };
 
 /** The pin of the issuing peer CA's public key, as embedded in join tokens. */
@@ -92,7 +92,7 @@ export const authorityPin = (directory: AuthorityDirectory): string => {
   return keyPinOf(diskFiles.readText(certificatePath(directory.path, 'peer', issuing)));
 };
 
-const refused = (name: string, reason: string): CodedError =>
+const signingError = (name: string, reason: string): CodedError =>
   new CodedError('certificate_invalid', `the request of ${name} is not signed: ${reason}`, {
     hint: 'The request was not created by "stockade join". The token may have leaked; create a new one.',
   });
@@ -112,12 +112,12 @@ export const signJoiningNode = (
   const node = { kind: 'node', name: nodeNameFrom(wanted.name) } as const;
   const https = { kind: 'https', name: hosts[0] ?? '' } as const;
   const peer = validateCsr(wanted.peerRequest, node, directory.cluster);
-  if (peer.kind === 'refused') throw refused(wanted.name, peer.reason);
+  if (peer.kind === 'refused') throw signingError(wanted.name, peer.reason);
   if (peer.keyPin !== wanted.keyPin) {
-    throw refused(wanted.name, 'it is for another key than the one that was proved');
+    throw signingError(wanted.name, 'it is for another key than the one that was proved');
   }
   const api = validateCsr(wanted.httpsRequest, https, directory.cluster);
-  if (api.kind === 'refused') throw refused(wanted.name, api.reason);
+  if (api.kind === 'refused') throw signingError(wanted.name, api.reason);
   const issueOptions = { validDays: undefined, passphrase };
   const issued = issueFor(
     node,

@@ -27,15 +27,15 @@ import { runUntilStopped, startNodeProcess, stopNodeProcess, waitForNode } from 
 import { admitJoiningNodes } from './online-admit.ts';
 import { prepareFirstNode } from './prepare-first-node.ts';
 
-const required = (input: CommandInput, option: string, example: string): string => {
+const requireOption = (input: CommandInput, option: string, example: string): string => {
   const text = input.text(option);
   if (text !== '') return text;
   throw new CodedError('usage', `--${option} is missing`, { hint: `For example: ${example}` });
 };
 
 const run = async (input: CommandInput): Promise<number> => {
-  const name = parseNodeName(required(input, 'name', initCommand.example));
-  const host = required(input, 'advertise', initCommand.example);
+  const name = parseNodeName(requireOption(input, 'name', initCommand.example));
+  const host = requireOption(input, 'advertise', initCommand.example);
   const names = namesFrom(input.text('admit'), name);
   const hosts = namedHosts(input);
   const ttlMs = durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax);

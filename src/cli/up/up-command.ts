@@ -65,7 +65,7 @@ const directoryFor = (root: string, input: CommandInput): Directory => {
   const status = systemFiles.status(root);
   if (status === undefined) return { layout: fresh, resumed: false };
   if (status.kind !== 'directory') throw foreign(root, 'it is not a directory');
-  const names = listed(root);
+  const names = listDirectory(root);
   if (names.length === 0) return { layout: fresh, resumed: false };
   if (!names.includes('up.json'))
     throw foreign(root, 'it holds files that were not created by stockade up');
@@ -88,7 +88,7 @@ const directoryFor = (root: string, input: CommandInput): Directory => {
   return { layout: upLayout(root, mark.nodes, mark.portBase), resumed: true };
 };
 
-const listed = (root: string): readonly string[] => {
+const listDirectory = (root: string): readonly string[] => {
   try {
     return systemFiles.list(root);
   } catch (cause) {
@@ -252,7 +252,7 @@ const waitUntilReady = async (
   return false;
 };
 
-const quoted = (path: string): string =>
+const quotePath = (path: string): string =>
   /^[A-Za-z0-9_./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
 
 /** The startup message, with example commands that can be pasted. */
@@ -261,7 +261,7 @@ const welcomeText = (layout: UpLayout, resumed: boolean): string => {
   if (first === undefined || second === undefined) return '';
   const count = layout.nodes.length;
   const curl = (port: number, path: string, rest: string): string =>
-    `  curl --cacert ${quoted(layout.httpsCa)} -u "admin:$(cat ${quoted(layout.adminPassword)})" \\\n` +
+    `  curl --cacert ${quotePath(layout.httpsCa)} -u "admin:$(cat ${quotePath(layout.adminPassword)})" \\\n` +
     `    https://127.0.0.1:${port}${path}${rest}\n`;
   const body = (json: string): string =>
     ` \\\n    -H 'Content-Type: application/json' -d '${json}'`;
@@ -277,9 +277,9 @@ const welcomeText = (layout: UpLayout, resumed: boolean): string => {
     `Insert a row:\n\n${curl(first.httpPort, '/db/execute', body('[["INSERT INTO greeting (text) VALUES (?)", "hello"]]'))}\n` +
     `Read it ${count === 1 ? 'back' : 'from another node'}:\n\n${curl(second.httpPort, "/db/query -G --data-urlencode 'q=SELECT * FROM greeting'", '')}\n` +
     'Connect with @libsql/client, Drizzle, Kysely or Prisma (docs/guides/orms.md):\n\n' +
-    `  export NODE_EXTRA_CA_CERTS=${quoted(layout.httpsCa)}\n` +
+    `  export NODE_EXTRA_CA_CERTS=${quotePath(layout.httpsCa)}\n` +
     `  export DATABASE_URL=https://127.0.0.1:${first.httpPort}\n` +
-    `  export DATABASE_TOKEN="$(cat ${quoted(layout.applicationToken)})"\n\n` +
+    `  export DATABASE_TOKEN="$(cat ${quotePath(layout.applicationToken)})"\n\n` +
     "  import { createClient } from '@libsql/client';\n" +
     '  const db = createClient({ url: process.env.DATABASE_URL, authToken: process.env.DATABASE_TOKEN });\n\n' +
     'Ctrl-C stops everything cleanly; the same command resumes it with its data.\n'

@@ -1,6 +1,6 @@
 // Commands on a whole set of users: `stockade user import`, `apply` and `export`.
 import { authFileFrom, lenientRules } from '#auth/auth-file.ts';
-import { bcryptCostOf, passwordFault } from '#auth/credentials.ts';
+import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { isPermission } from '#auth/principal.ts';
 import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
@@ -167,7 +167,7 @@ const userFrom = (item: JsonNode, warnings: string[]): ReadUser => {
   if (username === '*') return { user: anonymous(perms, warnings) };
   const password = text(line, members.get('password'), 'password');
   if (bcryptCostOf(password) !== undefined) return { user: { username, password, perms } };
-  const fault = passwordFault(password);
+  const fault = passwordProblem(password);
   if (fault !== undefined) refuse(line, `the password of ${username} cannot be used: ${fault}`);
   if (Array.from(password).length < charactersGood) {
     warnings.push(

@@ -19,7 +19,7 @@ const passwordKind = ({ password }: RawUser): string => {
   return password.startsWith('$2') ? 'bcrypt' : 'PLAINTEXT';
 };
 
-const shown = (user: RawUser) => ({
+const describeUser = (user: RawUser) => ({
   user: user.username,
   permissions: user.perms,
   password: passwordKind(user),
@@ -32,7 +32,7 @@ const shown = (user: RawUser) => ({
 });
 
 const list = async (input: CommandInput): Promise<number> => {
-  const users = (await openUserStore(input)).read().map(shown);
+  const users = (await openUserStore(input)).read().map(describeUser);
   if (input.flag('json')) {
     process.stdout.write(`${JSON.stringify(users, null, 2)}\n`);
     return exitCodes.done;

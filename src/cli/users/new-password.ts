@@ -1,6 +1,6 @@
 // Obtains a new password and rejects weak ones. The minimum length follows OWASP ASVS 5, 6.2.1: 15
 // characters, or 8 with --allow-short.
-import { passwordFault } from '#auth/credentials.ts';
+import { passwordProblem } from '#auth/credentials.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -59,7 +59,7 @@ export const passwordOptions: readonly CommandOption[] = [
 
 /** The reason to reject the password, if any. */
 const weaknessOf = (password: string, user: string, allowShort: boolean): string | undefined => {
-  const fault = passwordFault(password);
+  const fault = passwordProblem(password);
   if (fault !== undefined) return fault;
   const least = allowShort ? charactersMinAllowed : charactersMin;
   if (Array.from(password).length < least) return `it has less than ${least} characters`;

@@ -38,7 +38,7 @@ import { type JoinResponse, proofOf } from './join-messages.ts';
 import { requireReachable } from './reachability-check.ts';
 
 /** How often to check whether the join listener can be closed. */
-const reviewEveryMs = 1000;
+const reviewIntervalMs = 1000;
 
 export interface AdmissionContext {
   readonly cluster: ClusterId;
@@ -65,7 +65,7 @@ export class Admission {
 
   constructor(context: AdmissionContext) {
     this.#context = context;
-    this.#review = setInterval(() => this.#closeUnneeded(), reviewEveryMs);
+    this.#review = setInterval(() => this.#closeUnneeded(), reviewIntervalMs);
     this.#review.unref();
   }
 
@@ -310,7 +310,7 @@ const certificateFrom = (pem: string): X509Certificate => {
   }
 };
 
-interface WantedCertificate {
+interface ExpectedCertificate {
   readonly cluster: ClusterId;
   readonly name: NodeName;
   readonly keyPin: string;
@@ -324,7 +324,7 @@ const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE--
  * Detects a wrong CA, name or key before the member is committed.
  * @throws CodedError `certificate_invalid` if members would reject the certificate
  */
-const requireSigned = (pem: string, wanted: WantedCertificate): void => {
+const requireSigned = (pem: string, wanted: ExpectedCertificate): void => {
   const certificate = new X509Certificate(pem);
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
   const ours = (wanted.ca.match(certificateBlock) ?? [])

@@ -71,7 +71,7 @@ export const openJoinListener = async (options: JoinListenerOptions): Promise<Jo
     socket.destroy();
   });
   secure.on('secureConnection', (socket) => serve(socket, options));
-  await listening(server, options);
+  await listen(server, options);
   return {
     port: (server.address() as AddressInfo).port,
     close: () => {
@@ -105,8 +105,8 @@ const serveJoiningPeer = (
     options.onRefused(from, reason);
     socket.destroy();
   };
-  const inTime = awakeTimeout(joinRequestTimeoutMs, () => broken('no request in time'));
-  socket.once('close', inTime);
+  const cancelTimeout = awakeTimeout(joinRequestTimeoutMs, () => broken('no request in time'));
+  socket.once('close', cancelTimeout);
   const binding = socket.exportKeyingMaterial(bindingBytes, bindingLabel, Buffer.alloc(0));
   new FrameLink(socket, {
     frameBytesMax: joinRequestBytesMax,
@@ -114,7 +114,7 @@ const serveJoiningPeer = (
     onChunkEnd: () => undefined,
     onBroken: broken,
     onFrame: (kind, payload) => {
-      inTime();
+      cancelTimeout();
       const request = decodeRequest(payload);
       if (kind !== joinFrame.request || request.kind === 'broken') {
         broken(request.kind === 'broken' ? request.reason : `frame kind ${kind}`);
@@ -144,7 +144,7 @@ const respond = (
   );
 };
 
-const listening = (server: Server, { host, port }: JoinListenerOptions): Promise<void> =>
+const listen = (server: Server, { host, port }: JoinListenerOptions): Promise<void> =>
   new Promise((resolve, reject) => {
     server.once('error', (cause: NodeJS.ErrnoException) => {
       const isInUse = cause.code === 'EADDRINUSE';

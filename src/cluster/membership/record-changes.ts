@@ -104,13 +104,13 @@ export class RecordChanges {
     for (;;) {
       if (mode === 'take') await this.#leadership.take(untilMs);
       else if (raft.softState.role !== 'leader') throw noLeadership();
-      const made = make(members.latest.record);
-      if (typeof made === 'string') {
-        if (monotonicMs() > untilMs) throw notYet(made);
+      const created = make(members.latest.record);
+      if (typeof created === 'string') {
+        if (monotonicMs() > untilMs) throw notYet(created);
         await pause();
         continue;
       }
-      const { changes, record } = made;
+      const { changes, record } = created;
       // For example, a repeated join request.
       if (changes.length === 0 && record === members.committed) return;
       const proposed = raft.proposeConfiguration(changes, encodeClusterRecord(record));

@@ -22,7 +22,7 @@ export const stepDown = async (
 ): Promise<DoneReply> => {
   const { raft, driver, clock } = context;
   if (raft.softState.role !== 'leader') return refused('not_leader', 'this node is not the leader');
-  const successor = to === '' ? transferTarget(context) : named(context, to);
+  const successor = to === '' ? transferTarget(context) : resolveTarget(context, to);
   // This message and those for invalid targets match rqlite's, for clients that test them.
   if (successor === undefined) return refused('unreachable', 'cannot find peer');
   if (typeof successor !== 'string') return successor;
@@ -49,7 +49,7 @@ const tooLate: BackendRefusal = {
 };
 
 /** Validates the requested target. */
-const named = (context: TransferContext, to: string): NodeId | BackendRefusal => {
+const resolveTarget = (context: TransferContext, to: string): NodeId | BackendRefusal => {
   const { raft, transport, self } = context;
   if (to === self) return refused('bad_request', 'cannot step down to the current Leader');
   const voter = raft.membership.voters.find((name) => name === to);

@@ -99,17 +99,17 @@ const storedStrings = (
   try {
     const before = new Set(scratch.objects().map(({ sql }) => sql));
     scratch.execute(parsed.text);
-    const made = scratch.objects().find(({ sql }) => !before.has(sql));
-    const fixed = made && fixQuotes(scratch).find((object) => keyOf(object) === keyOf(made));
-    if (made === undefined || fixed === undefined) return new Set();
+    const created = scratch.objects().find(({ sql }) => !before.has(sql));
+    const fixed = created && fixQuotes(scratch).find((object) => keyOf(object) === keyOf(created));
+    if (created === undefined || fixed === undefined) return new Set();
     // The stored SQL contains the end of the statement verbatim, which gives each token's place.
     const fixedTokens = tokensOf(fixed.sql);
-    const offsets = tokensOf(made.sql)
+    const offsets = tokensOf(created.sql)
       .filter(({ kind }, at) => kind === 'name' && fixedTokens[at]?.kind === 'string')
       .map(({ start }) => start);
     const [first = -1] = offsets;
     const anchor = parsed.tokens.find(
-      ({ start }) => first >= 0 && made.sql.startsWith(parsed.text.slice(start), first),
+      ({ start }) => first >= 0 && created.sql.startsWith(parsed.text.slice(start), first),
     );
     const starts = new Set(anchor && offsets.map((offset) => offset - first + anchor.start));
     return new Set(parsed.tokens.filter(({ kind, start }) => kind === 'name' && starts.has(start)));

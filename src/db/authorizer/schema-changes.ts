@@ -242,11 +242,11 @@ const refuseFts4Options = ({ text, tokens }: ParsedStatement): Refusal | undefin
 
 /** Why a virtual table may not be created. `isNew` is false for one in a loaded file. */
 const refuseVirtualText = (parsed: ParsedStatement, isNew: boolean): Refusal | undefined => {
-  const made = parsed.verb === 'CREATE' ? virtualTableFrom('', parsed.text) : undefined;
-  if (made === undefined) return undefined;
-  if (made.module === 'fts4') return refuseFts4Options(parsed);
-  if (!made.module.startsWith('fts')) return refuseOddColumns(parsed, isNew);
-  if (!isNew || made.lacksLocales !== true) return undefined;
+  const created = parsed.verb === 'CREATE' ? virtualTableFrom('', parsed.text) : undefined;
+  if (created === undefined) return undefined;
+  if (created.module === 'fts4') return refuseFts4Options(parsed);
+  if (!created.module.startsWith('fts')) return refuseOddColumns(parsed, isNew);
+  if (!isNew || created.lacksLocales !== true) return undefined;
   const reason = 'with locale and contentless_unindexed, SQLite reports every row as corrupt';
   return { reason, hint: 'remove locale' };
 };

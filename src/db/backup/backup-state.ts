@@ -35,20 +35,20 @@ export const backupStateOf = (snapshot: Engine): BackupState => {
   return { ...positionIn(snapshot), digest, rows };
 };
 
-const refused = (reason: string, cause?: unknown): CodedError =>
+const invalidBackupError = (reason: string, cause?: unknown): CodedError =>
   new CodedError('backup_invalid', `the file is not a valid database: ${reason}`, {
     hint: 'Use another backup, and keep this one for diagnosis.',
     ...(cause === undefined ? {} : { cause }),
   });
 
-const checked = (engine: Engine, copy: string | undefined): FileContent => {
+const checkContent = (engine: Engine, copy: string | undefined): FileContent => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
   engine.execute('PRAGMA trusted_schema = OFF');
   // The writable connection would change the header of a file in WAL mode.
   const isPlain = copy !== undefined && engine.value('PRAGMA journal_mode') !== 'wal';
   const found = isPlain ? damagedPagesOfCopy(engine, copy) : damagedPages(engine);
-  if (found !== undefined) throw refused(found);
+  if (found !== undefined) throw invalidBackupError(found);
   const { digest, rows } = hashContent(engine, false);
   return { digest, rows };
 };
@@ -63,7 +63,7 @@ export const contentOfFile = (path: string, isOwnCopy = false): FileContent => {
   try {
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
     try {
-      return checked(engine, isOwnCopy ? path : undefined);
+      return checkContent(engine, isOwnCopy ? path : undefined);
     } finally {
       engine.close();
     }
@@ -71,6 +71,6 @@ export const contentOfFile = (path: string, isOwnCopy = false): FileContent => {
     if (thrown instanceof CodedError && thrown.code === 'backup_invalid') throw thrown;
     const error = thrown instanceof CodedError ? thrown : sqlErrorFrom(thrown);
     if (error === undefined) throw thrown;
-    throw refused(error.message, thrown);
+    throw invalidBackupError(error.message, thrown);
   }
 };

@@ -67,11 +67,11 @@ export interface StoredForm extends CreatedBackup {
   readonly sha256: string;
 }
 
-const chunksOf = (made: CreatedBackup): (() => Buffer | undefined) => {
+const chunksOf = (created: CreatedBackup): (() => Buffer | undefined) => {
   let at = 0;
   return () => {
-    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, made.bytes - at));
-    const length = made.read(chunk, at);
+    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, created.bytes - at));
+    const length = created.read(chunk, at);
     at += length;
     return length === 0 ? undefined : chunk.subarray(0, length);
   };
@@ -109,8 +109,8 @@ export const spool = async (
   };
 };
 
-async function* gzipped(made: CreatedBackup): AsyncGenerator<Buffer> {
-  const gzip = gzipChunks(chunksOf(made));
+async function* gzipped(created: CreatedBackup): AsyncGenerator<Buffer> {
+  const gzip = gzipChunks(chunksOf(created));
   try {
     for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) yield chunk;
   } finally {
@@ -119,25 +119,25 @@ async function* gzipped(made: CreatedBackup): AsyncGenerator<Buffer> {
 }
 
 /**
- * Hashes a backup, after compressing it if asked to. Takes ownership of `made`.
+ * Hashes a backup, after compressing it if asked to. Takes ownership of `created`.
  *
  * @param path an unused name for a temporary file
  */
 export const storedForm = async (
-  made: CreatedBackup,
+  created: CreatedBackup,
   compress: boolean,
   path: string,
   files: FileSystem,
 ): Promise<StoredForm> => {
   if (!compress) {
     const hash = createHash('sha256');
-    const next = chunksOf(made);
+    const next = chunksOf(created);
     for (let chunk = next(); chunk !== undefined; chunk = next()) hash.update(chunk);
-    return { ...made, sha256: hash.digest('hex') };
+    return { ...created, sha256: hash.digest('hex') };
   }
   try {
-    return await spool(gzipped(made), path, files);
+    return await spool(gzipped(created), path, files);
   } finally {
-    made.close();
+    created.close();
   }
 };

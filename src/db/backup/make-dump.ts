@@ -20,7 +20,7 @@ export interface SqlDump {
 /** Characters collected for one chunk. */
 const chunkCharacters = 256 * 1024;
 
-const chunked = (chunks: Iterator<string>): Buffer | undefined => {
+const nextChunk = (chunks: Iterator<string>): Buffer | undefined => {
   const parts: string[] = [];
   let length = 0;
   while (length < chunkCharacters) {
@@ -38,7 +38,7 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
   let first: Buffer | undefined;
   const dump: SqlDump = {
     next: () => {
-      const chunk = first ?? chunked(chunks);
+      const chunk = first ?? nextChunk(chunks);
       first = undefined;
       return chunk;
     },
@@ -52,7 +52,7 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
   };
   try {
     // Fail now, while the client can still get an error response.
-    first = chunked(chunks);
+    first = nextChunk(chunks);
   } catch (thrown) {
     dump.close();
     throw thrown;

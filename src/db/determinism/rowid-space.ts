@@ -111,7 +111,7 @@ const triggersOf = (
   const words = [...(key === undefined ? [] : [key]), ...rowidNames].map(quoted).join(', ');
   // Only for shadow tables, because the call lengthens every INSERT.
   const noted = isShadow ? ` WHERE ${noteRefusal}()` : '';
-  const made = (event: string, kind: string, besides = ''): readonly [string, string] => {
+  const created = (event: string, kind: string, besides = ''): readonly [string, string] => {
     const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd}${besides} BEGIN SELECT RAISE(ABORT, '${message}')${noted}; END`;
     const trigger = `${triggerPrefix}${schema}_${kind}_${table}`;
     const text = `CREATE TRIGGER ${quoted(trigger)} ${event} ON ${schema}.${quoted(table)} ${body}`;
@@ -121,11 +121,11 @@ const triggersOf = (
   const usedUp = ` OR (SELECT seq FROM ${schema}.sqlite_sequence
     WHERE name = ${literal(table)}) >= ${rowidEnd}`;
   return new Map([
-    made('AFTER INSERT', 'insert'),
+    created('AFTER INSERT', 'insert'),
     // BEFORE, because a trigger fired by a cascade could end the statement and keep the row.
-    made(`BEFORE UPDATE OF ${words}`, 'update'),
+    created(`BEFORE UPDATE OF ${words}`, 'update'),
     // AUTOINCREMENT advances even for a row that a conflict clause skips.
-    ...(increments(String(sql)) ? [made('BEFORE INSERT', 'before', usedUp)] : []),
+    ...(increments(String(sql)) ? [created('BEFORE INSERT', 'before', usedUp)] : []),
   ]);
 };
 

@@ -147,10 +147,10 @@ const checkShadows = (engine: Engine): void => {
   const fresh = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   try {
     for (const { sql } of virtuals) fresh.prepare(sql).run(noBindings);
-    for (const made of tablesOf(fresh).filter(({ kind }) => kind === 'shadow')) {
-      const table = found.get(folded(made.name));
-      if (table !== undefined && shapeOf(engine, table) === shapeOf(fresh, made)) continue;
-      throw refuseFile(`its table ${made.name} does not match its virtual table`);
+    for (const created of tablesOf(fresh).filter(({ kind }) => kind === 'shadow')) {
+      const table = found.get(folded(created.name));
+      if (table !== undefined && shapeOf(engine, table) === shapeOf(fresh, created)) continue;
+      throw refuseFile(`its table ${created.name} does not match its virtual table`);
     }
   } finally {
     fresh.close();

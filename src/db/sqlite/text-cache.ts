@@ -85,15 +85,15 @@ export class TextCache {
     const parts = parseText(text);
     const seesCounters = parts.statements.some(statementSeesCounters);
     const callsCounters = seesCounters && parts.statements.some(statementCallsCounters);
-    const made: CachedText = {
+    const created: CachedText = {
       ...parts,
       prepared: [],
       generation: 0,
       seesCounters,
       callsCounters,
     };
-    this.#texts.set(text, made);
-    return made;
+    this.#texts.set(text, created);
+    return created;
   }
 
   /** Prepares statement `at` of a text, if necessary. @throws what `sqlErrorFrom` understands */
@@ -109,7 +109,7 @@ export class TextCache {
     this.#preparations += 1;
     const statement = this.#engine.prepare(this.#textOf(parsed));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
-    const made: CachedStatement = {
+    const created: CachedStatement = {
       statement,
       shape,
       runs: 0,
@@ -118,8 +118,8 @@ export class TextCache {
       writesLast: undefined,
       encoded: 'untried',
     };
-    text.prepared[at] = made;
-    return made;
+    text.prepared[at] = created;
+    return created;
   }
 
   /** Call after a schema change, which may alter result columns and types. */

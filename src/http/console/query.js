@@ -40,7 +40,7 @@ const resultElement = (view, statement) => {
   return element('section', {}, heading, note, table(headings, cells));
 };
 
-const shortened = (/** @type {string} */ text) => {
+const shorten = (/** @type {string} */ text) => {
   const line = text.replaceAll(/\s+/g, ' ').trim();
   return line.length > 120 ? `${line.slice(0, 120)}…` : line;
 };
@@ -48,7 +48,7 @@ const shortened = (/** @type {string} */ text) => {
 const showHistory = () => {
   const list = part('history', HTMLSelectElement);
   const options = historyIn(sessionStorage).map((text) => {
-    const option = element('option', {}, shortened(text));
+    const option = element('option', {}, shorten(text));
     option.value = text;
     return option;
   });

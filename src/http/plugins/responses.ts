@@ -107,7 +107,7 @@ export const sendStream = async (reply: FastifyReply, source: ByteSource): Promi
     }
     for await (const chunk of source.chunks) {
       if (raw.destroyed) return;
-      if (!raw.write(chunk)) await drained(raw, readingTimeMs(chunk.length));
+      if (!raw.write(chunk)) await waitForDrain(raw, readingTimeMs(chunk.length));
     }
     if (!raw.destroyed) raw.end();
   } catch (error) {
@@ -120,7 +120,7 @@ export const sendStream = async (reply: FastifyReply, source: ByteSource): Promi
 };
 
 /** Resolves when the response has drained or closed. Closes it after `timeoutMs`. */
-const drained = (response: ServerResponse, timeoutMs: number): Promise<void> =>
+const waitForDrain = (response: ServerResponse, timeoutMs: number): Promise<void> =>
   new Promise((resolve) => {
     const timer = setTimeout(() => response.destroy(), timeoutMs);
     const finish = (): void => {

@@ -86,7 +86,7 @@ export const batchOutcomeFrom = (reply: DataReply, transaction: boolean): BatchO
       return failed(code, message, applied ?? 'no');
     }
     case 'relayed':
-      return relayed(reply.json);
+      return forwardedOutcome(reply.json);
     case 'redirect':
       return failed('not_leader', 'This node is not the leader', 'no');
   }
@@ -108,8 +108,8 @@ const isErrorCode = (code: unknown): code is ErrorCode =>
   typeof code === 'string' && Object.hasOwn(errorDescriptions, code);
 
 /** Parses another node's error body. Anything unclear counts as an unknown outcome. */
-const relayed = (json: Uint8Array): BatchOutcome => {
-  const body = parsed(Buffer.from(json).toString('utf8'));
+const forwardedOutcome = (json: Uint8Array): BatchOutcome => {
+  const body = tryParseJson(Buffer.from(json).toString('utf8'));
   const { code, error, applied } = isObject(body) ? body : {};
   return failed(
     isErrorCode(code) ? code : 'internal',
@@ -125,7 +125,7 @@ const faultsIn = (json: Uint8Array): ReadonlyMap<number, string> => {
   const faults = new Map<number, string>();
   const bytes = Buffer.from(json.buffer, json.byteOffset, json.byteLength);
   if (!bytes.includes(errorKey)) return faults;
-  const results = parsed(`[${bytes.toString('utf8')}]`);
+  const results = tryParseJson(`[${bytes.toString('utf8')}]`);
   if (!Array.isArray(results)) return faults;
   for (const [at, result] of results.entries()) {
     if (!isObject(result)) continue;
@@ -135,7 +135,7 @@ const faultsIn = (json: Uint8Array): ReadonlyMap<number, string> => {
   return faults;
 };
 
-const parsed = (text: string): unknown => {
+const tryParseJson = (text: string): unknown => {
   try {
     return JSON.parse(text);
   } catch {

@@ -2,7 +2,7 @@
 import type { FastifyInstance } from 'fastify';
 import type { NodeMetrics, NodeView } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
-import { exposition, expositionType, type Sample, summed } from '#telemetry/exposition.ts';
+import { exposition, expositionType, type Sample, sumSamples } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
 import { expirySamples } from '#tls/certificate-expiry.ts';
 
@@ -20,7 +20,7 @@ export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
       const metrics = await backend.metrics();
       const samples = [
         { name: 'stockade_build_info', labels: { version }, value: 1 },
-        ...summed(metrics.apiServers),
+        ...sumSamples(metrics.apiServers),
         ...samplesOfView(backend.view, leaderSilentMs(backend)),
         ...samplesOfNode(metrics),
         ...metrics.samples,

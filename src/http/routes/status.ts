@@ -28,7 +28,7 @@ export const statusRoutes = async (app: FastifyInstance): Promise<void> => {
       const document = withHttp(await app.services.backend.status(), app.services, isAdmin);
       if (key === undefined) return sendJson(reply, document);
       // As in rqlite, a part has sorted keys and ignores ?pretty.
-      return reply.type(jsonType).send(toJson(sorted(partOf(document, key.split('.')))));
+      return reply.type(jsonType).send(toJson(sortKeys(partOf(document, key.split('.')))));
     },
   });
 
@@ -148,9 +148,9 @@ const partOf = (document: unknown, path: readonly string[]): unknown => {
   return part;
 };
 
-const sorted = (value: unknown): unknown => {
-  if (Array.isArray(value)) return value.map(sorted);
+const sortKeys = (value: unknown): unknown => {
+  if (Array.isArray(value)) return value.map(sortKeys);
   if (!isObject(value)) return value;
   const keys = Object.keys(value).sort();
-  return Object.fromEntries(keys.map((key) => [key, sorted(value[key])]));
+  return Object.fromEntries(keys.map((key) => [key, sortKeys(value[key])]));
 };

@@ -16,11 +16,11 @@ export const receiveAppendReply = (state: RaftState, message: AppendReply): void
   const progress = role.progress.get(message.from);
   if (progress === undefined) return;
   progress.recentlyActive = true;
-  if (message.accepted) accepted(state, role, progress, message);
-  else rejected(state, progress, message);
+  if (message.accepted) handleAcceptance(state, role, progress, message);
+  else handleRejection(state, progress, message);
 };
 
-const accepted = (
+const handleAcceptance = (
   state: RaftState,
   role: Leading,
   progress: Progress,
@@ -45,7 +45,7 @@ const accepted = (
   if (state.role === role) maybeSendTimeoutNow(state, role);
 };
 
-const rejected = (
+const handleRejection = (
   state: RaftState,
   progress: Progress,
   message: AppendReply & { readonly accepted: false },

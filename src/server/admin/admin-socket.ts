@@ -60,7 +60,7 @@ export const openAdminSocket = async (
     });
     const served = serve(channel);
   });
-  await listening(server, path);
+  await listen(server, path);
   return {
     close: () =>
       new Promise((resolve) => {
@@ -71,7 +71,7 @@ export const openAdminSocket = async (
   };
 };
 
-const listening = (server: Server, path: string): Promise<void> =>
+const listen = (server: Server, path: string): Promise<void> =>
   new Promise((resolve, reject) => {
     server.once('error', (cause) => {
       reject(new CodedError('storage_failed', `cannot listen on ${path}`, { cause }));

@@ -14,7 +14,7 @@ import {
   type DiskState,
   DiskWatch,
   levelOf,
-  pollEveryMs,
+  pollIntervalMs,
   type Quota,
   ReserveFile,
   reserveBytesOf,
@@ -149,7 +149,7 @@ export class DiskMonitor {
   start(): void {
     this.#act();
     void this.#options.quota.poll();
-    this.#timer = setInterval(() => this.poll(), pollEveryMs);
+    this.#timer = setInterval(() => this.poll(), pollIntervalMs);
   }
 
   poll(): void {
@@ -161,7 +161,7 @@ export class DiskMonitor {
     this.#checkLog(isCritical);
     if (!isCritical && !this.holdsUp) return;
     this.#pollsSinceTransfer += 1;
-    if (this.#pollsSinceTransfer * pollEveryMs >= transferIntervalMs) this.#transferLeadership();
+    if (this.#pollsSinceTransfer * pollIntervalMs >= transferIntervalMs) this.#transferLeadership();
   }
 
   stop(): void {

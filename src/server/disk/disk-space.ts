@@ -25,7 +25,7 @@ export const segmentsAhead = 4;
 export const hysteresisShare = 0.05;
 
 /** A node writes far less in this interval than the distance between two levels. */
-export const pollEveryMs = 1000;
+export const pollIntervalMs = 1000;
 
 /** An append that is still pending after this many further polls raises an alarm. */
 export const stalledChecks = 5;

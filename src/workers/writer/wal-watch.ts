@@ -38,7 +38,7 @@ export const longReadMs = gapMsMax;
 const endEveryMs = 500;
 
 /** At full speed the WAL grows by a few MiB between polls. */
-const pollEveryMs = 50;
+const pollIntervalMs = 50;
 
 /** Growth between two polls that only a single large transaction explains. */
 const largeCommitBytes = 64 * mib;
@@ -113,7 +113,7 @@ export class WalWatch {
 
   /** Polls until the process exits. */
   start(): void {
-    setInterval(() => this.poll(), pollEveryMs).unref();
+    setInterval(() => this.poll(), pollIntervalMs).unref();
   }
 
   /** Reads the file size only while slow reads are running or waiting. */

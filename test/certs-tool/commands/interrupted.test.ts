@@ -76,8 +76,8 @@ test('rotate rejects a missing directory and an unknown holder', (context) => {
   workspace.json('rotate', '--kind', 'peer');
   const directory = failure(workspace, 'rotate', '--kind', 'peer', '--directory', 'nosuch');
   assert.deepEqual([directory.exit, directory.message], [78, 'no such directory: nosuch']);
-  const words = ['--confirm', 'node:n1', '--confirm', 'node:nope'];
-  const holder = failure(workspace, 'rotate', '--kind', 'peer', ...words);
+  const args = ['--confirm', 'node:n1', '--confirm', 'node:nope'];
+  const holder = failure(workspace, 'rotate', '--kind', 'peer', ...args);
   assert.equal(holder.exit, 78);
   assert.match(holder.message, /node:nope has no active certificate from the peer CA/);
   workspace.json('rotate', '--kind', 'peer', '--confirm', 'node:n1');

@@ -96,8 +96,8 @@ test('check searches directories and reports expiring and expired certificates a
   workspace.run('client', 'ada');
   workspace.run('crl', '--kind', 'client');
   copyFileSync('authority/client-ca.crl', 'certs/ada/client-ca.crl');
-  const states = (...words: readonly string[]) => {
-    const { exit, out } = workspace.run('check', ...words, '--json');
+  const states = (...args: readonly string[]) => {
+    const { exit, out } = workspace.run('check', ...args, '--json');
     const rows: { path: string; state: string }[] = JSON.parse(out.join('\n'));
     return { exit, states: Object.fromEntries(rows.map(({ path, state }) => [path, state])) };
   };

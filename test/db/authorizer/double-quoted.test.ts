@@ -7,7 +7,7 @@ import type { Writer } from '#db/writer/writer.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { executed, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-const opened = (t: TestContext): { readonly reader: Reader; readonly writer: Writer } => {
+const setUp = (t: TestContext): { readonly reader: Reader; readonly writer: Writer } => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a, b)', 'CREATE TABLE u(x)', 'CREATE TABLE _mine(a)']);
@@ -52,7 +52,7 @@ const strings: readonly (readonly [text: string, instead: string])[] = [
 
 for (const [text, instead] of strings) {
   test(`${text} is rewritten to ${instead}`, (t) => {
-    const { reader } = opened(t);
+    const { reader } = setUp(t);
     const found = authorized(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));
     assert.equal(found.instead, instead);
@@ -74,7 +74,7 @@ const errors = [
 
 for (const text of errors) {
   test(`the option does not change the error for: ${text.slice(0, 80)}`, (t) => {
-    const { reader } = opened(t);
+    const { reader } = setUp(t);
     const found = authorized(reader, text);
     assert.deepEqual(found, authorized(reader, text, false));
     assert.equal(found.kind, 'error');
@@ -82,7 +82,7 @@ for (const text of errors) {
 }
 
 test('valid texts are not rewritten', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   for (const text of ['SELECT "a" FROM t', "SELECT 'x'", 'SELECT a AS "zz" FROM t ORDER BY "zz"']) {
     const found = authorized(reader, text);
     assert.ok(found.kind === 'allowed');
@@ -91,7 +91,7 @@ test('valid texts are not rewritten', (t) => {
 });
 
 test('rewriting does not bypass authorization', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   for (const text of [
     'SELECT "x" FROM _stockade_meta',
     'SELECT "x", load_extension("y")',
@@ -103,7 +103,7 @@ test('rewriting does not bypass authorization', (t) => {
 });
 
 test('strings in views, triggers and added columns are stored with single quotes', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   for (const text of [
     'CREATE VIEW IF NOT EXISTS v AS SELECT "a", "text" FROM "t" WHERE "b" = "text"',
     'CREATE TEMP VIEW v AS SELECT "a" FROM t WHERE b = "text"',
@@ -117,7 +117,7 @@ test('strings in views, triggers and added columns are stored with single quotes
 });
 
 test('an unrelated error is reported instead of the double-quoted string', (t) => {
-  const found = authorized(opened(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
+  const found = authorized(setUp(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
   assert.equal(found.kind === 'error' && found.message, 'no such column: nope');
 });
 

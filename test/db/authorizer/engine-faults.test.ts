@@ -13,7 +13,7 @@ import {
   writerIn,
 } from '#test/db/support.ts';
 
-const opened = (t: TestContext, schema: readonly string[]) => {
+const setUp = (t: TestContext, schema: readonly string[]) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { foreignKeys: true });
   for (const text of schema) assert.doesNotMatch(executed(writer, [text]), /error/, text);
@@ -36,14 +36,14 @@ test('an upsert is refused if a BEFORE trigger may delete or move its row', (t) 
     'UPDATE t SET id = id + 10 WHERE id = old.id',
   ]) {
     const fired = trigger('AFTER INSERT ON u', upsert);
-    const { kindOf } = opened(t, [table, trigger('BEFORE UPDATE ON t', body), fired]);
+    const { kindOf } = setUp(t, [table, trigger('BEFORE UPDATE ON t', body), fired]);
     const kinds = [upsert, 'INSERT INTO u VALUES (1)', 'UPDATE t SET b = 1'].map(kindOf);
     assert.deepEqual(kinds, ['refused', 'refused', 'allowed'], body);
   }
 });
 
 test('an upsert is allowed if its triggers neither delete nor move rows of its table', (t) => {
-  const { kindOf } = opened(t, [
+  const { kindOf } = setUp(t, [
     table,
     trigger('BEFORE UPDATE ON t', "SELECT RAISE(ABORT, 'no') WHERE new.b < 0; DELETE FROM u"),
     trigger('AFTER UPDATE ON t', 'UPDATE t SET b = 2, a = a WHERE id = new.id'),
@@ -52,7 +52,7 @@ test('an upsert is allowed if its triggers neither delete nor move rows of its t
 });
 
 test('DDL that would use built-in functions or store inconsistent values is refused', (t) => {
-  const { kindOf } = opened(t, [table, 'CREATE TABLE g(a, e AS (exp(a)))']);
+  const { kindOf } = setUp(t, [table, 'CREATE TABLE g(a, e AS (exp(a)))']);
   for (const text of [
     'ALTER TABLE t ADD CHECK (random() > 0)',
     `ALTER TABLE main.t ADD CONSTRAINT c CHECK ("time"(a, 'unixepoch', b) = '')`,
@@ -77,7 +77,7 @@ test('DDL that would use built-in functions or store inconsistent values is refu
 
 test('random() in the CHECK of an added column is deterministic', (t) => {
   const results = Array.from({ length: 12 }, () => {
-    const { writer } = opened(t, ['CREATE TABLE t(a); INSERT INTO t VALUES (1)']);
+    const { writer } = setUp(t, ['CREATE TABLE t(a); INSERT INTO t VALUES (1)']);
     return executed(writer, ['ALTER TABLE t ADD b CHECK (random() > 0)']);
   });
   assert.equal(new Set(results).size, 1);
@@ -94,7 +94,7 @@ const staleIndex = [
 const readsStaleEntry = 'INSERT INTO u SELECT name FROM t WHERE x = 0 AND parent IS NULL';
 
 test('a request that finds a stale index entry is refused, and REINDEX repairs the index', (t) => {
-  const { writer } = opened(t, staleIndex);
+  const { writer } = setUp(t, staleIndex);
   executed(writer, ['INSERT INTO u VALUES (1)']);
   for (const texts of [['DELETE FROM u', readsStaleEntry], [readsStaleEntry]]) {
     assert.throws(() => executed(writer, texts), { code: 'statement_refused', message: /index/ });
@@ -104,7 +104,7 @@ test('a request that finds a stale index entry is refused, and REINDEX repairs t
 });
 
 test('the writer stops if a page is corrupt as well as the index', (t) => {
-  const { directory, writer } = opened(t, [...staleIndex, "CREATE TABLE v AS SELECT 'in ' || 'v'"]);
+  const { directory, writer } = setUp(t, [...staleIndex, "CREATE TABLE v AS SELECT 'in ' || 'v'"]);
   writer.close();
   const path = currentDatabaseFiles(directory, effects.files).database;
   const bytes = readFileSync(path);
@@ -126,7 +126,7 @@ test('a REPLACE is refused if its foreign key actions would invalidate its curso
   ];
   const kindsWith = (body: string): string => {
     const triggers = [trigger('AFTER DELETE ON c', body), trigger('AFTER INSERT ON u', replace)];
-    return texts.map(opened(t, [...schema, ...triggers]).kindOf).join(' ');
+    return texts.map(setUp(t, [...schema, ...triggers]).kindOf).join(' ');
   };
   assert.equal(kindsWith('INSERT INTO t VALUES (9, 9, 9)'), 'refused allowed allowed allowed');
   assert.equal(kindsWith('UPDATE t SET b = 1'), 'refused refused allowed allowed');
@@ -134,7 +134,7 @@ test('a REPLACE is refused if its foreign key actions would invalidate its curso
 });
 
 test('a cached DELETE that fails on a missing index entry is rolled back completely', (t) => {
-  const { directory, writer } = opened(t, [
+  const { directory, writer } = setUp(t, [
     `${table}; CREATE INDEX i ON t(b); CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)`,
     trigger('AFTER DELETE ON c', 'UPDATE t SET b = 1'),
     'INSERT INTO t VALUES (1, 1, 0), (2, 2, 0); INSERT INTO c VALUES (1)',
@@ -162,9 +162,9 @@ test('an UPDATE that replaces its own parent row is refused, even without trigge
       "INSERT INTO t VALUES (1, 'a', NULL), (2, 'b', 1)",
     ];
     const texts = [update, "REPLACE INTO t VALUES (3, 'a', 2)", 'UPDATE OR ABORT t SET id = 5'];
-    const { directory, writer, kindOf } = opened(t, schema('SET NULL'));
+    const { directory, writer, kindOf } = setUp(t, schema('SET NULL'));
     assert.deepEqual(texts.map(kindOf), ['refused', 'allowed', 'allowed'], `${or} ${kind}`);
-    assert.equal(opened(t, schema('CASCADE')).kindOf(update), 'allowed');
+    assert.equal(setUp(t, schema('CASCADE')).kindOf(update), 'allowed');
     executed(writer, [update]);
     assert.match(queried(readerIn(t, directory), ['PRAGMA integrity_check']), /missing from index/);
   }
@@ -181,7 +181,7 @@ test('an added column is refused exactly if DROP COLUMN would corrupt its index'
     `c INTEGER CONSTRAINT really DEFAULT ${wide}`,
     `c FLOAT DEFAULT 1 CHECK (c < ${wide})`,
   ]) {
-    const { directory, writer, kindOf } = opened(t, [
+    const { directory, writer, kindOf } = setUp(t, [
       'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 1)',
     ]);
     const add = `ALTER TABLE t ADD ${column}`;
@@ -225,7 +225,7 @@ test('REPLACE is refused on a partial UNIQUE index with a computed condition', (
   for (const kind of ['STRICT', 'STRICT, WITHOUT ROWID']) {
     for (const where of [...computed, ...plain]) {
       if (where.includes('rowid') && kind.includes('ROWID')) continue;
-      const { kindOf } = opened(t, [
+      const { kindOf } = setUp(t, [
         `CREATE TABLE s(id INTEGER PRIMARY KEY, a INT, g REAL AS (a), u INT, h ANY, t TEXT) ${kind};
          CREATE INDEX listed ON s(a) WHERE a IN (101, 102, 103);
          CREATE TABLE u(a); ${trigger('AFTER INSERT ON u', replace)}`,

@@ -12,7 +12,7 @@ import {
   writerIn,
 } from '#test/db/support.ts';
 
-const opened = (t: TestContext, schema: string) => {
+const setUp = (t: TestContext, schema: string) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   assert.doesNotMatch(executed(writer, [schema]), /error/);
@@ -20,7 +20,7 @@ const opened = (t: TestContext, schema: string) => {
 };
 
 test('a trigger named after a table is authorized with the writes that fire it', (t) => {
-  const { reader } = opened(
+  const { reader } = setUp(
     t,
     `CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT);
     CREATE TRIGGER t AFTER DELETE ON t BEGIN UPDATE sqlite_sequence SET seq = 9; END`,
@@ -45,7 +45,7 @@ const cases = [
 
 for (const [kind, text] of cases) {
   test(`${kind}: ${text}`, (t) => {
-    const { reader } = opened(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, É)');
+    const { reader } = setUp(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, É)');
     assert.equal(authorization(reader, text).kind, kind);
     assert.equal(authorization(reader, 'SELECT a FROM f').kind, 'allowed');
   });
@@ -55,7 +55,7 @@ test('a view named like a shadow table does not disable the rowid limit', (t) =>
   const schema =
     'CREATE VIEW f_docsize AS SELECT 1; CREATE VIRTUAL TABLE f USING fts5(a, columnsize=0)';
   const insert = 'INSERT INTO f(rowid) VALUES(9223372036854775807)';
-  assert.match(executed(opened(t, schema).writer, [insert]), /rowid_space_exhausted/);
+  assert.match(executed(setUp(t, schema).writer, [insert]), /rowid_space_exhausted/);
 });
 
 test('a snapshot may contain a view whose tables now share a column name', (t) => {

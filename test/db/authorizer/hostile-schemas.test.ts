@@ -8,7 +8,7 @@ import { fuzzSchema } from '#test/db/fuzz/schema-fuzz.ts';
 import { converted, fileOf } from '#test/db/load/support.ts';
 import { authorization, queried } from '#test/db/support.ts';
 
-const made = (t: TestContext, ...requests: readonly string[]): Replicas => {
+const createReplicas = (t: TestContext, ...requests: readonly string[]): Replicas => {
   const replicas = new Replicas(t, true);
   for (const text of ["CREATE TABLE t(a); INSERT INTO t VALUES ('x')", ...requests]) {
     assert.doesNotMatch(replicas.send([text]), /error|refused/, text.slice(0, 200));
@@ -60,7 +60,8 @@ const validSchemas: Readonly<Record<string, readonly string[]>> = {
 };
 
 for (const [name, requests] of Object.entries(validSchemas)) {
-  test(`hash, snapshot, backup and dump work with ${name}`, (t) => made(t, ...requests).check());
+  test(`hash, snapshot, backup and dump work with ${name}`, (t) =>
+    createReplicas(t, ...requests).check());
 }
 
 const refusals: readonly (readonly [before: string, text: string, reason: RegExp])[] = [
@@ -83,13 +84,13 @@ const refusals: readonly (readonly [before: string, text: string, reason: RegExp
 
 for (const [before, text, reason] of refusals) {
   test(`refused: ${text.slice(0, 70)}`, (t) => {
-    const found = authorization(made(t, before).reader, text);
+    const found = authorization(createReplicas(t, before).reader, text);
     assert.match(found.kind === 'refused' ? found.reason : found.kind, reason);
   });
 }
 
 test('a statement fails if a cascaded trigger or a content view cannot be prepared', (t) => {
-  const { reader } = made(
+  const { reader } = createReplicas(
     t,
     `${child}; CREATE TRIGGER g AFTER DELETE ON c BEGIN SELECT 1 FROM missing; END`,
     `CREATE VIEW v AS SELECT 1 AS rowid, a FROM missing, t; ${index('a, c=v')}`,
@@ -112,14 +113,17 @@ for (const [options, damage] of [
 test('a dump rebuilds a full-text index whose content is a view', (t) => {
   const view = "CREATE VIEW v AS SELECT t.rowid AS rowid, a FROM t, json_each('[1]')";
   const replicas = new Replicas(t);
-  const dump = made(t, view, index('a, c=v')).dump();
+  const dump = createReplicas(t, view, index('a, c=v')).dump();
   replicas.send([dump.replaceAll(/^(?:PRAGMA|BEGIN|COMMIT).*/gm, '')]);
   assert.match(queried(replicas.reader, ["SELECT rowid FROM f('x')"]), /\[\[1\]\]/);
 });
 
 test('a dump that would not load is refused', (t) => {
-  assert.throws(() => made(t, index("a, c=''")).dump(), /keeps no text/);
-  assert.throws(() => made(t, 'ALTER TABLE t ADD c AS (json(a))').dump(), /generated column/);
+  assert.throws(() => createReplicas(t, index("a, c=''")).dump(), /keeps no text/);
+  assert.throws(
+    () => createReplicas(t, 'ALTER TABLE t ADD c AS (json(a))').dump(),
+    /generated column/,
+  );
 });
 
 test('views that are slow to prepare do not delay unrelated statements', (t) => {
@@ -129,7 +133,7 @@ test('views that are slow to prepare do not delay unrelated statements', (t) => 
     (at) => `CREATE VIEW v${at} AS SELECT x.a FROM v${at + 1} x, v${at + 1} y`,
   );
   const above = times(200, (at) => `CREATE VIEW w${at} AS SELECT * FROM v0`);
-  const { reader } = made(
+  const { reader } = createReplicas(
     t,
     [...above, ...views].join(';'),
     'CREATE TABLE v15(a)',
@@ -139,7 +143,7 @@ test('views that are slow to prepare do not delay unrelated statements', (t) => 
 });
 
 test('changes are captured beside virtual tables, with defaults as SQLite reads them', (t) => {
-  const { directory } = made(
+  const { directory } = createReplicas(
     t,
     `${index('a')}; CREATE VIRTUAL TABLE É USING fts5(a); CREATE TABLE f_stat(a); CREATE TABLE é_data(a)`,
     'ALTER TABLE t ADD b DEFAULT hello; ALTER TABLE t ADD c DEFAULT "x"',
@@ -150,7 +154,11 @@ test('changes are captured beside virtual tables, with defaults as SQLite reads 
 });
 
 test('an index of É reads É, not é', (t) => {
-  const { reader } = made(t, 'CREATE TABLE É(a); CREATE TABLE é(a)', index('a, content=É'));
+  const { reader } = createReplicas(
+    t,
+    'CREATE TABLE É(a); CREATE TABLE é(a)',
+    index('a, content=É'),
+  );
   const found = authorization(reader, 'SELECT * FROM f');
   assert.deepEqual(found.kind === 'allowed' && found.reads, ['f', 'É']);
 });
@@ -162,7 +170,7 @@ for (const [end, reads] of [
   ['DETACH x', ['t']],
 ] as const) {
   test(`later texts see only the DDL that will run from a text ending in ${end}`, (t) => {
-    const { authorizations } = made(t).reader.authorize({
+    const { authorizations } = createReplicas(t).reader.authorize({
       texts: [`${swap}; ${end}`, 'SELECT a FROM t'],
     });
     assert.deepEqual(authorizations[1]?.kind === 'allowed' && authorizations[1].reads, reads);
@@ -174,7 +182,7 @@ for (const first of [
   'UPDATE t SET a = json(a); CREATE TABLE v(a)',
 ]) {
   test(`no statement runs after DDL that failed or was skipped: ${first}`, (t) => {
-    const replicas = made(t);
+    const replicas = createReplicas(t);
     const view = 'CREATE VIEW IF NOT EXISTS v AS SELECT rootpage AS a FROM sqlite_schema';
     const results = replicas.send([first, view, 'INSERT INTO t SELECT a FROM v']);
     assert.match(results, /^\[\{"error":"malformed JSON"\}(?:,\{"error":"not run: [^"]+"\}){2}\]$/);
@@ -184,12 +192,15 @@ for (const first of [
 
 test('failures that do not affect authorization do not stop the request', (t) => {
   const texts = ['CREATE TABLE t(a)', 'UPDATE t SET a = json(a)', 'CREATE TABLE u(a)'];
-  assert.match(made(t).send(texts), /already exists"\},\{"error":"malformed JSON"\},\{\}\]/);
+  assert.match(
+    createReplicas(t).send(texts),
+    /already exists"\},\{"error":"malformed JSON"\},\{\}\]/,
+  );
 });
 
 test('the rowid limit of a full-text index holds after ALTER TABLE in the same transaction', (t) => {
   const texts = ['ALTER TABLE t ADD b', 'INSERT INTO f(rowid) VALUES (9223372036854775807)'];
-  assert.match(made(t, index('a')).send(texts, true), /rowid_space_exhausted/);
+  assert.match(createReplicas(t, index('a')).send(texts, true), /rowid_space_exhausted/);
 });
 
 test('replicas and backups stay consistent under random schemas with hostile names', async () => {
@@ -197,7 +208,7 @@ test('replicas and backups stay consistent under random schemas with hostile nam
 });
 
 test('typical application statements remain allowed', (t) => {
-  const replicas = made(
+  const replicas = createReplicas(
     t,
     'CREATE TABLE p(a INTEGER PRIMARY KEY); CREATE TABLE c(a REFERENCES p DEFERRABLE INITIALLY DEFERRED)',
     index('a, content=missing'),
@@ -218,7 +229,10 @@ test('typical application statements remain allowed', (t) => {
 });
 
 test('an exhausted AUTOINCREMENT sequence does not break backups or dumps', async (t) => {
-  const replicas = made(t, 'CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)');
+  const replicas = createReplicas(
+    t,
+    'CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)',
+  );
   replicas.send(
     times(
       60,

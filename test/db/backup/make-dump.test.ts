@@ -16,10 +16,10 @@ const textOf = (dump: SqlDump): string => {
   return Buffer.concat(chunks).toString('utf8');
 };
 
-const dumped = async (directory: string, only: readonly string[] = []): Promise<string> =>
+const dumpText = async (directory: string, only: readonly string[] = []): Promise<string> =>
   textOf(await makeDump({ dataDirectory: directory, ...effects }, only));
 
-const loaded = (t: TestContext, text: string): Database.Database => {
+const loadDump = (t: TestContext, text: string): Database.Database => {
   const database = new Database(':memory:');
   t.after(() => database.close());
   database.exec(text);
@@ -29,11 +29,11 @@ const loaded = (t: TestContext, text: string): Database.Database => {
 test('a dump of every kind of object loads into plain SQLite with the same content', async (t) => {
   const directory = temporaryDirectory(t);
   writerWithEverything(t, directory);
-  const text = await dumped(directory);
+  const text = await dumpText(directory);
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
   assert.equal(text.includes('stockade'), false);
   assert.equal(text.includes(secretStore), false);
-  assertSameContent(directory, loaded(t, text));
+  assertSameContent(directory, loadDump(t, text));
 });
 
 test("a dump has rqlite's order: tables and rows by name, then other objects in creation order", async (t) => {
@@ -48,7 +48,7 @@ test("a dump has rqlite's order: tables and rows by name, then other objects in 
     "INSERT INTO a VALUES('it''s')",
   ]);
   assert.equal(
-    await dumped(directory),
+    await dumpText(directory),
     `PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE a(x TEXT);
@@ -64,7 +64,7 @@ COMMIT;
 `,
   );
   assert.equal(
-    await dumped(directory, ['A']),
+    await dumpText(directory, ['A']),
     `PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE a(x TEXT);
@@ -89,7 +89,7 @@ test('a dump is consistent, has bounded chunks and blocks no checkpoint', async 
   for (let chunk = dump.next(); chunk !== undefined; chunk = dump.next()) chunks.push(chunk);
   dump.close();
   assert.ok(chunks.length > 10 && chunks.every(({ length }) => length < 500_000));
-  const copy = loaded(t, Buffer.concat(chunks).toString());
+  const copy = loadDump(t, Buffer.concat(chunks).toString());
   assert.deepEqual(copy.prepare('SELECT length(a) FROM t').pluck().all(), [3_000_000, 1]);
 });
 
@@ -103,7 +103,7 @@ test('a contentless full-text index fails the dump before its first byte', async
     (error) => error instanceof CodedError && /f keeps no text/.test(error.message),
   );
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
-  assert.match(await dumped(directory, ['t']), /CREATE TABLE t/);
+  assert.match(await dumpText(directory, ['t']), /CREATE TABLE t/);
 });
 
 test('invalid UTF-8 keeps its bytes, so distinct keys stay distinct', async (t) => {
@@ -122,7 +122,7 @@ test('invalid UTF-8 keeps its bytes, so distinct keys stay distinct', async (t) 
     writer,
     tables.map((table) => `INSERT INTO ${table} VALUES ${rows}`),
   );
-  const copy = loaded(t, await dumped(directory));
+  const copy = loadDump(t, await dumpText(directory));
   for (const table of tables) {
     const select = `SELECT hex(x) || ' ' || typeof(x) || ' ' || quote(y) FROM ${table} ORDER BY 1`;
     assert.deepEqual(copy.prepare(select).pluck().all(), [

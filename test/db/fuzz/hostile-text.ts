@@ -347,7 +347,7 @@ const words = [
 ];
 
 /** Drops, doubles or exchanges some words. */
-const mutated = (draw: Draw, text: string): string => {
+const mutate = (draw: Draw, text: string): string => {
   const parts = text.split(' ');
   for (let count = draw.below(3); count >= 0; count -= 1) {
     const at = draw.below(parts.length);
@@ -362,15 +362,15 @@ const mutated = (draw: Draw, text: string): string => {
   return parts.join(' ');
 };
 
-const spaced = (draw: Draw, text: string): string =>
+const varySpacing = (draw: Draw, text: string): string =>
   text.split(' ').reduce((all, part) => `${all}${draw.pick(spaces)}${part}`);
 
 /** One text, of one statement or several. */
 export const drawText = (draw: Draw): string => {
   let text = statement(draw);
   if (draw.chance(12)) text = `${text}; ${statement(draw)}`;
-  if (draw.chance(15)) text = mutated(draw, text);
-  if (draw.chance(10)) text = spaced(draw, text);
+  if (draw.chance(15)) text = mutate(draw, text);
+  if (draw.chance(10)) text = varySpacing(draw, text);
   if (draw.chance(5))
     text = draw.pick([`;${text}`, `${text};`, `${text}\0`, `${text}--`, `\ufeff${text}`]);
   return text;

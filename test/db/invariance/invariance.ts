@@ -14,7 +14,7 @@ import { contentIn } from './database-content.ts';
 import { type Draw, drawFrom } from './draw.ts';
 import { drawLog, withSessions } from './hostile-log.ts';
 import { applyNaively } from './naive-loop.ts';
-import { applyAlong, drawStops } from './random-schedule.ts';
+import { applyRandomSchedule, drawStops } from './random-schedule.ts';
 import type { Victims } from './victims.ts';
 import { drawWideLog } from './wide-log.ts';
 
@@ -42,7 +42,7 @@ const firstDifference = (name: string, left: string, right: string): string | un
 };
 
 /** An outcome as a client sees it, without its duration. */
-const seen = (bytes: Uint8Array): string => {
+const describeOutcome = (bytes: Uint8Array): string => {
   const outcome = decodeOutcome(bytes);
   return outcome.kind === 'results'
     ? `${Buffer.from(outcome.json).toString()} ${outcome.error}`
@@ -58,7 +58,11 @@ const outcomesDiffer = (
     // Only the leader returns rows for keyed reads, so the stored results are compared instead.
     const entry = log.entries[index - 1];
     if (expected === undefined || (entry && decodeProposal(entry.data).execution?.stored)) continue;
-    const difference = firstDifference(`outcome ${index}`, seen(expected), seen(outcome));
+    const difference = firstDifference(
+      `outcome ${index}`,
+      describeOutcome(expected),
+      describeOutcome(outcome),
+    );
     if (difference !== undefined) return difference;
   }
   return undefined;
@@ -110,7 +114,12 @@ export const runSeed = async (
     const log = authorizeLog(directory('alone'), drawn, options.keyed);
     const expected = contentIn(directory('alone'));
     const captured = options.captured === true;
-    const outcomes = applyAlong(directory('batches'), log, draw, captured ? capturing : undefined);
+    const outcomes = applyRandomSchedule(
+      directory('batches'),
+      log,
+      draw,
+      captured ? capturing : undefined,
+    );
     let difference =
       firstDifference('batches', expected, contentIn(directory('batches'))) ??
       outcomesDiffer(log, outcomes);

@@ -35,15 +35,15 @@ export const drawStops = (draw: Draw, entries: number): readonly Stop[] => {
   return stops;
 };
 
-class BrokenOff extends Error {}
+class Interrupted extends Error {}
 
 /** A clock that interrupts the work on its nth reading. */
-const breakingClock = (reads: number): Clock => {
+const interruptingClock = (reads: number): Clock => {
   let left = reads;
   return {
     monotonicMs: () => {
       left -= 1;
-      if (left === 0) throw new BrokenOff();
+      if (left === 0) throw new Interrupted();
       return 1;
     },
     wallMs: () => 0,
@@ -113,7 +113,7 @@ export const applyStops = (
 };
 
 /** Applies a log along a random schedule, and returns the outcomes by index. */
-export const applyAlong = (
+export const applyRandomSchedule = (
   directory: string,
   { foreignKeys, entries }: AuthorizedLog,
   draw: Draw,
@@ -124,7 +124,7 @@ export const applyAlong = (
   const breaks = Array.from({ length: draw.below(3) }, () => 1 + draw.below(40));
   const outcomes = new Map<number, Uint8Array>();
   while (left.length > 0) {
-    const clock = breakingClock(breaks.shift() ?? 0);
+    const clock = interruptingClock(breaks.shift() ?? 0);
     const writer = openWriter({
       dataDirectory: directory,
       foreignKeys,
@@ -138,7 +138,7 @@ export const applyAlong = (
       });
       left = stopped === undefined ? [] : left.slice(left.indexOf(stopped) + 1);
     } catch (thrown) {
-      if (!(thrown instanceof BrokenOff)) throw thrown;
+      if (!(thrown instanceof Interrupted)) throw thrown;
     } finally {
       writer.close();
     }

@@ -12,7 +12,7 @@ import { executed, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, converted, fileOf, fileWith, stepsOf } from './support.ts';
 
 /** Edits sqlite_schema directly. */
-const crafted = (make: string, changes: string) => (database: Database.Database) => {
+const craftFile = (make: string, changes: string) => (database: Database.Database) => {
   database.exec(make);
   database.pragma('writable_schema = ON');
   database.exec(changes);
@@ -32,11 +32,11 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     /total_changes/,
   ],
   'a table in small letters, which a copy would leave out': [
-    crafted('CREATE TABLE t(a)', 'UPDATE sqlite_schema SET sql = lower(sql)'),
+    craftFile('CREATE TABLE t(a)', 'UPDATE sqlite_schema SET sql = lower(sql)'),
     /no statement that creates t\b/,
   ],
   'a trigger under a name that is passed over': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a)',
       insertInto(
         'trigger',
@@ -48,7 +48,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     /refused|reserved|damaged/,
   ],
   'a trigger that pretends to be on a table of ours': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a)',
       insertInto(
         'trigger',
@@ -64,28 +64,28 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     /_stockade_meta/,
   ],
   'a generated column with the time in it': [
-    crafted(
+    craftFile(
       "CREATE TABLE t(a, b AS (a || 'x'))",
       "UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a, b AS (current_timestamp))' WHERE name = 't'",
     ),
     /non-deterministic/,
   ],
   'an index on random()': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a); CREATE INDEX i ON t(a)',
       "UPDATE sqlite_schema SET sql = 'CREATE INDEX i ON t(random())' WHERE name = 'i'",
     ),
     /random|non-deterministic/,
   ],
   'a default that loads an extension': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a)',
       "UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a DEFAULT (load_extension(''x'')))' WHERE name = 't'",
     ),
     /load_extension/,
   ],
   'a virtual table of a module that is not offered': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a)',
       insertInto('table', 'd', 'd', 'CREATE VIRTUAL TABLE d USING dbstat(main)'),
     ),
@@ -102,28 +102,28 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     /f_content/,
   ],
   'a trigger without a text, under the name of an index': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a UNIQUE)',
       "INSERT INTO sqlite_schema SELECT 'trigger', name, 'x', rootpage, NULL FROM sqlite_schema WHERE type = 'index'",
     ),
     /no statement that creates sqlite_autoindex_t_1/,
   ],
   'a trigger with a NUL in its names': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a); CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT 1; END',
       "UPDATE sqlite_schema SET tbl_name = 't' || char(0) || 'x' WHERE name = 'g'",
     ),
     /no statement that creates g/,
   ],
   'two views of one name': [
-    crafted(
+    craftFile(
       'CREATE VIEW v AS SELECT 1',
       insertInto('view', 'V', 'V', 'CREATE VIEW IF NOT EXISTS V AS SELECT 2'),
     ),
     /no statement that creates v/i,
   ],
   'a virtual table under the name of the counters': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a)',
       insertInto(
         'table',
@@ -150,7 +150,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     /f_content does not match/,
   ],
   'a statement behind the statement': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(a)',
       "UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a); ATTACH ''/tmp/x'' AS y' WHERE name = 't'",
     ),
@@ -174,14 +174,14 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     /index f .* unsupported settings/,
   ],
   'a name that is no UTF-8': [
-    crafted(
+    craftFile(
       'CREATE TABLE t(aQ)',
       "UPDATE sqlite_schema SET sql = replace(sql, 'Q', CAST(x'ff' AS TEXT))",
     ),
     /definition of t .* not UTF-8/,
   ],
   'a table under our prefix that no DROP can name, with an index under a name of ours': [
-    crafted(
+    craftFile(
       'CREATE TABLE _stockade_Q(a PRIMARY KEY, b) WITHOUT ROWID; CREATE INDEX _stockade_meta ON _stockade_Q(b)',
       `UPDATE sqlite_schema SET (name, tbl_name, sql) = (SELECT replace(name, 'Q', odd),
         replace(tbl_name, 'Q', odd), replace(sql, 'Q', odd) FROM (SELECT CAST(x'ff' AS TEXT) odd))`,
@@ -356,7 +356,7 @@ test('LOAD-06 statistics and internal tables are removed without a trace', (t) =
 test('shadow tables from older SQLite versions and other tools are accepted', (t) => {
   const path = fileOf(
     t,
-    crafted(
+    craftFile(
       `CREATE VIRTUAL TABLE r USING rtree(id, a, b, +c); CREATE VIRTUAL TABLE g USING geopoly(a);
         CREATE VIRTUAL TABLE f USING fts5(a, content='', contentless_delete=1);
         INSERT INTO f(rowid, a) VALUES (1, 'x'); ALTER TABLE g RENAME TO "conflict ("`,

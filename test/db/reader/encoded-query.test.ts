@@ -8,7 +8,7 @@ import { effects, executed, queried, temporaryDirectory, writerIn } from '#test/
 
 type Options = Parameters<typeof queried>[2];
 
-const opened = (t: TestContext, rows: number) => {
+const setUp = (t: TestContext, rows: number) => {
   const dataDirectory = temporaryDirectory(t);
   const writer = writerIn(t, dataDirectory);
   const write = (text: string): void => assert.doesNotMatch(executed(writer, [text]), /error/);
@@ -77,7 +77,7 @@ const unfitValues = ['1.5', '1e300', '-1e999', '1e-7', "x''", "x'00'", "jsonb('[
 
 for (const rows of [170, 6000]) {
   test(`${rows} rows: encoding preserves rows and their order`, (t) => {
-    const { warm, encodes } = opened(t, rows);
+    const { warm, encodes } = setUp(t, rows);
     for (const text of [...fit, ...unfit]) {
       assert.equal(encodes(warm(text)), fit.includes(text), text);
     }
@@ -86,7 +86,7 @@ for (const rows of [170, 6000]) {
   });
 
   test(`${rows} rows: an unsuitable value written later causes a fallback`, (t) => {
-    const { write, warm, encodes } = opened(t, rows);
+    const { write, warm, encodes } = setUp(t, rows);
     for (const value of [...fitValues, ...unfitValues]) {
       const text = warm(range);
       write(`UPDATE t SET s = ${value}, n = ${value} WHERE id = 170`);
@@ -98,7 +98,7 @@ for (const rows of [170, 6000]) {
 }
 
 test('result limits, associative output, errors and schema changes cause a fallback', (t) => {
-  const { write, warm, encodes } = opened(t, 170);
+  const { write, warm, encodes } = setUp(t, 170);
   const render = 1 | renderBits.associative;
   for (const options of [{ rowsMax: 169 }, { bytesMax: 500 }, { render }]) {
     assert.equal(encodes(warm(range), 170n, options), false);
@@ -114,7 +114,7 @@ test('result limits, associative output, errors and schema changes cause a fallb
 });
 
 test('ties keep their order when the plan depends on a parameter', (t) => {
-  const { write, warm, encodes } = opened(t, 1);
+  const { write, warm, encodes } = setUp(t, 1);
   write(`CREATE TABLE p(id INTEGER PRIMARY KEY, price INT, stars INT);
     CREATE INDEX pp ON p(price); CREATE INDEX ps ON p(stars);
     WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i < 20000)

@@ -20,7 +20,7 @@ import {
   writerIn,
 } from '#test/db/support.ts';
 
-const opened = (t: TestContext): { readonly writer: Writer; readonly reader: Reader } => {
+const setUp = (t: TestContext): { readonly writer: Writer; readonly reader: Reader } => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a INTEGER, b TEXT)', "INSERT INTO t VALUES(1, 'x'), (2, 'y')"]);
@@ -38,7 +38,7 @@ test('a directory without a database, and a file without our tables, are refused
 });
 
 test('each statement has its own result or SQLite error', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   assert.equal(
     queried(reader, [
       'SELECT a FROM t WHERE a = 1',
@@ -52,7 +52,7 @@ test('each statement has its own result or SQLite error', (t) => {
 });
 
 test('associative errors include empty rows; on the unified endpoint only run-time errors do', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   const statements = ['SELECT * FROM nope', 'SELECT abs(a - 9223372036854775807 - 2) FROM t'];
   const render = renderBits.wanted | renderBits.associative;
   assert.equal(
@@ -66,7 +66,7 @@ test('associative errors include empty rows; on the unified endpoint only run-ti
 });
 
 test('named values count towards the position of a positional value', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   const values = (text: string, places: readonly number[], ...positional: bigint[]): string => {
     const statement = { text: 0, positional, named: [['a', 1n] as const], places };
     const request = { texts: [text], statements: [statement], transaction: false, render: 1 };
@@ -84,7 +84,7 @@ test('named values count towards the position of a positional value', (t) => {
 });
 
 test('missing parameters are an error, extra ones are ignored, and a name binds every occurrence', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   assert.equal(
     queried(reader, [
       ['SELECT ?, ?', 1n],
@@ -112,7 +112,7 @@ test('missing parameters are an error, extra ones are ignored, and a name binds 
 });
 
 test('writes are refused and change nothing', (t) => {
-  const { reader, writer } = opened(t);
+  const { reader, writer } = setUp(t);
   const refused = '[{"error":"attempt to change database via query operation"}]';
   for (const text of [
     'INSERT INTO t VALUES(3, 4)',
@@ -133,7 +133,7 @@ test('writes are refused and change nothing', (t) => {
 });
 
 test('a text with several queries returns the result of the last', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   assert.equal(
     queried(reader, [['SELECT ?; SELECT ? AS n; -- done', 1n, 2n], 'SELECT nope; SELECT 1']),
     '[{"columns":["n"],"types":["integer"],"values":[[2]]},{"error":"no such column: nope"}]',
@@ -141,7 +141,7 @@ test('a text with several queries returns the result of the last', (t) => {
 });
 
 test('exceeding the row or byte limit is an error, not a truncated result', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   assert.equal(
     queried(reader, ['SELECT a FROM t', 'SELECT 1 AS one'], { rowsMax: 1 }),
     '[{"error":"result too large: more than 1 rows; select less, or raise db.maxRows"},{"columns":["one"],"types":["integer"],"values":[[1]]}]',
@@ -156,7 +156,7 @@ test('exceeding the row or byte limit is an error, not a truncated result', (t) 
 });
 
 test('a read reports its applied index, and the next read sees later writes', (t) => {
-  const { reader, writer } = opened(t);
+  const { reader, writer } = setUp(t);
   const request = {
     texts: ['SELECT count(*) AS n FROM t'],
     statements: [{ text: 0, positional: [], named: [] }],
@@ -173,7 +173,7 @@ test('a read reports its applied index, and the next read sees later writes', (t
 });
 
 test('a schema change updates the columns and types of a cached query', (t) => {
-  const { reader, writer } = opened(t);
+  const { reader, writer } = setUp(t);
   assert.match(queried(reader, ['SELECT * FROM t']), /"columns":\["a","b"\]/);
   executed(writer, ['ALTER TABLE t ADD COLUMN c REAL DEFAULT 2.5']);
   assert.match(
@@ -183,7 +183,7 @@ test('a schema change updates the columns and types of a cached query', (t) => {
 });
 
 test('integers beyond 2^53 are exact however often a text has run before', (t) => {
-  const { reader, writer } = opened(t);
+  const { reader, writer } = setUp(t);
   executed(writer, [['INSERT INTO t VALUES(?, ?)', 9007199254740993n, 'big']]);
   for (let run = 0; run < 4; run++) {
     assert.match(queried(reader, ['SELECT a, b FROM t']), /\[9007199254740993,"big"\]/);
@@ -191,7 +191,7 @@ test('integers beyond 2^53 are exact however often a text has run before', (t) =
 });
 
 test('schema queries hide internal tables', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   const names = '[{"columns":["name"],"types":["text"],"values":[["t"]]}]';
   for (const text of [
     'SELECT name FROM sqlite_schema',
@@ -227,7 +227,7 @@ test('schema queries hide internal tables', (t) => {
 });
 
 test('tools that look for temporary objects find none, and are not refused', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   const both = '(SELECT * FROM sqlite_master UNION ALL SELECT * FROM sqlite_temp_master)';
   for (const [text, rows] of [
     // Rails, and SQLAlchemy.
@@ -245,7 +245,7 @@ test('tools that look for temporary objects find none, and are not refused', (t)
 });
 
 test('every form of table_list hides internal tables', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   const main = '["main","t","table",2,0,0]';
   const others =
     '["main","sqlite_schema","table",5,0,0],["temp","sqlite_temp_schema","table",5,0,0]';
@@ -269,7 +269,7 @@ test('every form of table_list hides internal tables', (t) => {
 });
 
 test('EXPLAIN of a write and reading a pragma count as queries', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   const plan = queried(reader, ['EXPLAIN QUERY PLAN DELETE FROM t WHERE a = 1']);
   assert.match(plan, /"values":\[\[\d+,0,\d+,"SCAN t"\]\]/);
   assert.match(queried(reader, ['EXPLAIN INSERT INTO t(a) VALUES(1)']), /"opcode"/);
@@ -279,7 +279,7 @@ test('EXPLAIN of a write and reading a pragma count as queries', (t) => {
 });
 
 test('the name of an expression column includes a trailing comment', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   for (const [text, name] of [
     ['SELECT 1 /* b */', '1 /* b */'],
     ['SELECT 1 -- b; c', '1 -- b; c'],
@@ -416,5 +416,5 @@ test('batched reads share a transaction for 2 ms, and later reads see new writes
 
 test('result limits can be raised above the defaults', (t) => {
   const text = "SELECT printf('%.*c', 20000000, 'a')";
-  assert.ok(queried(opened(t).reader, [text], { bytesMax: 30_000_000 }).length > 20_000_000);
+  assert.ok(queried(setUp(t).reader, [text], { bytesMax: 30_000_000 }).length > 20_000_000);
 });

@@ -153,7 +153,7 @@ interface Corruption {
   readonly reason: RegExp;
 }
 
-const flipped = (bytes: Buffer, at: number): Buffer => {
+const flipByte = (bytes: Buffer, at: number): Buffer => {
   const changed = Buffer.from(bytes);
   changed[at] = (changed[at] ?? 0) ^ 0x55;
   return changed;
@@ -184,7 +184,7 @@ const changedBySql = (directory: string, bytes: Buffer, sql: string): Buffer => 
 };
 
 const corrupted: Readonly<Record<string, Corruption>> = {
-  'a flipped bit': { bytes: (bytes) => flipped(bytes, bytes.length >> 1), reason: /digest/ },
+  'a flipped bit': { bytes: (bytes) => flipByte(bytes, bytes.length >> 1), reason: /digest/ },
   'a byte too few': { bytes: (bytes) => bytes.subarray(1), reason: /shorter than announced/ },
   'a byte too many': {
     bytes: (bytes) => Buffer.concat([bytes, Buffer.alloc(1)]),
@@ -265,7 +265,10 @@ const corrupted: Readonly<Record<string, Corruption>> = {
   },
 };
 
-const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }: Corruption) => {
+const assertUnchanged = async (
+  t: TestContext,
+  { offer, bytes, database, sql, reason }: Corruption,
+) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, rows).close();
   filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
@@ -291,7 +294,7 @@ const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }
 
 for (const [what, corruptSnapshot] of Object.entries(corrupted)) {
   test(`FRM-10 a snapshot with ${what} is refused, the old state stays, nothing is left over`, (t) =>
-    unchanged(t, corruptSnapshot));
+    assertUnchanged(t, corruptSnapshot));
 }
 
 test('a schema that an earlier version allowed passes snapshot validation', async (t) => {

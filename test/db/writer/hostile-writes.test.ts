@@ -14,7 +14,7 @@ import {
   writerIn,
 } from '#test/db/support.ts';
 
-const opened = (t: TestContext) => {
+const setUp = (t: TestContext) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { foreignKeys: true });
   executed(writer, ['CREATE TABLE t(a)', 'CREATE VIRTUAL TABLE f USING fts5(a)']);
@@ -24,7 +24,7 @@ const opened = (t: TestContext) => {
 const withParameter = 'CREATE VIRTUAL TABLE r USING rtree(id, a, b ?)';
 
 test('hostile writes are refused', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   for (const text of [
     withParameter,
     "INSERT INTO f(f, rank) VALUES ('pgsz', 65536)",
@@ -53,7 +53,7 @@ test('hostile writes are refused', (t) => {
 });
 
 test('similar harmless writes are accepted', (t) => {
-  const { reader } = opened(t);
+  const { reader } = setUp(t);
   for (const text of [
     "INSERT INTO f(f, rank) VALUES ('pgsz', 8192)",
     "INSERT INTO f(f, rowid, a) SELECT 'delete', rowid, * FROM t",
@@ -75,19 +75,19 @@ test('similar harmless writes are accepted', (t) => {
 });
 
 test('a parameter that SQLite does not count is an error', (t) => {
-  assert.match(executed(opened(t).writer, [[withParameter, 1n]]), /Too many parameter values/);
+  assert.match(executed(setUp(t).writer, [[withParameter, 1n]]), /Too many parameter values/);
 });
 
 test('an error message is bounded in length', (t) => {
   const table = `CREATE TABLE c(a CONSTRAINT ${'x'.repeat(54_000)} CHECK (a > 0))`;
   assert.match(
-    executed(opened(t).writer, [table, 'INSERT INTO c VALUES (0)']),
+    executed(setUp(t).writer, [table, 'INSERT INTO c VALUES (0)']),
     /: x{900,1000}\.\.\."/,
   );
 });
 
 test('an index that fails as it is written fails its statement', (t) => {
-  const { writer } = opened(t);
+  const { writer } = setUp(t);
   executed(writer, ["INSERT INTO f(f, rank) VALUES ('pgsz', 65536), ('crisismerge', 2)"]);
   const insert = ['INSERT INTO f VALUES (?)', 'a '.repeat(70_000)] as const;
   assert.match([1, 2, 3, 4].map(() => executed(writer, [insert])).join(), /error/);
@@ -97,7 +97,7 @@ test('an index that fails as it is written fails its statement', (t) => {
 const lastRowid = 2n ** 63n - 1n;
 
 test('an indirectly exhausted counter is not mistaken for a full disk', (t) => {
-  const { writer } = opened(t);
+  const { writer } = setUp(t);
   executed(writer, ['CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)']);
   const draw = `INSERT OR IGNORE INTO n VALUES (iif(random() > 0, ${lastRowid}, 1), NULL)`;
   executed(
@@ -112,7 +112,7 @@ test('a trigger fired by a foreign key action cannot store the maximum rowid', (
     CREATE TRIGGER g AFTER UPDATE ON c BEGIN SELECT RAISE(FAIL, 'x'); END;
     INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)`;
   assert.match(
-    executed(opened(t).writer, [schema, `UPDATE p SET id = ${lastRowid}`]),
+    executed(setUp(t).writer, [schema, `UPDATE p SET id = ${lastRowid}`]),
     /rowid_space_exhausted/,
   );
 });
@@ -120,7 +120,7 @@ test('a trigger fired by a foreign key action cannot store the maximum rowid', (
 test('a plan does not depend on when a replica first prepared the statement', (t) => {
   const copy = 'INSERT INTO t SELECT c FROM s WHERE a > unixepoch() AND b > 100';
   const [known, fresh] = [copy, `${copy} `].map((later) => {
-    const { writer, reader } = opened(t);
+    const { writer, reader } = setUp(t);
     executed(writer, [
       'CREATE TABLE s(a, b, c); CREATE INDEX sa ON s(a); CREATE INDEX sb ON s(b)',
       `WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n LIMIT 200)
@@ -137,7 +137,7 @@ test('a plan does not depend on when a replica first prepared the statement', (t
 test('a statement too long to cache returns the current columns', (t) => {
   const insert = `INSERT INTO t(a) VALUES (1) ${' '.repeat(20_000)} RETURNING *`;
   assert.match(
-    executed(opened(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
+    executed(setUp(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
     /"columns":\["a","b"\]/,
   );
 });
@@ -149,7 +149,7 @@ test('the outcomes of a batch are bounded together, but not at the cost of short
     }),
   );
   assert.deepEqual(
-    opened(t)
+    setUp(t)
       .writer.apply(entries)
       .outcomes.map(({ index }) => index),
     [2, 3, 5],
@@ -157,7 +157,7 @@ test('the outcomes of a batch are bounded together, but not at the cost of short
 });
 
 test('a retry of a write that failed with a long error does not report success', (t) => {
-  const { writer } = opened(t);
+  const { writer } = setUp(t);
   const send = () => execute(writer, [`INSERT INTO ${'n'.repeat(200)} VALUES (1)`], { key: 'k' });
   send();
   const again = send();
@@ -165,7 +165,7 @@ test('a retry of a write that failed with a long error does not report success',
 });
 
 test('OR IGNORE does not bypass the rowid limit of an R-tree', (t) => {
-  const { writer, reader } = opened(t);
+  const { writer, reader } = setUp(t);
   executed(writer, [
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
     'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT OR IGNORE INTO r VALUES(new.a, 1, 2); END',
@@ -185,7 +185,7 @@ test('OR IGNORE does not bypass the rowid limit of an R-tree', (t) => {
 });
 
 test('a DROP whose cascade leaves an R-tree open fails without stopping the writer', (t) => {
-  const { writer } = opened(t);
+  const { writer } = setUp(t);
   executed(writer, [
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
     'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
@@ -198,7 +198,7 @@ test('a DROP whose cascade leaves an R-tree open fails without stopping the writ
 });
 
 test('a cascading DROP does not bypass the rowid limit of a full-text index', (t) => {
-  const { writer } = opened(t);
+  const { writer } = setUp(t);
   executed(writer, [
     'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
     `CREATE TRIGGER g AFTER DELETE ON c BEGIN

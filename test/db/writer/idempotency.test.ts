@@ -20,7 +20,7 @@ import {
 const insert: readonly Written[] = [['INSERT INTO t(v) VALUES(?) RETURNING id', 'a']];
 const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)';
 
-const opened = (context: TestContext, ...tables: readonly string[]): Writer => {
+const setUp = (context: TestContext, ...tables: readonly string[]): Writer => {
   const writer = writerIn(context, temporaryDirectory(context));
   for (const text of [table, ...tables]) execute(writer, [text]);
   return writer;
@@ -48,20 +48,20 @@ const twice = (
 };
 
 test('a request under a known key applies nothing and gets the first outcome, rows included', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   const shown = '{"columns":["id"],"types":["integer"],"values":[[1]]}';
   assert.equal(twice(writer, insert), `entry 2: ${shown}`);
   assert.equal(rows(writer), '[{"columns":["count(*)"],"types":["integer"],"values":[[1]]}]');
 });
 
 test('a request without a key is not recorded', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   execute(writer, ["INSERT INTO t(v) VALUES('a')"]);
   assert.match(executed(writer, ["INSERT INTO t(v) VALUES('a')"]), /UNIQUE/);
 });
 
 test('a different request under a used key is refused', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   execute(writer, insert, { key: 'k' });
   const other = execute(writer, [['INSERT INTO t(v) VALUES(?) RETURNING id', 'b']], { key: 'k' });
   assert.equal(other.kind, 'key-reused');
@@ -69,7 +69,7 @@ test('a different request under a used key is refused', (context) => {
 });
 
 test('a retry of a failed request fails, even if it would now succeed', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   const statements = ['INSERT INTO t(id, v) VALUES(1, 1)', 'INSERT INTO t(id, v) VALUES(1, 2)'];
   const options = { key: 'k', transaction: true };
   execute(writer, statements, options);
@@ -95,7 +95,7 @@ test('a COMMIT that fails is remembered as the failure of the whole request', (c
 });
 
 test('a rollback by a trigger keeps the record of its request', (context) => {
-  const writer = opened(
+  const writer = setUp(
     context,
     "CREATE TRIGGER tr BEFORE INSERT ON t WHEN new.v = 7 BEGIN SELECT RAISE(ROLLBACK, 'seven'); END",
   );
@@ -105,13 +105,13 @@ test('a rollback by a trigger keeps the record of its request', (context) => {
 });
 
 test('the results of several changes of the schema are remembered', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   assert.equal(twice(writer, ['CREATE TABLE one(a)', 'CREATE TABLE two(a)']), 'entry 2: {},{}');
   assert.match(twice(writer, ['CREATE TABLE three(a)'], { key: 'other' }), /^entry 4: \{\}$/);
 });
 
 test('large results are not stored, but a failure is still reported', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   const long = 'x'.repeat(300);
   assert.equal(twice(writer, [['INSERT INTO t(v) VALUES(?) RETURNING v', long]]), 'entry 2: lost');
   const failing: readonly Written[] = [
@@ -123,7 +123,7 @@ test('large results are not stored, but a failure is still reported', (context) 
 });
 
 test('a command authorized for another schema is not recorded', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   assert.equal(execute(writer, insert, { key: 'k', schemaIndex: 0 }).kind, 'schema-changed');
   assert.equal(execute(writer, insert, { key: 'k' }).kind, 'results');
   // The key is now recorded, so the schema no longer matters.
@@ -131,7 +131,7 @@ test('a command authorized for another schema is not recorded', (context) => {
 });
 
 test('a key expires after an hour of log time', (context) => {
-  const writer = opened(context);
+  const writer = setUp(context);
   execute(writer, insert, { key: 'k' });
   const late = { key: 'k', timeMs: entryTimeMs + idempotencyRetentionMs };
   assert.equal(execute(writer, insert, late).kind, 'repeated');

@@ -14,7 +14,7 @@ import {
 /** Pages are not full to the byte. */
 const slackBytes = 16_384;
 
-const opened = (t: TestContext) => {
+const setUp = (t: TestContext) => {
   const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t (a)']);
   const before = writer.usedBytes();
@@ -22,7 +22,7 @@ const opened = (t: TestContext) => {
 };
 
 test('rows count against the quota, and the pages that they leave free do not', (t) => {
-  const { writer, grownBytes } = opened(t);
+  const { writer, grownBytes } = setUp(t);
   executed(writer, ['INSERT INTO t VALUES (zeroblob(200000))']);
   assert.ok(Math.abs(grownBytes() - 200_000) < slackBytes, `${grownBytes()}`);
   executed(writer, ['DELETE FROM t']);
@@ -30,7 +30,7 @@ test('rows count against the quota, and the pages that they leave free do not', 
 });
 
 test('the chunks of an unfinished load do not count against the quota', (t) => {
-  const { writer, grownBytes } = opened(t);
+  const { writer, grownBytes } = setUp(t);
   applySteps(writer, stepsOf(Buffer.alloc(200_000), 1, 100_000).slice(0, -1));
   assert.ok(Math.abs(grownBytes()) < slackBytes, `${grownBytes()}`);
 });
@@ -42,7 +42,7 @@ const remembered: Readonly<Record<string, (index: number) => CommandOptions>> = 
 
 for (const [what, optionsAt] of Object.entries(remembered)) {
   test(`${what} do not count against the quota, and hide few bytes of rows`, (t) => {
-    const { writer, grownBytes } = opened(t);
+    const { writer, grownBytes } = setUp(t);
     executed(writer, ['INSERT INTO t VALUES (zeroblob(1000000))']);
     const rowsBytes = grownBytes();
     const { appliedIndex, schemaIndex } = writer.state;

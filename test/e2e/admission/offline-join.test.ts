@@ -61,7 +61,11 @@ const wordsIn = ({ stderr }: Ended): string =>
   /key fingerprint[^:]*: ((?:\w{5} ?){6})/.exec(stderr)?.[1]?.trim() ?? '';
 
 /** A copy of a file with some of its fields changed. */
-const changed = (path: string, to: string, fields: Readonly<Record<string, string>>): string => {
+const copyWithFields = (
+  path: string,
+  to: string,
+  fields: Readonly<Record<string, string>>,
+): string => {
   const text = JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), ...fields });
   writeFileSync(to, text, { mode: 0o600 });
   return to;
@@ -122,7 +126,7 @@ test('certificates issued on an offline machine are accepted', async () => {
 });
 
 /** Asserts the exit code and the error message. */
-const refused = ({ code, stderr }: Ended, status: number, prints: RegExp): void => {
+const assertRefused = ({ code, stderr }: Ended, status: number, prints: RegExp): void => {
   assert.match(stderr, prints);
   assert.equal(code, status, stderr);
 };
@@ -132,20 +136,32 @@ test('ID-04 a modified or forged request is refused and adds no member', async (
   const file = request(3, 'n4');
   const out = carried('never');
   const altered = (fields: Readonly<Record<string, string>>): Promise<Ended> =>
-    admit(changed(file, carried('altered'), fields), out);
+    admit(copyWithFields(file, carried('altered'), fields), out);
   const second = JSON.parse(readFileSync(request(1, 'n2'), 'utf8')) as { storeId: string };
   const otherName = await altered({ name: 'n5' });
-  refused(otherName, 78, /the request of n5 is refused \(other_name\)/);
-  refused(await altered({ cluster: 'f'.repeat(32) }), 78, /the request of n4 is refused/);
+  assertRefused(otherName, 78, /the request of n5 is refused \(other_name\)/);
+  assertRefused(await altered({ cluster: 'f'.repeat(32) }), 78, /the request of n4 is refused/);
   assert.equal((await prepare(5, 'n5', 'f'.repeat(32))).code, 0);
-  refused(await admit(request(5, 'n5'), out), 78, /for cluster f{32}, but this node belongs to/);
-  refused(await altered({ peerRequest: 'x' }), 78, /the request of n4 is refused \(malformed\)/);
-  refused(await altered({ peerAddress: 'nowhere' }), 1, /"nowhere" is not a valid address/);
-  refused(await altered({ storeId: second.storeId }), 3, /the disk or the key of n4 is another/);
-  refused(await altered({ more: '' }), 78, /unknown fields/);
-  refused(await altered({ version: '2' }), 78, /unsupported version/);
+  assertRefused(
+    await admit(request(5, 'n5'), out),
+    78,
+    /for cluster f{32}, but this node belongs to/,
+  );
+  assertRefused(
+    await altered({ peerRequest: 'x' }),
+    78,
+    /the request of n4 is refused \(malformed\)/,
+  );
+  assertRefused(await altered({ peerAddress: 'nowhere' }), 1, /"nowhere" is not a valid address/);
+  assertRefused(
+    await altered({ storeId: second.storeId }),
+    3,
+    /the disk or the key of n4 is another/,
+  );
+  assertRefused(await altered({ more: '' }), 78, /unknown fields/);
+  assertRefused(await altered({ version: '2' }), 78, /unsupported version/);
   const notOurs = ['--certificates', carried('signed')];
-  refused(
+  assertRefused(
     await admit(file, out, ...notOurs),
     78,
     /the certificate is for another key than the one/,
@@ -163,37 +179,37 @@ test('ID-04 a modified admission file, or one for another node, is refused befor
     stockade(['join', '--certificate', file, '--data', cluster.data(3), '--no-start']);
   const text = JSON.parse(readFileSync(out, 'utf8')) as Record<string, string>;
   const altered = (fields: Readonly<Record<string, string>>): Promise<Ended> =>
-    joinFour(changed(out, carried('altered'), fields));
+    joinFour(copyWithFields(out, carried('altered'), fields));
   const ofTwo = JSON.parse(readFileSync(carried('n2.admission'), 'utf8')) as typeof text;
-  refused(await joinFour(carried('n2.admission')), 78, /is for node n2, not for n4/);
-  refused(await altered({ cluster: 'f'.repeat(32) }), 78, /is for cluster f{32}, not for/);
+  assertRefused(await joinFour(carried('n2.admission')), 78, /is for node n2, not for n4/);
+  assertRefused(await altered({ cluster: 'f'.repeat(32) }), 78, /is for cluster f{32}, not for/);
   const { peerCertificate = '', clientCa = '', clusterRecord = '' } = ofTwo;
-  refused(
+  assertRefused(
     await altered({ peerCertificate }),
     78,
     /the key does not belong to the peer certificate/,
   );
-  refused(await altered({ peerCa: clientCa }), 78, /certificate/);
-  refused(await altered({ clusterRecord }), 78, /a cluster that has not admitted this node/);
+  assertRefused(await altered({ peerCa: clientCa }), 78, /certificate/);
+  assertRefused(await altered({ clusterRecord }), 78, /a cluster that has not admitted this node/);
   chmodSync(out, 0o644);
-  refused(await joinFour(out), 78, /n4\.admission has mode 0644: other users can access it/);
+  assertRefused(await joinFour(out), 78, /n4\.admission has mode 0644: other users can access it/);
   const link = carried('link.admission');
   symlinkSync(out, link);
-  refused(await joinFour(link), 78, /link\.admission has mode 0644/);
+  assertRefused(await joinFour(link), 78, /link\.admission has mode 0644/);
   chmodSync(out, 0o600);
-  const notThat = changed(request(3, 'n4'), carried('altered'), {});
-  refused(await joinFour(notThat), 78, /it is another kind of file/);
+  const notThat = copyWithFields(request(3, 'n4'), carried('altered'), {});
+  assertRefused(await joinFour(notThat), 78, /it is another kind of file/);
   assert.throws(() => statSync(join(cluster.data(3), 'node.yaml')), { code: 'ENOENT' });
   const again = await admit(request(3, 'n4'), carried('n4.again'));
   assert.equal(again.code, 0, 'a repeated request succeeds');
   assert.equal((await joinFour(carried('n4.again'))).code, 0);
-  refused(await joinFour(out), 78, /no pending join request in/);
+  assertRefused(await joinFour(out), 78, /no pending join request in/);
 });
 
 test('ID-05 the name of a member cannot be given to another node', async () => {
   assert.equal((await prepare(4, 'n2')).code, 0);
   const taken = await admit(request(4, 'n2'), carried('never'));
-  refused(taken, 5, /n2 is a member already/);
+  assertRefused(taken, 5, /n2 is a member already/);
 });
 
 test('the output defaults to NAME.admission and overwrites only an admission for the same node', async () => {
@@ -211,7 +227,7 @@ test('the output defaults to NAME.admission and overwrites only an admission for
   assert.deepEqual(readdirSync(here), ['n4.admission']);
   for (const other of ['of the operator', readFileSync(carried('n2.admission'), 'utf8')]) {
     writeFileSync(own, other);
-    refused(await admitHere(), 5, /n4\.admission already exists/);
+    assertRefused(await admitHere(), 5, /n4\.admission already exists/);
     assert.equal(readFileSync(own, 'utf8'), other);
   }
 });
@@ -237,14 +253,14 @@ test('every form of admission is refused during a CA rotation', async () => {
     await rotate(...(stage === 'reissue' ? ['--force'] : []));
     assert.match((await rotate('--status')).stdout, new RegExp(stage));
     const byToken = await stockade(['admit', 'n5', ...where]);
-    refused(byToken, 78, prints);
+    assertRefused(byToken, 78, prints);
     assert.equal(byToken.stdout, '');
-    refused(await stockade(['admit', '--request', request(3, 'n4'), ...where]), 78, prints);
+    assertRefused(await stockade(['admit', '--request', request(3, 'n4'), ...where]), 78, prints);
   }
   const signed = carried('signed');
   copyFileSync(join(authority, 'peer-ca.crt'), join(signed, 'peer-ca.crt'));
   const elsewhere = ['--certificates', signed, '--out', carried('never')];
-  refused(
+  assertRefused(
     await stockade(['admit', '--request', request(2, 'n3'), ...where, ...elsewhere]),
     78,
     prints,
@@ -254,7 +270,7 @@ test('every form of admission is refused during a CA rotation', async () => {
 test('admit reports a directory without a node', async () => {
   const nowhere = carried('nowhere');
   for (const what of [['n5'], ['--request', request(3, 'n4')]]) {
-    refused(
+    assertRefused(
       await stockade(['admit', ...what, '--data', nowhere]),
       78,
       /there is no directory .*nowhere/,

@@ -25,7 +25,7 @@ const statusOf = async (cluster: FormedCluster, at: number): Promise<BackupStatu
   JSON.parse((await cluster.request(at, '/status')).text) as BackupStatus;
 
 /** Prepares the first node without starting it, with more settings. */
-const prepared = async (cluster: FormedCluster, settings: string): Promise<string> => {
+const prepareNodes = async (cluster: FormedCluster, settings: string): Promise<string> => {
   const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
   const made = await stockade(args);
   assert.equal(made.code, 0, made.stderr);
@@ -34,14 +34,14 @@ const prepared = async (cluster: FormedCluster, settings: string): Promise<strin
   return config;
 };
 
-const serving = async (cluster: FormedCluster, config: string) => {
+const startNode = async (cluster: FormedCluster, config: string) => {
   const run = cluster.start(['run', '--config', config]);
   await run.waitForOutput(/serving/);
   return run;
 };
 
 /** Joins `n2` and waits until both nodes are ready. */
-const joined = async (cluster: FormedCluster): Promise<void> => {
+const joinNodes = async (cluster: FormedCluster): Promise<void> => {
   const { tokens } = await cluster.admit(0, ['n2']);
   await cluster.join(1, tokens[0] ?? '').waitForOutput(/member/);
 };
@@ -64,7 +64,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     async () => {
       server.fault = refusing;
       const auto = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1s\n    keep: 2\n`;
-      await serving(first, await prepared(first, auto));
+      await startNode(first, await prepareNodes(first, auto));
       await first.execute(0, 'CREATE TABLE t(a)', 'INSERT INTO t VALUES(1),(2)');
       const failing = await eventually('the alarm is raised', async () => {
         const status = await statusOf(first, 0);
@@ -80,7 +80,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
   );
 
   await t.test('a backup is taken only after a change, and two are retained', async () => {
-    const run = await serving(first, join(first.data(0), 'node.yaml'));
+    const run = await startNode(first, join(first.data(0), 'node.yaml'));
     const stored = (count: number) =>
       eventually(`backup ${count}`, async () => {
         // A stalled machine may have raised a temporary alarm.
@@ -113,7 +113,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     'a new cluster restores the backup exactly once, even if it is killed meanwhile',
     async () => {
       const from = `restore:\n  auto:\n    store: '${storeFile}'\n`;
-      const config = await prepared(second, from);
+      const config = await prepareNodes(second, from);
       server.fault = refusing;
       const refused = second.start(['run', '--config', config]);
       assert.equal(await refused.ended(), 1, refused.stderr);
@@ -123,13 +123,13 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       const killed = second.start(['run', '--config', config]);
       await killed.waitForOutput(/fetched and verified the backup to restore/);
       await killed.stop('SIGKILL');
-      const run = await serving(second, config);
+      const run = await startNode(second, config);
       assert.match(killed.stderr + run.stderr, /the cluster begins with a backup/);
       assert.match(await rows(second, 0), /\[\[4,8\]\]/);
       await eventually('the fetch process has removed its files', () =>
         Promise.resolve(readdirSync(join(second.data(0), 'data', 'uploads')).length === 0),
       );
-      await joined(second);
+      await joinNodes(second);
       await eventually('the follower has the restored data', async () =>
         /\[\[4,8\]\]/.test(await rows(second, 1)),
       );
@@ -137,7 +137,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       await second.execute(0, 'DELETE FROM t');
       await second.stopAll();
       second.start(['run', '--config', join(second.data(1), 'node.yaml')]);
-      const again = await serving(second, config);
+      const again = await startNode(second, config);
       assert.doesNotMatch(again.stderr, /begins with a backup/);
       // The other node may have been the leader, and may be ahead of this one.
       assert.match(await second.query(0, 'SELECT count(*) FROM t'), /\[\[0\]\]/);

@@ -26,7 +26,7 @@ interface Description {
 const three = [0, 1, 2] as const;
 
 /** The complete backups in the store, oldest first. */
-const stored = (directory: string): readonly Description[] => {
+const storedManifests = (directory: string): readonly Description[] => {
   const names = readdirSync(directory).sort();
   const described = names.filter((name) => name.endsWith('.json'));
   const bodies = names.filter((name) => name.endsWith('.gz')).length;
@@ -83,11 +83,11 @@ test('across three leaders, only the leader takes backups, and only after a chan
     authors.push(`n${at + 1}`);
     await nodes.request(at, '/db/execute', JSON.stringify([sql]));
     await eventually(`backup ${authors.length} by n${at + 1}`, () =>
-      Promise.resolve(stored(store).length >= authors.length),
+      Promise.resolve(storedManifests(store).length >= authors.length),
     );
     await waitForSkippedBackup(at);
     assert.deepEqual(
-      stored(store).map(({ node }) => node),
+      storedManifests(store).map(({ node }) => node),
       authors,
     );
   };
@@ -95,7 +95,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
   const first = await leaderAmong(three);
   // The empty database is backed up too.
   await eventually('the empty database is backed up', () =>
-    Promise.resolve(stored(store).length === 1),
+    Promise.resolve(storedManifests(store).length === 1),
   );
   authors.push(`n${first + 1}`);
   await waitForSkippedBackup(first);
@@ -104,7 +104,11 @@ test('across three leaders, only the leader takes backups, and only after a chan
   await runs[first]?.stop('SIGKILL');
   const second = await leaderAmong(three.filter((at) => at !== first));
   await waitForSkippedBackup(second);
-  assert.equal(stored(store).length, authors.length, 'a leader change does not cause a backup');
+  assert.equal(
+    storedManifests(store).length,
+    authors.length,
+    'a leader change does not cause a backup',
+  );
   await oneMoreBy(second, 'INSERT INTO t VALUES(1)');
 
   runs[first] = start(first);
@@ -118,7 +122,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
   await waitForSkippedBackup(first);
   await oneMoreBy(first, 'INSERT INTO t VALUES(2)');
 
-  const contents = new Set(stored(store).map(({ content }) => content));
+  const contents = new Set(storedManifests(store).map(({ content }) => content));
   assert.equal(contents.size, authors.length);
   const follower = three.find((at) => at !== first && at !== second) ?? 0;
   const { runs: counted, newest } = (await statusOf(follower)).backups;

@@ -15,7 +15,7 @@ const three = [0, 1, 2] as const;
 const dnsmasq = '/usr/sbin/dnsmasq';
 const long = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
 
-const prepared = async (context: TestContext): Promise<BootstrapNodes> => {
+const prepareNodes = async (context: TestContext): Promise<BootstrapNodes> => {
   const nodes = await BootstrapNodes.prepare(3);
   context.after(() => nodes.remove());
   return nodes;
@@ -49,7 +49,7 @@ const assertOneCluster = async (
 };
 
 test('three processes find each other by SRV records and form one cluster', async (context) => {
-  const nodes = await prepared(context);
+  const nodes = await prepareNodes(context);
   const targets = three.map((at) => ({
     name: `n${at + 1}.stockade.test`,
     port: nodes.portBase + 10 * at + 1,
@@ -70,7 +70,7 @@ test('three processes find each other by a name with three addresses in dnsmasq 
   skip: long,
 }, async (context) => {
   if (!existsSync(dnsmasq)) return context.skip('dnsmasq (Debian: dnsmasq-base) is not here');
-  const nodes = await prepared(context);
+  const nodes = await prepareNodes(context);
   const hosts = join(nodes.directory, 'hosts');
   const hostOf = (at: number): string => `127.0.0.${at + 2}`;
   writeFileSync(hosts, three.map((at) => `${hostOf(at)} nodes.stockade.test\n`).join(''));
@@ -107,7 +107,7 @@ test('three processes find each other in etcd, form one cluster and record the b
   skip: long,
 }, async (context) => {
   if (!hasEtcd()) return context.skip('etcd (Debian: etcd-server) is not here');
-  const nodes = await prepared(context);
+  const nodes = await prepareNodes(context);
   const etcd = await EtcdServer.start();
   context.after(() => etcd.stop());
   const flags = discovery(nodes, 'etcd', 'stockade/one', {
@@ -117,7 +117,7 @@ test('three processes find each other in etcd, form one cluster and record the b
   await assertOneCluster(nodes, () => flags);
   // Three more empty nodes use the same prefix, where a bootstrap is already recorded.
   await nodes.stop();
-  const others = await prepared(context);
+  const others = await prepareNodes(context);
   const runs = three.map((at) => others.run(at, 3, flags));
   const ended = await eventually('one node exits', async () =>
     runs.find((run) => run.code !== undefined),
@@ -130,7 +130,7 @@ test('three processes find each other in etcd, form one cluster and record the b
 test('three processes find each other in a simulated Consul and form one cluster', {
   skip: long,
 }, async (context) => {
-  const nodes = await prepared(context);
+  const nodes = await prepareNodes(context);
   const consul = await ConsulServer.start('a token');
   context.after(() => consul.close());
   const flags = discovery(nodes, 'consul', 'stockade/one', {

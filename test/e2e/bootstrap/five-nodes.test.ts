@@ -12,7 +12,7 @@ const skip = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKAD
 const five = [0, 1, 2, 3, 4] as const;
 const serving = /"msg":"serving"/;
 
-const prepared = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
+const prepareNodes = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
   const nodes = await BootstrapNodes.prepare(count);
   context.after(() => nodes.remove());
   return nodes;
@@ -44,7 +44,7 @@ const assertOneCluster = async (runs: readonly Running[]): Promise<void> => {
 test('four of five nodes wait without writing, and form a cluster when the fifth starts', {
   skip,
 }, async (context) => {
-  const nodes = await prepared(context, 5);
+  const nodes = await prepareNodes(context, 5);
   const all = nodes.join(five);
   const four = [3, 1, 4, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
@@ -57,7 +57,7 @@ test('four of five nodes wait without writing, and form a cluster when the fifth
 });
 
 test('six nodes that expect five form no cluster', { skip }, async (context) => {
-  const nodes = await prepared(context, 6);
+  const nodes = await prepareNodes(context, 6);
   const six = [...five, 5];
   const runs = six.map((at) => nodes.run(at, 5, nodes.join(six)));
   assert.match(await refusalAmong(context, runs), /found 6 nodes \(.*\), but 5 are expected/);
@@ -67,7 +67,7 @@ test('six nodes that expect five form no cluster', { skip }, async (context) => 
 test('no cluster forms if one of five nodes belongs to an earlier cluster', {
   skip,
 }, async (context) => {
-  const nodes = await prepared(context, 5);
+  const nodes = await prepareNodes(context, 5);
   const stale = nodes.run(4, 1, nodes.join([4]));
   await stale.waitForOutput(serving);
   const runs = [0, 1, 2, 3].map((at) => nodes.run(at, 5, nodes.join(five)));
@@ -81,8 +81,8 @@ test('no cluster forms if one of five nodes belongs to an earlier cluster', {
 test('five nodes wait and report an impostor from another CA, and form a cluster once it is gone', {
   skip,
 }, async (context) => {
-  const nodes = await prepared(context, 5);
-  const others = await prepared(context, 5);
+  const nodes = await prepareNodes(context, 5);
+  const others = await prepareNodes(context, 5);
   const all = nodes.join(five);
   const listen = ['--peer.listen', nodes.peer(2), ...others.join(five)];
   const impostor = others.run(2, 5, listen);

@@ -7,7 +7,7 @@ import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 
-const prepared = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
+const prepareNodes = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
   const nodes = await BootstrapNodes.prepare(count);
   context.after(() => nodes.remove());
   return nodes;
@@ -27,7 +27,7 @@ const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void =>
 };
 
 test('four nodes that expect three form no cluster', async (context) => {
-  const nodes = await prepared(context, 4);
+  const nodes = await prepareNodes(context, 4);
   const all = [0, 1, 2, 3];
   const runs = all.map((at) => nodes.run(at, 3, nodes.join(all)));
   assert.match(
@@ -38,14 +38,14 @@ test('four nodes that expect three form no cluster', async (context) => {
 });
 
 test('nodes that expect different cluster sizes form no cluster', async (context) => {
-  const nodes = await prepared(context, 2);
+  const nodes = await prepareNodes(context, 2);
   const runs = [0, 1].map((at) => nodes.run(at, at + 2, nodes.join([0, 1])));
   assert.match(await refusalAmong(runs), /n\d expects \d nodes and n\d expects \d/);
   assertNoCluster(nodes, [0, 1]);
 });
 
 test('a cloned node is detected, wherever it runs', async (context) => {
-  const nodes = await prepared(context, 2);
+  const nodes = await prepareNodes(context, 2);
   const base = await freePortBase(1);
   cpSync(nodes.directoryOf(1), join(nodes.directory, 'copy'), { recursive: true });
   chmodSync(join(nodes.directory, 'copy', 'data'), 0o700);
@@ -69,8 +69,8 @@ test('a cloned node is detected, wherever it runs', async (context) => {
 });
 
 test("an impostor at a node's address is rejected, and the cluster forms once it is gone", async (context) => {
-  const nodes = await prepared(context, 3);
-  const others = await prepared(context, 3);
+  const nodes = await prepareNodes(context, 3);
+  const others = await prepareNodes(context, 3);
   const all = nodes.join([0, 1, 2]);
   const impostor = others.run(2, 3, ['--peer.listen', nodes.peer(2), ...others.join([0, 1, 2])]);
   const [first, second] = [nodes.run(0, 3, all), nodes.run(1, 3, all)];
@@ -82,7 +82,7 @@ test("an impostor at a node's address is rejected, and the cluster forms once it
 });
 
 test('a node with data from an earlier cluster prevents bootstrap', async (context) => {
-  const nodes = await prepared(context, 3);
+  const nodes = await prepareNodes(context, 3);
   const stale = nodes.run(2, 1, nodes.join([2]));
   await stale.waitForOutput(/"msg":"serving"/);
   const all = nodes.join([0, 1, 2]);

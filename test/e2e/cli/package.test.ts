@@ -10,7 +10,7 @@ import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/clu
 const root = join(import.meta.dirname, '..', '..', '..');
 
 /** An application's directory with the package, and its dependencies as npm lays them out. */
-const installed = (directory: string): string => {
+const installPackage = (directory: string): string => {
   const modules = join(directory, 'node_modules');
   mkdirSync(modules, { recursive: true });
   for (const name of readdirSync(join(root, 'node_modules'))) {
@@ -31,7 +31,7 @@ const installed = (directory: string): string => {
 test('the npm package runs a cluster from node_modules, with its own command', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-package-'));
   t.after(() => removeDirectory(directory));
-  const target = installed(directory);
+  const target = installPackage(directory);
   const manifest = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8')) as {
     readonly scripts?: unknown;
     readonly devDependencies?: unknown;

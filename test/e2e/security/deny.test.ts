@@ -88,7 +88,7 @@ const lift = async (from: number, name: string): Promise<void> => {
 };
 
 /** Writes through one node until it is stopped; each write may be tried a second time. */
-const writing = (at: number) => {
+const startWrites = (at: number) => {
   const failed: string[] = [];
   let done = 0;
   let stopped = false;
@@ -185,7 +185,7 @@ test('REV-01 REV-02 an attacker with a node key is disconnected everywhere withi
   );
   try {
     const others = [nodeNameFrom('n1'), nodeNameFrom('n2')];
-    const load = writing(0);
+    const load = startWrites(0);
     t.after(() => load.stop());
     await eventually('writes run', () => Promise.resolve(load.done() > 10));
     let isDenied = false;
@@ -296,7 +296,7 @@ const leaderEvicted = async (t: TestContext): Promise<number> => {
   const name = `n${leader.at + 1}`;
   const from = leader.at === 0 ? 1 : 0;
   const rest = [0, 1, 2].filter((at) => at !== leader.at);
-  const load = writing(from);
+  const load = startWrites(from);
   t.after(() => load.stop());
   await eventually('writes run', () => Promise.resolve(load.done() > 10));
   const startMs = await denyWhenReady(from, name);

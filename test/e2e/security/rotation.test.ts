@@ -87,7 +87,7 @@ const replaceAuthority = async (what: Replaced, settle: () => Promise<unknown>):
 const retryMs = 5000;
 
 /** Writes through one node. Each write may be retried once, when there is a leader. */
-const writing = (at: number) => {
+const startWrites = (at: number) => {
   const failed: string[] = [];
   const count = { done: 0, retried: 0, waiting: false };
   let stopped = false;
@@ -126,7 +126,7 @@ const writing = (at: number) => {
 const replaceTwice = async (t: TestContext, what: Replaced): Promise<void> => {
   await cluster.execute(0, 'DELETE FROM t');
   const { raft } = (await cluster.status(0)).store;
-  const loads = three.map(writing);
+  const loads = three.map(startWrites);
   t.after(() => Promise.all(loads.map((load) => load.stop())));
   const settle = () =>
     eventually('no retry is pending', () =>

@@ -41,7 +41,7 @@ const bytesIn = (directory: string): number =>
     0,
   );
 
-const killed = (child: ChildProcess): Promise<void> => ended(child, 'SIGKILL');
+const killAndWait = (child: ChildProcess): Promise<void> => ended(child, 'SIGKILL');
 
 /** Lists a directory; a missing one counts as empty. */
 const list = (directory: string): readonly string[] => {
@@ -145,7 +145,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
 
   await t.test('a short absence needs no snapshot', async () => {
     const generation = currentOf(node.data);
-    if (running !== undefined) await killed(running);
+    if (running !== undefined) await killAndWait(running);
     await cluster.execute(leader, ["INSERT INTO marks VALUES ('short')"]);
     running = startNode(t, node.config);
     await catchesUp();
@@ -161,7 +161,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
    */
   const startUntil = async (moment: string, hasArrived: (before: string) => boolean) => {
     for (let tries = 0; tries < 30; tries++) {
-      if (running !== undefined) await killed(running);
+      if (running !== undefined) await killAndWait(running);
       await write(12);
       const before = currentOf(node.data);
       running = startNode(t, node.config);
@@ -185,7 +185,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
   for (const [moment, hasArrived] of Object.entries(moments)) {
     await t.test(`a node killed ${moment} starts again and catches up`, async () => {
       const { started, before } = await startUntil(moment, hasArrived);
-      await killed(started);
+      await killAndWait(started);
       t.diagnostic(`killed ${moment}: ${list(join(node.data, 'db')).join(' ')}`);
       running = startNode(t, node.config);
       await catchesUp();

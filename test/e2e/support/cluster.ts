@@ -65,7 +65,7 @@ export const stockade = (args: readonly string[], cwd = process.cwd()): Promise<
   });
 
 /** Listens on a port. Resolves to undefined if it is in use. */
-const listening = (port: number): Promise<Server | undefined> =>
+const listen = (port: number): Promise<Server | undefined> =>
   new Promise((resolve) => {
     const server = createServer();
     server.once('error', () => resolve(undefined));
@@ -73,7 +73,7 @@ const listening = (port: number): Promise<Server | undefined> =>
   });
 
 const isFree = async (port: number): Promise<boolean> => {
-  const server = await listening(port);
+  const server = await listen(port);
   await new Promise((resolve) => {
     if (server === undefined) resolve(undefined);
     else server.close(resolve);
@@ -88,7 +88,7 @@ const isFree = async (port: number): Promise<boolean> => {
 export const freePortBase = async (nodes: number): Promise<number> => {
   for (let attempt = 0; attempt < 1000; attempt++) {
     const base = 10_000 + 100 * Math.floor(Math.random() * 200);
-    const sign = await listening(base + 99);
+    const sign = await listen(base + 99);
     if (sign === undefined) continue;
     sign.unref();
     const ports = Array.from({ length: nodes }, (_, at) =>

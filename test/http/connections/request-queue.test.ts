@@ -21,7 +21,7 @@ const requestOf = (sql: string, more = ''): string => {
   return `${headOf('POST /db/request')}${more}Content-Length: ${body.length}\r\n\r\n${body}`;
 };
 
-const connected = ({ port, certificate }: TestApiServer) =>
+const openConnection = ({ port, certificate }: TestApiServer) =>
   connect({ host: '127.0.0.1', port, ca: certificate.ca });
 
 const run = (apiServer: TestApiServer, sql: string) =>
@@ -37,7 +37,7 @@ test('a cached pipelined write does not overtake one that needs authorization', 
   await run(apiServer, 'CREATE TABLE t(a)');
   const known = "INSERT INTO t VALUES('known')";
   await run(apiServer, known);
-  const socket = connected(apiServer);
+  const socket = openConnection(apiServer);
   const last = requestOf('SELECT group_concat(a) FROM t', 'Connection: close\r\n');
   socket.write(requestOf("INSERT INTO t SELECT 'new'") + requestOf(known) + last);
   assert.match((await socket.toArray()).join(''), /\[\["known,new,known"\]\]/);
@@ -46,7 +46,7 @@ test('a cached pipelined write does not overtake one that needs authorization', 
 test('pipelined requests are dropped and released when their connection closes', async (t) => {
   const apiServer = await openTestApiServer(t, { captures: true });
   await run(apiServer, 'CREATE TABLE t(a)');
-  const socket = connected(apiServer);
+  const socket = openConnection(apiServer);
   t.after(() => socket.destroy());
   // A change stream never ends.
   socket.resume().write(`${headOf('GET /db/changes')}\r\n${requestOf('INSERT INTO t VALUES(1)')}`);
@@ -67,7 +67,7 @@ test('a request queued behind a stream does not run with permissions revoked mea
     apiServer.apiServer.cutOff(apiServer.auth.reload());
   };
   allow(['changes', 'execute']);
-  const socket = connected(apiServer).on('error', () => undefined);
+  const socket = openConnection(apiServer).on('error', () => undefined);
   t.after(() => socket.destroy());
   const body = '["INSERT INTO t VALUES(1)"]';
   const write = `${headOf('POST /db/execute', 'eve')}Content-Length: ${body.length}\r\n\r\n${body}`;

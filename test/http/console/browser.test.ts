@@ -13,7 +13,7 @@ const skip = existsSync(chromiumFile) ? false : `there is no ${chromiumFile}`;
 
 const textOf = (id: string): string => `document.getElementById('${id}').innerText`;
 
-const opened = async (
+const setUp = async (
   context: TestContext,
   username: string,
 ): Promise<{
@@ -42,7 +42,7 @@ const otherDatabase = (file: string): void => {
 test('CON-01 the page runs statements, shows schema and cluster, ends a request and restores', {
   skip,
 }, async (context) => {
-  const { apiServer, browser, host } = await opened(context, 'admin');
+  const { apiServer, browser, host } = await setUp(context, 'admin');
   const directory = mkdtempSync(join(tmpdir(), 'stockade-console-'));
   context.after(() => rmSync(directory, { recursive: true }));
   const ended: string[] = [];
@@ -131,7 +131,7 @@ SELECT * FROM t; SELECT nonsense`);
 test('a user with only `ui` sees the missing permission on every tab', {
   skip,
 }, async (context) => {
-  const { browser } = await opened(context, 'only-ui');
+  const { browser } = await setUp(context, 'only-ui');
   for (const [name, words] of [
     ['query', 'You may neither read nor write here'],
     ['schema', 'the permission query'],

@@ -15,13 +15,13 @@ const broken = JSON.parse('null') as never;
 type Method = 'propose' | 'read' | 'authorize' | 'readIndex' | 'forward' | 'whenApplied';
 
 const breakMethod = (backend: LocalBackend, method: Method): (() => void) => {
-  const whole = backend[method];
-  const fall = (...args: readonly unknown[]): void => {
+  const original = backend[method];
+  const fail = (...args: readonly unknown[]): void => {
     const done = args.at(-1) as (reply: never) => void;
     setImmediate(() => done(broken));
   };
-  Object.assign(backend, { [method]: fall });
-  return () => Object.assign(backend, { [method]: whole });
+  Object.assign(backend, { [method]: fail });
+  return () => Object.assign(backend, { [method]: original });
 };
 
 test('a callback that throws is a 500 for its own request, is logged, and the API server continues', async (context) => {
@@ -57,10 +57,10 @@ test('a callback that throws is a 500 for its own request, is logged, and the AP
 test('an exception during authentication is a 500 for that request only', async (context) => {
   const { send, auth, faults } = await openTestApiServer(context);
   const path = '/db/query?q=SELECT+1';
-  const fall = (): never => {
+  const fail = (): never => {
     throw new Error('a fault of ours');
   };
-  Object.assign(auth, { remembered: fall });
+  Object.assign(auth, { remembered: fail });
   const response = await send('GET', path, { user });
   Reflect.deleteProperty(auth, 'remembered');
   assert.equal(response.status, 500);

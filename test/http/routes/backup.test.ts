@@ -36,7 +36,7 @@ const optionsOf = (apiServer: TestApiServer, path: string): RequestOptions => ({
   headers: { Authorization: basic('only-backup', testPassword) },
 });
 
-const fetched = (apiServer: TestApiServer, path: string): Promise<Fetched> =>
+const download = (apiServer: TestApiServer, path: string): Promise<Fetched> =>
   new Promise((resolve, reject) => {
     const outgoing = httpsRequest(optionsOf(apiServer, path), (incoming) => {
       const chunks: Buffer[] = [];
@@ -52,7 +52,7 @@ const fetched = (apiServer: TestApiServer, path: string): Promise<Fetched> =>
     outgoing.end();
   });
 
-const opened = (context: TestContext, bytes: Buffer): Database.Database => {
+const openDatabase = (context: TestContext, bytes: Buffer): Database.Database => {
   const path = join(temporaryDirectory(context), 'backup.sqlite');
   writeFileSync(path, bytes);
   const database = new Database(path, { readonly: true });
@@ -60,7 +60,7 @@ const opened = (context: TestContext, bytes: Buffer): Database.Database => {
   return database;
 };
 
-const filled = async (context: TestContext): Promise<TestApiServer> => {
+const openWithRows = async (context: TestContext): Promise<TestApiServer> => {
   const apiServer = await openTestApiServer(context);
   const body = JSON.stringify([
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a TEXT)',
@@ -75,37 +75,37 @@ const filled = async (context: TestContext): Promise<TestApiServer> => {
 };
 
 test('a backup is a valid SQLite database without internal tables', async (context) => {
-  const apiServer = await filled(context);
+  const apiServer = await openWithRows(context);
   for (const path of [
     '/db/backup',
     '/db/backup?fmt=delete',
     '/db/backup?vacuum',
     '/db/backup?fmt=x',
   ]) {
-    const { status, type, bytes } = await fetched(apiServer, path);
+    const { status, type, bytes } = await download(apiServer, path);
     assert.equal(status, 200, path);
     assert.equal(type, 'application/octet-stream');
-    const database = opened(context, bytes);
+    const database = openDatabase(context, bytes);
     assert.equal(database.pragma('integrity_check', { simple: true }), 'ok', path);
     const names = database.prepare('SELECT name FROM sqlite_schema ORDER BY 1').pluck().all();
     assert.deepEqual(names, ['t', 'u'], path);
     assert.deepEqual(database.prepare('SELECT a FROM t').pluck().all(), ['one', "it's"], path);
     assert.equal(bytes.includes('_stockade_'), false, path);
   }
-  const plain = await fetched(apiServer, '/db/backup');
-  const compact = await fetched(apiServer, '/db/backup?vacuum');
+  const plain = await download(apiServer, '/db/backup');
+  const compact = await download(apiServer, '/db/backup?vacuum');
   assert.ok(compact.bytes.length < plain.bytes.length / 2);
 });
 
 test('a backup can be compressed, a SQL dump, or limited to some tables', async (context) => {
-  const apiServer = await filled(context);
-  const packed = await fetched(apiServer, '/db/backup?compress');
+  const apiServer = await openWithRows(context);
+  const packed = await download(apiServer, '/db/backup?compress');
   assert.equal(packed.type, 'application/octet-stream');
   assert.equal(
-    opened(context, gunzipSync(packed.bytes)).pragma('integrity_check', { simple: true }),
+    openDatabase(context, gunzipSync(packed.bytes)).pragma('integrity_check', { simple: true }),
     'ok',
   );
-  const sql = await fetched(apiServer, '/db/backup?fmt=SQL&tables=%20T%20,,nope&compress');
+  const sql = await download(apiServer, '/db/backup?fmt=SQL&tables=%20T%20,,nope&compress');
   assert.equal(sql.type, 'application/sql');
   assert.equal(
     gunzipSync(sql.bytes).toString(),
@@ -114,7 +114,7 @@ test('a backup can be compressed, a SQL dump, or limited to some tables', async 
 });
 
 test('a follower redirects on request, or catches up first unless noleader is given', async (context) => {
-  const apiServer = await filled(context);
+  const apiServer = await openWithRows(context);
   apiServer.backend.assumed = {
     role: 'follower',
     leader: { name: 'n2', apiUrl: 'https://127.0.0.1:4011', peerAddress: '127.0.0.1:4012' },
@@ -123,20 +123,20 @@ test('a follower redirects on request, or catches up first unless noleader is gi
   assert.equal(away.status, 301);
   assert.equal(away.headers.location, 'https://127.0.0.1:4011/db/backup?fmt=sql&redirect');
   const before = apiServer.backend.calls.readIndex;
-  assert.equal((await fetched(apiServer, '/db/backup?fmt=sql')).status, 200);
+  assert.equal((await download(apiServer, '/db/backup?fmt=sql')).status, 200);
   assert.equal(apiServer.backend.calls.readIndex, before + 1);
-  assert.equal((await fetched(apiServer, '/db/backup?fmt=sql&noleader')).status, 200);
+  assert.equal((await download(apiServer, '/db/backup?fmt=sql&noleader')).status, 200);
   assert.equal(apiServer.backend.calls.readIndex, before + 1);
 
   apiServer.backend.assumed = { role: 'follower', leader: undefined };
   const lost = await apiServer.send('GET', '/db/backup?timeout=10ms', { user: 'only-backup' });
   assert.equal(lost.status, 503);
   assert.match(lost.text, /leader not found/);
-  assert.equal((await fetched(apiServer, '/db/backup?noleader&fmt=sql')).status, 200);
+  assert.equal((await download(apiServer, '/db/backup?noleader&fmt=sql')).status, 200);
 });
 
 test('a backup fails if the node cannot catch up with its leader in time', async (context) => {
-  const apiServer = await filled(context);
+  const apiServer = await openWithRows(context);
   apiServer.backend.readIndex = (_kind, _ms, done) =>
     done({ kind: 'refused', code: 'unreachable', message: 'it is away', applied: 'no' });
   const away = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
@@ -147,7 +147,7 @@ test('a backup fails if the node cannot catch up with its leader in time', async
 });
 
 test('vacuum requires the file format, and too many backups are 429', async (context) => {
-  const apiServer = await filled(context);
+  const apiServer = await openWithRows(context);
   for (const path of ['/db/backup?fmt=sql&vacuum', '/db/backup?fmt=delete&vacuum']) {
     const response = await apiServer.send('GET', path, { user: 'only-backup' });
     assert.equal(response.status, 400);
@@ -221,7 +221,7 @@ test('a failure during a backup breaks the connection instead of truncating the 
         released = true;
       },
     });
-    const { status, cut } = await fetched(apiServer, '/db/backup');
+    const { status, cut } = await download(apiServer, '/db/backup');
     assert.equal(status, 200);
     assert.equal(cut, true);
     await eventually('the source is released', async () => released);
@@ -230,7 +230,7 @@ test('a failure during a backup breaks the connection instead of truncating the 
 });
 
 test('a client disconnect leaves no files', async (context) => {
-  const apiServer = await filled(context);
+  const apiServer = await openWithRows(context);
   const body = JSON.stringify([
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 400) INSERT INTO u SELECT zeroblob(50000) FROM c',
   ]);
@@ -262,7 +262,7 @@ test("a partial dump restores its tables' counters and preserves those of other 
   await from.send('POST', '/db/execute', { user, body: counted('a', 100) });
   await from.send('POST', '/db/execute', { user, body: counted('b', 50) });
   await to.send('POST', '/db/execute', { user, body: counted('b', 7) });
-  const { bytes } = await fetched(from, '/db/backup?fmt=sql&tables=a');
+  const { bytes } = await download(from, '/db/backup?fmt=sql&tables=a');
   assert.doesNotMatch((await to.send('POST', '/db/load', { user, body: bytes })).text, /error/);
   const counters = await to.send('GET', '/db/query?q=SELECT+*+FROM+sqlite_sequence+ORDER+BY+1', {
     user,

@@ -77,11 +77,11 @@ const write = async (apiServer: TestApiServer, ...statements: readonly string[])
   assert.equal(response.status, 200, response.text);
 };
 
-const capturing = (context: TestContext, authFile?: string): Promise<TestApiServer> =>
+const openWithCapture = (context: TestContext, authFile?: string): Promise<TestApiServer> =>
   openTestApiServer(context, { captures: true, ...(authFile === undefined ? {} : { authFile }) });
 
 test('a stream delivers earlier and later changes, and can be resumed', async (t) => {
-  const apiServer = await capturing(t);
+  const apiServer = await openWithCapture(t);
   await write(
     apiServer,
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a)',
@@ -128,7 +128,7 @@ test('AZ-01 a stream includes only the requested tables that its user may read',
     perms: ['changes'],
     tables,
   };
-  const apiServer = await capturing(t, JSON.stringify([...testUsers, user]));
+  const apiServer = await openWithCapture(t, JSON.stringify([...testUsers, user]));
   await write(apiServer, 'CREATE TABLE open(a)', 'CREATE TABLE other(a)', 'CREATE TABLE secret(a)');
   const narrow = open(t, apiServer, '/db/changes?from=1', { user: 'narrow' });
   const asked = open(t, apiServer, '/db/changes?from=1&tables=OTHER,%20secret', { user: 'narrow' });
@@ -155,7 +155,7 @@ test('a stream is refused if capture is off or its start is no longer retained',
   const refused = await off.send('GET', '/db/changes', { user: 'only-changes' });
   assert.equal(refused.status, 404);
   assert.match(refused.text, /"code":"changes_off"/);
-  const apiServer = await capturing(t);
+  const apiServer = await openWithCapture(t);
   for (const seen of ['x', '-1', '1e3', '9'.repeat(16)]) {
     const headers = { 'Last-Event-ID': seen };
     const response = await apiServer.send('GET', '/db/changes', { user: 'only-changes', headers });
@@ -164,7 +164,7 @@ test('a stream is refused if capture is off or its start is no longer retained',
 });
 
 test('ID-02 a stream ends when its user is removed, and all end with the API server', async (t) => {
-  const apiServer = await capturing(t);
+  const apiServer = await openWithCapture(t);
   const one = open(t, apiServer, '/db/changes');
   const other = open(t, apiServer, '/db/changes', { user: 'admin' });
   await until(() => one.status() === 200 && other.status() === 200);
@@ -180,7 +180,7 @@ test('ID-02 a stream ends when its user is removed, and all end with the API ser
 });
 
 test('DOS-08 streams per user are limited, and closing one frees its slot', async (t) => {
-  const apiServer = await capturing(t);
+  const apiServer = await openWithCapture(t);
   const streams = Array.from({ length: 16 }, () => open(t, apiServer, '/db/changes'));
   await until(() => streams.every((stream) => stream.status() === 200));
   const refused = await apiServer.send('GET', '/db/changes', { user: 'only-changes' });

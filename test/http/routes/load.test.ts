@@ -24,7 +24,7 @@ const load = (
   user = 'only-load',
 ): Promise<TestResponse> => apiServer.send('POST', '/db/load', { user, body });
 
-const ask = async (apiServer: TestApiServer, q: string): Promise<string> => {
+const runQuery = async (apiServer: TestApiServer, q: string): Promise<string> => {
   const path = `/db/query?level=none&q=${encodeURIComponent(q)}`;
   return JSON.stringify(
     (
@@ -50,8 +50,11 @@ test('a file replaces the database for all users', async (t) => {
   assert.equal(response.status, 200, response.text);
   assert.equal(response.text, '{"results":[]}');
   assert.equal(response.headers['x-rqlite-served-by'], '127.0.0.1:4001');
-  assert.equal(await ask(apiServer, 'SELECT group_concat(name) FROM sqlite_schema'), '[["new"]]');
-  assert.equal(await ask(apiServer, 'SELECT count(*) FROM new'), '[[2]]');
+  assert.equal(
+    await runQuery(apiServer, 'SELECT group_concat(name) FROM sqlite_schema'),
+    '[["new"]]',
+  );
+  assert.equal(await runQuery(apiServer, 'SELECT count(*) FROM new'), '[[2]]');
   assert.deepEqual(uploads(apiServer), []);
 });
 
@@ -82,7 +85,7 @@ test('a file is recognized in chunks of any size, with or without Content-Length
   }
   outgoing.end();
   assert.equal(await status, 200);
-  assert.equal(await ask(apiServer, 'SELECT length(x) FROM n'), '[[5000]]');
+  assert.equal(await runQuery(apiServer, 'SELECT length(x) FROM n'), '[[5000]]');
 });
 
 test('LOAD-05 a refused load gives a reason, changes nothing and leaves no files', async (t) => {
@@ -128,12 +131,12 @@ test('a dump runs as one transaction', async (t) => {
     `PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCREATE TABLE big(id INTEGER PRIMARY KEY AUTOINCREMENT, v);\n${rows}\n${last}\nINSERT INTO sqlite_sequence VALUES('big',70000);\nCOMMIT;\n`;
   const failed = await load(apiServer, dump('INSERT INTO big VALUES(1, 2);'));
   assert.equal(failed.text, '{"results":[{"error":"UNIQUE constraint failed: big.id"}]}');
-  assert.equal(await ask(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
+  assert.equal(await runQuery(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
   const done = await load(apiServer, dump(''));
   assert.equal(done.text, '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
-  assert.equal(await ask(apiServer, 'SELECT count(*), max(id) FROM big'), '[[2000,1999]]');
+  assert.equal(await runQuery(apiServer, 'SELECT count(*), max(id) FROM big'), '[[2000,1999]]');
   await load(apiServer, 'INSERT INTO big(v) VALUES(1)');
-  assert.equal(await ask(apiServer, 'SELECT max(id) FROM big'), '[[70001]]');
+  assert.equal(await runQuery(apiServer, 'SELECT max(id) FROM big'), '[[70001]]');
 });
 
 test('SQL text without a transaction is applied up to the first failing statement', async (t) => {
@@ -144,7 +147,7 @@ test('SQL text without a transaction is applied up to the first failing statemen
     `CREATE TABLE t(a); ${rows} INSERT INTO nope VALUES(1); INSERT INTO t VALUES(2);`,
   );
   assert.equal(response.text, '{"results":[{"error":"no such table: nope"}]}');
-  assert.equal(await ask(apiServer, 'SELECT count(*), max(a) FROM t'), '[[3000,1]]');
+  assert.equal(await runQuery(apiServer, 'SELECT count(*), max(a) FROM t'), '[[3000,1]]');
 });
 
 test('SQL-01 each statement is authorized, also in a text too long for one entry', async (t) => {
@@ -165,7 +168,7 @@ test('SQL-01 each statement is authorized, also in a text too long for one entry
       assert.equal((jsonOf(response) as { applied: string }).applied, 'no');
     }
   }
-  assert.equal(await ask(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
+  assert.equal(await runQuery(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
 });
 
 test('a disconnect during an upload leaves nothing behind', async (t) => {
@@ -219,14 +222,14 @@ test('a follower forwards loads to the leader, which checks its own auth file', 
   const response = await load(follower, bytes);
   assert.equal(response.status, 200, response.text);
   assert.equal(response.headers['x-rqlite-served-by'], '127.0.0.1:4002');
-  assert.equal(await ask(leader, 'SELECT length(x) FROM new'), '[[700000]]');
+  assert.equal(await runQuery(leader, 'SELECT length(x) FROM new'), '[[700000]]');
   const text = `CREATE TABLE u(a);${"INSERT INTO u VALUES('🦀🦀🦀🦀🦀🦀🦀🦀🦀🦀');".repeat(4000)}`;
   assert.equal(
     (await load(follower, text)).text,
     '{"results":[{"last_insert_id":4000,"rows_affected":1}]}',
   );
   assert.equal(
-    await ask(leader, "SELECT count(*) FROM u WHERE a = '🦀🦀🦀🦀🦀🦀🦀🦀🦀🦀'"),
+    await runQuery(leader, "SELECT count(*) FROM u WHERE a = '🦀🦀🦀🦀🦀🦀🦀🦀🦀🦀'"),
     '[[4000]]',
   );
 
@@ -259,8 +262,8 @@ test('/db/load and /boot refuse any Content-Encoding other than gzip', async (t)
       assert.match(response.text, /uncompressed.*"code":"unsupported_media_type".*"applied":"no"/);
     }
   }
-  assert.equal(await ask(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
+  assert.equal(await runQuery(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
   assert.equal((await send('/db/load', text, 'identity')).status, 200);
   assert.equal((await send('/db/load', gzipSync('INSERT INTO t VALUES(1)'), 'gzip')).status, 200);
-  assert.equal(await ask(apiServer, 'SELECT a FROM t'), '[[1]]');
+  assert.equal(await runQuery(apiServer, 'SELECT a FROM t'), '[[1]]');
 });

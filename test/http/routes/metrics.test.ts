@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { exposition, summed } from '#telemetry/exposition.ts';
+import { exposition, sumSamples } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
@@ -28,7 +28,7 @@ test('samples of several API servers are summed by name and labels', () => {
   const same = { name: 'n', labels: { status: '200', route: '/a' }, value: 2 };
   const other = { name: 'n', labels: { route: '/b', status: '200' }, value: 5 };
   assert.deepEqual(
-    summed([[one, other], [same]]).map(({ value }) => value),
+    sumSamples([[one, other], [same]]).map(({ value }) => value),
     [3, 5],
   );
 });
@@ -38,7 +38,7 @@ test('histogram buckets are cumulative and ordered', () => {
   for (const value of [0.1, 0.5, 7, -3]) histogram.observe(value);
   const text = exposition(
     { h: { type: 'histogram', help: 'x' } },
-    summed([histogram.samples('h', { a: 'b' }), histogram.samples('h', { a: 'b' })]),
+    sumSamples([histogram.samples('h', { a: 'b' }), histogram.samples('h', { a: 'b' })]),
   );
   assert.equal(
     text,

@@ -15,7 +15,7 @@ interface Listed {
   readonly statements: number;
 }
 
-const listed = async ({ send }: TestApiServer): Promise<readonly Listed[]> => {
+const listQueries = async ({ send }: TestApiServer): Promise<readonly Listed[]> => {
   const response = await send('GET', '/queries', { user: 'only-status' });
   assert.equal(response.status, 200, response.text);
   return (jsonOf(response) as { readonly queries: readonly Listed[] }).queries;
@@ -24,7 +24,7 @@ const listed = async ({ send }: TestApiServer): Promise<readonly Listed[]> => {
 /** Waits for the only running request to reach a state. */
 const listedAs = async (apiServer: TestApiServer, state: string): Promise<Listed> => {
   for (;;) {
-    const [one] = await listed(apiServer);
+    const [one] = await listQueries(apiServer);
     if (one?.state === state) return one;
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
@@ -65,7 +65,7 @@ test('a running read is listed by request id, and killing it returns a coded err
   assert.equal(response.headers['x-request-id'], one.id);
   assert.deepEqual(apiServer.backend.cancelled, [one.id], 'the reader job was cancelled');
   finishReads();
-  assert.deepEqual(await listed(apiServer), []);
+  assert.deepEqual(await listQueries(apiServer), []);
   const again = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
   assert.equal(codeOf(again.text), 'not_found');
 });

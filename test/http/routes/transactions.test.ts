@@ -54,7 +54,7 @@ const openWithTable = async (context: TestContext): Promise<Steps> => {
   return steps;
 };
 
-const ended = (response: TestResponse, code: string): void => {
+const assertEnded = (response: TestResponse, code: string): void => {
   assert.equal(response.status, 409, response.text);
   assert.match(response.text, new RegExp(`"code":"${code}".*"applied":"no"\\}$`));
 };
@@ -97,8 +97,8 @@ test('a rolled-back or uncommitted transaction has no effect', async (context) =
   await run(id, ["INSERT INTO t(v) VALUES('gone')"]);
   const response = await send('DELETE', `/db/transaction/${id}`, { user });
   assert.deepEqual([response.status, response.text], [200, '{"state":"rolled_back"}']);
-  ended(await run(id, ['SELECT 1']), 'transaction_ended');
-  ended(await commit(id), 'transaction_ended');
+  assertEnded(await run(id, ['SELECT 1']), 'transaction_ended');
+  assertEnded(await commit(id), 'transaction_ended');
   assert.equal(await rows('SELECT count(*) FROM t'), '[[1]]');
 });
 
@@ -136,8 +136,8 @@ test('after OR ROLLBACK no later statement of the transaction runs', async (cont
   const id = await open();
   await run(id, ["INSERT INTO t(v) VALUES('second')"]);
   assert.match((await run(id, ["INSERT OR ROLLBACK INTO t(v) VALUES('first')"])).text, /UNIQUE/);
-  ended(await run(id, ["INSERT INTO t(v) VALUES('third')"]), 'transaction_ended');
-  ended(await commit(id), 'transaction_ended');
+  assertEnded(await run(id, ["INSERT INTO t(v) VALUES('third')"]), 'transaction_ended');
+  assertEnded(await commit(id), 'transaction_ended');
   assert.equal(await rows('SELECT v FROM t'), '[["first"]]');
 });
 
@@ -173,13 +173,13 @@ test('another user can neither use nor end a transaction', async (context) => {
   await send('POST', '/db/execute', { user: 'ada', body: '["CREATE TABLE t(v)"]', headers: json });
   const id = await open('ada');
   await run(id, ['INSERT INTO t VALUES(1)'], '', 'ada');
-  ended(await run(id, ['SELECT * FROM t'], '', 'eve'), 'transaction_ended');
+  assertEnded(await run(id, ['SELECT * FROM t'], '', 'eve'), 'transaction_ended');
   // The commit of an unknown id is looked up through the log, so it waits for the writer.
   const foreign = commit(id, { user: 'eve' });
-  ended(await send('DELETE', `/db/transaction/${id}`, { user: 'eve' }), 'transaction_ended');
+  assertEnded(await send('DELETE', `/db/transaction/${id}`, { user: 'eve' }), 'transaction_ended');
   assert.equal((await commit(id, { user: 'ada' })).status, 200);
-  ended(await foreign, 'transaction_ended');
-  ended(await commit(id, { user: 'eve' }), 'transaction_ended');
+  assertEnded(await foreign, 'transaction_ended');
+  assertEnded(await commit(id, { user: 'eve' }), 'transaction_ended');
 });
 
 test('forbidden statements and malformed ids are refused, and the transaction continues', async (context) => {
@@ -292,7 +292,7 @@ test('a deferred constraint failure is reported at commit, and nothing is applie
   const id = await open();
   assert.match((await run(id, ['INSERT INTO c VALUES(7)'])).text, /"rows_affected":1/);
   const response = await commit(id);
-  ended(response, 'transaction_ended');
+  assertEnded(response, 'transaction_ended');
   assert.match(response.text, /FOREIGN KEY constraint failed/);
   assert.equal(
     (await commit(id)).text.replace(/"requestId":"[^"]*"/, ''),
@@ -325,7 +325,7 @@ test('a follower forwards every step to the leader and relays its errors', async
   const committed = await commit(id);
   assert.match(committed.text, /^\{"state":"committed","raft_index":3\}$/);
   assert.equal((await commit(id)).text, committed.text);
-  ended(await run(id, ['SELECT 1']), 'transaction_ended');
+  assertEnded(await run(id, ['SELECT 1']), 'transaction_ended');
   assert.equal(leader.backend.calls.transact, 6);
   assert.equal(backend.calls.transact, 0);
 });

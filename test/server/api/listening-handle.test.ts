@@ -6,7 +6,7 @@ import { bindAddress } from '#server/api/listening-handle.ts';
 
 const host = '127.0.0.1';
 
-const listening = (t: TestContext, port: number): Promise<number> => {
+const listen = (t: TestContext, port: number): Promise<number> => {
   const server = createServer();
   t.after(() => server.close());
   return new Promise((resolve, reject) => {
@@ -19,7 +19,7 @@ const listening = (t: TestContext, port: number): Promise<number> => {
 };
 
 test('binding fails for a port in use and for a non-local address', async (t) => {
-  const port = await listening(t, 0);
+  const port = await listen(t, 0);
   const taken = { code: 'address_in_use', message: `another program listens on ${host}:${port}` };
   assert.throws(() => bindAddress({ host, port }), taken);
   assert.throws(() => bindAddress({ host: '192.0.2.1', port: 0 }), {
@@ -35,7 +35,7 @@ test('listening fails if another program takes the port after it was bound', asy
   (handle.forChild() as unknown as { getsockname(into: object): number }).getsockname(bound);
   const { port } = bound;
   assert.notEqual(port, 0);
-  assert.equal(await listening(t, port), port);
+  assert.equal(await listen(t, port), port);
   const apiServer = createServer();
   await assert.rejects(
     new Promise((resolve, reject) => {

@@ -20,7 +20,7 @@ const directoryWithDatabase = (t: TestContext): string => {
   return directory;
 };
 
-const started = (t: TestContext, directory: string): Promise<ReaderProcess> =>
+const setUp = (t: TestContext, directory: string): Promise<ReaderProcess> =>
   new Promise((resolve, reject) => {
     const reader = startReaderProcess(
       { directory, doubleQuotedStrings: false },
@@ -34,7 +34,7 @@ const started = (t: TestContext, directory: string): Promise<ReaderProcess> =>
   });
 
 test('a reader has memory and file size limits, and core dumps are disabled', async (t) => {
-  const reader = await started(t, directoryWithDatabase(t));
+  const reader = await setUp(t, directoryWithDatabase(t));
   const limits = readFileSync(`/proc/${reader.pid}/limits`, 'utf8');
   assert.match(limits, /^Max core file size +0 +0/m);
   assert.match(limits, /^Max address space +16384000000 +16384000000/m);
@@ -43,7 +43,7 @@ test('a reader has memory and file size limits, and core dumps are disabled', as
 
 test('a query spills to a directory that is private to the server', async (t) => {
   const directory = directoryWithDatabase(t);
-  const reader = await started(t, directory);
+  const reader = await setUp(t, directory);
   const spill = join(directory, 'spill');
   assert.equal(statSync(spill).mode & 0o777, 0o700);
   // The query never yields a row, so its temporary files stay open for inspection.

@@ -15,7 +15,7 @@ import { WalWatch, walBytesIn, withoutLargestCommit } from '#workers/writer/wal-
 const mib = 2 ** 20;
 
 /** A watch and the calls that it made to its readers. */
-const watched = () => {
+const setUp = () => {
   const state = { slow: true, oldestMs: 0, holding: 'none', ended: 0 };
   let bytes: number | Error = 0;
   let nowMs = 0;
@@ -45,7 +45,7 @@ const watched = () => {
 };
 
 test('one read is killed every half second, but only while the WAL exceeds 256 MiB', () => {
-  const { state, poll } = watched();
+  const { state, poll } = setUp();
   for (const [seen, expected] of [
     [0, 0],
     [256 * mib, 0],
@@ -61,7 +61,7 @@ test('one read is killed every half second, but only while the WAL exceeds 256 M
 });
 
 test('each time the WAL reaches 16 MiB, slow reads are delayed until it is reset', () => {
-  const { poll } = watched();
+  const { poll } = setUp();
   for (let round = 0; round < 3; round++) {
     const held = [15, 16, 20, 4].map((size) => poll(50, size * mib));
     assert.deepEqual(held, [false, true, true, false]);
@@ -69,7 +69,7 @@ test('each time the WAL reaches 16 MiB, slow reads are delayed until it is reset
 });
 
 test('an unsuccessful gap delays reads for one second, followed by four seconds without delay', () => {
-  const { poll } = watched();
+  const { poll } = setUp();
   assert.equal(poll(50, 16 * mib), true);
   assert.equal(poll(999, 20 * mib), true);
   assert.equal(poll(1, 20 * mib), false);
@@ -78,7 +78,7 @@ test('an unsuccessful gap delays reads for one second, followed by four seconds 
 });
 
 test('while a long read pins the WAL only long reads are delayed, and a gap follows when it ends', () => {
-  const { state, poll } = watched();
+  const { state, poll } = setUp();
   const holdings = [
     [15, 5000],
     [16, 5000],
@@ -125,7 +125,7 @@ test('a long read is delayed by its own duration, up to ten seconds, and a slow 
 
 test('above 128 MiB reads are delayed by user as well as by text', () => {
   const holdings = [127, 128].map((size) => {
-    const { state, poll } = watched();
+    const { state, poll } = setUp();
     poll(50, size * mib);
     return state.holding;
   });
@@ -133,7 +133,7 @@ test('above 128 MiB reads are delayed by user as well as by text', () => {
 });
 
 test('a large idle WAL delays reads once, briefly', () => {
-  const { state, poll } = watched();
+  const { state, poll } = setUp();
   assert.equal(poll(50, 40 * mib), true);
   state.slow = false;
   assert.equal(poll(250, 40 * mib), true);

@@ -135,6 +135,8 @@ export interface LeaderView {
 export interface BackendAuthorizations extends SeenSchema {
   readonly kind: 'authorizations';
   readonly authorizations: readonly AuthorizationResult[];
+  /** The distinct literals in the definitions of indexes; see `parameterize`. */
+  readonly indexLiterals: readonly string[];
 }
 
 /** A write for the leader to execute and replicate. */

@@ -29,6 +29,8 @@ export const authorizationCacheEntriesMax = 10_000;
 export const authorizationCacheCharactersMax = 8 * 1024 * 1024;
 /** Longer texts, such as dumps, are unlikely to be repeated. */
 export const authorizationCacheTextCharactersMax = 16 * 1024;
+/** The literals of a larger request stay in its texts: finding them would delay other requests. */
+export const parameterizedCharactersMax = 256 * 1024;
 /** Authorization takes microseconds per text. This allows for a reader restart. */
 export const authorizeDeadlineMs = 10_000;
 /** The same for a request that may write: it can be a whole migration or dump. */

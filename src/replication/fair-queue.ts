@@ -68,7 +68,7 @@ export class FairQueue {
   #size = 0;
   #bytes = 0;
 
-  /** @param fingerprint equal for requests with the same SQL text */
+  /** @param fingerprint equal for requests with the same SQL and values */
   constructor(fingerprint: (request: WriteRequest) => string) {
     this.#fingerprint = fingerprint;
   }

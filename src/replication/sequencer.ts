@@ -82,7 +82,7 @@ export interface SequencerOptions {
   readonly clock: { monotonicMs(): number };
   /** Asks for `advance` to be called soon, and for Raft's output to be processed after it. */
   readonly wake: () => void;
-  /** Equal for requests with the same SQL text. */
+  /** Equal for requests with the same SQL and values. */
   readonly fingerprint: (request: WriteRequest) => string;
   /** `db.writeMemoryBytes`. */
   readonly residentBytesMax: number;

@@ -1,7 +1,7 @@
 // Runs the sequencer in a real node: connects it to the writer process and to timers, and works
 // out each request's time limit.
 import { createHash } from 'node:crypto';
-import { decodeCommand } from '#protocol/command-codec.ts';
+import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import type { Respond, TimeLimit, WriteRequest } from '#protocol/write-request.ts';
 import { Sequencer, type SequencerOptions } from './sequencer.ts';
 import { WriterClient, type WriterClientOptions } from './writer-client.ts';
@@ -37,12 +37,22 @@ export interface WritePathOptions extends WriterClientOptions {
   readonly settings: WriteSettings;
 }
 
-/** Includes the statement count, so that a killed bulk write can be resent in smaller parts. */
+/** Includes the values, so that a killed write can be resent for a smaller range of rows. */
 const fingerprintOf = ({ command }: WriteRequest): string => {
   const hash = createHash('sha256');
   try {
-    const { texts, statements } = decodeCommand(command);
-    hash.update(JSON.stringify([statements.length, texts]));
+    const { texts, statements, transaction, changesSchema, user } = decodeCommand(command);
+    hash.update(
+      encodeCommand({
+        texts,
+        statements,
+        transaction,
+        changesSchema,
+        user,
+        schemaIndex: 0,
+        requestId: '',
+      }),
+    );
   } catch {
     // A step of a load, or maintenance.
     hash.update(command);

@@ -6,6 +6,7 @@
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
 import { folded } from '#sql/names.ts';
+import { literalsOf } from '#sql/parameterize.ts';
 import { isPragmaOn, type Pragma } from '#sql/pragmas.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import { isDataChange, isSchemaEdit, type Refusal } from '#sql/statement-class.ts';
@@ -35,6 +36,8 @@ export interface AuthorizerOptions {
 
 /** Authorizes requests against one version of the schema. */
 export class Authorizer {
+  /** The distinct literals in the definitions of indexes; see `parameterize`. */
+  readonly indexLiterals: readonly string[];
   readonly #schemaDb: SchemaDb;
   readonly #origin: Origin;
   readonly #foreignKeys: boolean;
@@ -45,6 +48,8 @@ export class Authorizer {
   constructor(schema: readonly SchemaObject[], options: AuthorizerOptions = {}) {
     this.#origin = options.origin ?? 'request';
     this.#foreignKeys = options.foreignKeys ?? false;
+    const indexes = schema.filter(({ type }) => type === 'index');
+    this.indexLiterals = [...new Set(indexes.flatMap(({ sql }) => literalsOf(sql)))];
     // In a file, an object may be older than the virtual table that reserves its name.
     this.#schemaDb = new SchemaDb(schema, { defensive: this.#origin === 'request' });
   }

@@ -8,6 +8,8 @@ import type { Content } from './content-hash.ts';
 /** One result per text, and the schema version for which they are valid. */
 export interface AuthorizeReply extends SeenSchema {
   readonly authorizations: readonly AuthorizationResult[];
+  /** The distinct literals in the definitions of indexes; see `parameterize`. */
+  readonly indexLiterals: readonly string[];
 }
 
 /** Reads to run in one snapshot. */

@@ -61,7 +61,9 @@ class SqliteReader implements Reader {
   authorize(request: AuthorizeRequest): AuthorizeReply {
     this.#garbage.count(request.texts);
     return this.#inSnapshot(({ schemaIndex }) => {
-      return { schemaIndex, authorizations: this.#currentAuthorizer().authorize(request) };
+      const authorizer = this.#currentAuthorizer();
+      const { indexLiterals } = authorizer;
+      return { schemaIndex, authorizations: authorizer.authorize(request), indexLiterals };
     });
   }
 

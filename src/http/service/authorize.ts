@@ -1,6 +1,8 @@
 // Authorizes the statements of a request: from a cache if every text is known, otherwise by asking
-// a reader. If one statement is refused, the whole request is.
+// a reader. If one statement is refused, the whole request is. Literals are first replaced with
+// parameters, so that new values do not make a new text.
 
+import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
 import type { TableRules } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
@@ -12,6 +14,7 @@ import {
   authorizationCacheTextCharactersMax,
   authorizeDeadlineMs,
   authorizeWriteDeadlineMs,
+  parameterizedCharactersMax,
 } from '#http/limits.ts';
 import type {
   AuthorizationOptions,
@@ -22,6 +25,7 @@ import type {
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
+import { parameterize } from '#sql/parameterize.ts';
 import { caught, type OnFault } from './data-request.ts';
 
 /** The authorization result for a whole request. */
@@ -40,6 +44,8 @@ export type RequestAuthorization =
       readonly vacuum: boolean;
       /** Some text cannot be prepared; its result is an error. */
       readonly faulty: boolean;
+      /** Some text was replaced by one that is right only for this schema. */
+      readonly rewritten: boolean;
       /** With `describe`: the result columns of the first text, or its error. */
       readonly description: readonly ResultColumn[] | string | undefined;
       /** What to run. `texts` is the request's own array unless a text was replaced or repeated. */
@@ -73,6 +79,8 @@ export class RequestAuthorizer {
   });
   #schemaIndex = 0;
   #generation = 0;
+  /** From the last reply of a reader. Replaced only when its content changes. */
+  #indexLiterals: ReadonlySet<string> = new Set();
   /** Requests that were authorized from the cache, and those that were not. */
   hits = 0;
   misses = 0;
@@ -91,6 +99,21 @@ export class RequestAuthorizer {
 
   /** Calls `done` once: before returning, if every text is cached. */
   authorize(request: RequestToAuthorize, done: Done): void {
+    const indexLiterals = this.#indexLiterals;
+    const parameterized = withParameters(request, indexLiterals);
+    if (parameterized === undefined) {
+      this.#authorizeTexts(request, done);
+      return;
+    }
+    this.#authorizeTexts(parameterized, (decision) => {
+      // Errors and refusals must be those of the text that was sent.
+      if (blamesText(decision)) this.#authorizeTexts(request, done);
+      else if (decision.kind === 'refused' || indexLiterals === this.#indexLiterals) done(decision);
+      else this.authorize(request, done);
+    });
+  }
+
+  #authorizeTexts(request: RequestToAuthorize, done: Done): void {
     const { generation, schemaIndex } = this.#backend.view;
     if (generation !== this.#generation) {
       this.#generation = generation;
@@ -98,15 +121,14 @@ export class RequestAuthorizer {
       this.#cache.clear();
     }
     this.advance(schemaIndex);
-    const skipsCache = (request.prefix?.length ?? 0) > 0 || request.describe === true;
-    const known = skipsCache ? undefined : this.#cached(request);
+    const known = skipsCache(request) ? undefined : this.#cached(request);
     if (known !== undefined) {
       this.hits += 1;
       done(decisionOf({ schemaIndex: this.#schemaIndex }, known, request));
       return;
     }
     this.misses += 1;
-    if (skipsCache) {
+    if (skipsCache(request)) {
       this.#authorizeInOrder(request, done);
       return;
     }
@@ -130,10 +152,13 @@ export class RequestAuthorizer {
 
   #remember(
     request: RequestToAuthorize,
-    { schemaIndex, authorizations }: BackendAuthorizations,
+    { schemaIndex, authorizations, indexLiterals }: BackendAuthorizations,
   ): void {
     this.advance(schemaIndex);
     if (schemaIndex !== this.#schemaIndex) return;
+    if (!isDeepStrictEqual(indexLiterals, [...this.#indexLiterals])) {
+      this.#indexLiterals = new Set(indexLiterals);
+    }
     for (const [at, authorization] of authorizations.entries()) {
       if (dependsOnOrder(authorization)) return;
       this.#cache.set(keyOf(request, request.texts[at] ?? ''), authorization);
@@ -181,6 +206,40 @@ export class RequestAuthorizer {
     );
   }
 }
+
+const skipsCache = ({ prefix, describe }: RequestToAuthorize): boolean =>
+  (prefix?.length ?? 0) > 0 || describe === true;
+
+const hasValues = ({ positional, named }: Statement): boolean =>
+  positional.length + named.length > 0;
+
+/** The request with parameters in place of literals; undefined if it should run as it is. */
+const withParameters = (
+  request: RequestToAuthorize,
+  indexLiterals: ReadonlySet<string>,
+): RequestToAuthorize | undefined => {
+  if (request.statements.some(hasValues) || skipsCache(request)) return undefined;
+  const sent = request.statements.map(({ text }) => request.texts[text] ?? '');
+  if (sent.reduce((sum, text) => sum + text.length, 0) > parameterizedCharactersMax)
+    return undefined;
+  const numbers = new Map<string, number>();
+  const statements: Statement[] = [];
+  for (const original of sent) {
+    const { text = original, values = [] } = parameterize(original, indexLiterals) ?? {};
+    // The literals of an index that the request creates are not known yet.
+    if (/\bcreate\b/i.test(text)) return undefined;
+    const number = numbers.get(text) ?? numbers.size;
+    numbers.set(text, number);
+    statements.push({ text: number, positional: values, named: [] });
+  }
+  if (!statements.some(hasValues)) return undefined;
+  return { ...request, texts: [...numbers.keys()], statements };
+};
+
+const blamesText = (decision: RequestAuthorization): boolean =>
+  decision.kind === 'authorized'
+    ? decision.faulty
+    : ['statement_refused', 'permission_denied'].includes(decision.response.code);
 
 const keyOf = ({ foreignKeys, doubleQuotedStrings }: RequestToAuthorize, text: string): string =>
   `${foreignKeys ?? ''},${doubleQuotedStrings ?? ''},${text}`;
@@ -244,6 +303,7 @@ const decisionOf = (
     unordered,
     vacuum,
     faulty,
+    rewritten: texts !== undefined,
     description,
     texts: texts ?? request.texts,
     statements: request.statements,

@@ -149,7 +149,7 @@ export class DataService {
     done: DataDone,
     again: () => void,
   ): ReadDone {
-    if (request.tables === undefined && decision.texts === request.texts) return done;
+    if (request.tables === undefined && !decision.rewritten) return done;
     return (reply, { schemaIndex } = decision) => {
       if (schemaIndex === decision.schemaIndex) {
         done(reply);

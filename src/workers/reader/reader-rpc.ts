@@ -105,7 +105,7 @@ export const startReader: Method<ReaderStart, { readonly error: string }> = {
 
 /** Deduplicates results. A dump has one per row, each ten times the size of the row. */
 const authorizationsCodec: ChannelCodec<AuthorizeReply> = {
-  encode: ({ schemaIndex, authorizations }) => {
+  encode: ({ schemaIndex, authorizations, indexLiterals }) => {
     const distinct = new Map<string, number>();
     const numbers = authorizations.map((authorization) => {
       const text = JSON.stringify(authorization);
@@ -113,17 +113,20 @@ const authorizationsCodec: ChannelCodec<AuthorizeReply> = {
       return distinct.get(text);
     });
     const all = [...distinct.keys()].join();
-    return Buffer.from(`[${schemaIndex},[${numbers.join()}],[${all}]]`);
+    const literals = JSON.stringify(indexLiterals);
+    return Buffer.from(`[${schemaIndex},[${numbers.join()}],[${all}],${literals}]`);
   },
   decode: (bytes) => {
-    const [schemaIndex, numbers, distinct] = JSON.parse(bytes.toString('utf8')) as [
+    const [schemaIndex, numbers, distinct, indexLiterals] = JSON.parse(bytes.toString('utf8')) as [
       number,
       readonly number[],
       AuthorizeReply['authorizations'],
+      readonly string[],
     ];
     return {
       schemaIndex,
       authorizations: numbers.flatMap((number) => distinct[number] ?? []),
+      indexLiterals,
     };
   },
 };

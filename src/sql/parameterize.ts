@@ -1,0 +1,176 @@
+// Replaces the literals of a statement with parameters, so that texts that differ only in their
+// values are authorized and prepared once. The result is what is both authorized and run, so no
+// permission depends on this module.
+//
+// A literal stays where a parameter could change a column name, a result or the query plan. Where
+// SQLite allows no parameter, as in `SET 'name' = 1`, the result cannot be prepared, and the caller
+// must use the original text.
+import { keywordOf, type Token, tokensOf } from './tokenizer.ts';
+
+type LiteralValue = bigint | number | string | Uint8Array;
+
+/** A statement with `?` in place of literals, and their values in order. */
+export interface Parameterized {
+  readonly text: string;
+  readonly values: readonly LiteralValue[];
+}
+
+/**
+ * - `search`: FROM and WHERE, whose literals the query planner examines.
+ * - `data`: the values of INSERT and UPDATE.
+ * - `verbatim`: its text names result columns, or is matched with that of another clause.
+ * - `nested`: anything in parentheses within a `verbatim` clause.
+ */
+type Clause = 'search' | 'data' | 'verbatim' | 'nested';
+
+/** By first keyword. These are reserved words, except WINDOW, for which a mistake is harmless. */
+const clauses: ReadonlyMap<string, Clause> = new Map([
+  ['FROM', 'search'],
+  ['WHERE', 'search'],
+  ['ON', 'search'],
+  ['SET', 'data'],
+  ['VALUES', 'data'],
+  ['SELECT', 'verbatim'],
+  ['RETURNING', 'verbatim'],
+  ['GROUP', 'verbatim'],
+  ['HAVING', 'verbatim'],
+  ['WINDOW', 'verbatim'],
+  ['ORDER', 'verbatim'],
+  ['LIMIT', 'verbatim'],
+]);
+
+const firstWords = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+const beforeOperand = new Set(['BETWEEN', 'AND', 'LIKE', 'GLOB', 'MATCH', 'WHEN', 'THEN', 'ELSE']);
+
+/** A statement with more values is unlikely to be repeated with the same number of them. */
+const valuesMax = 2000;
+
+/** Statements on SQLite's own tables have special rules, and a NUL is refused. */
+const special = /sqlite_|\0/i;
+
+/**
+ * Returns undefined if there is nothing to replace, or the text is not one query or data change
+ * without parameters.
+ *
+ * @param indexLiterals the {@link literalsOf} all indexes. SQLite uses a partial or expression
+ *   index only for a statement that repeats its literals.
+ */
+export const parameterize = (
+  text: string,
+  indexLiterals: ReadonlySet<string>,
+): Parameterized | undefined => {
+  if (special.test(text) || !text.isWellFormed()) return undefined;
+  const tokens = tokensOf(text);
+  if (!isPlainStatement(text, tokens)) return undefined;
+  const values: LiteralValue[] = [];
+  const outer: Clause[] = [];
+  let clause: Clause = 'search';
+  let result = '';
+  let copied = 0;
+  for (let at = 0, token = tokens[0]; token !== undefined; token = tokens[++at]) {
+    if (token.kind === 'open') {
+      outer.push(clause);
+      if (clause === 'verbatim') clause = 'nested';
+    } else if (token.kind === 'close') clause = outer.pop() ?? 'nested';
+    else if (token.kind === 'word' && clause !== 'nested') {
+      clause = clauseAt(text, tokens, at, outer.length) ?? clause;
+    } else if (isLiteral(token) && isReplaceable(text, tokens, at, clause)) {
+      if (clause === 'search' && indexLiterals.has(keyOf(text, token))) continue;
+      const sign = signOf(text, tokens, at);
+      const value = literalValue(text, token, sign !== undefined);
+      if (value === undefined) continue;
+      if (values.push(value) > valuesMax) return undefined;
+      result += `${text.slice(copied, (sign ?? token).start)}?`;
+      copied = token.end;
+    }
+  }
+  return values.length === 0 ? undefined : { text: result + text.slice(copied), values };
+};
+
+/** The literals of a text, in a form that is equal for all spellings of a value. */
+export const literalsOf = (text: string): readonly string[] =>
+  tokensOf(text)
+    .filter(isLiteral)
+    .map((token) => keyOf(text, token));
+
+const isLiteral = ({ kind }: Token): boolean =>
+  kind === 'number' || kind === 'string' || kind === 'blob';
+
+/** Long literals are compared by their start. */
+const keyCharactersMax = 64;
+
+const keyOf = (text: string, { kind, start, end }: Token): string =>
+  kind === 'number'
+    ? String(Number(text.slice(start, end).replaceAll('_', '')))
+    : text.slice(start, Math.min(end, start + keyCharactersMax)).toLowerCase();
+
+const isPlainStatement = (text: string, tokens: readonly Token[]): boolean =>
+  firstWords.has(keywordOf(text, tokens[0])) &&
+  tokens.every(({ kind }, at) =>
+    kind === 'semicolon' ? at === tokens.length - 1 : kind !== 'parameter' && kind !== 'illegal',
+  );
+
+/** The clause that the word at `at` begins, if any. */
+const clauseAt = (
+  text: string,
+  tokens: readonly Token[],
+  at: number,
+  depth: number,
+): Clause | undefined => {
+  const word = keywordOf(text, tokens[at]);
+  if (word === 'FROM' && keywordOf(text, tokens[at - 1]) === 'DISTINCT') return undefined;
+  // The types of its literals decide the affinity of a compound subquery's columns.
+  if (word === 'VALUES' && depth > 0) return 'verbatim';
+  return clauses.get(word);
+};
+
+const precedesOperand = (text: string, token: Token | undefined): boolean =>
+  token?.kind === 'operator' ||
+  token?.kind === 'open' ||
+  token?.kind === 'comma' ||
+  beforeOperand.has(keywordOf(text, token));
+
+const isReplaceable = (
+  text: string,
+  tokens: readonly Token[],
+  at: number,
+  clause: Clause,
+): boolean => {
+  const [before, token, after] = [tokens[at - 1], tokens[at], tokens[at + 1]];
+  // The syntax error `'a'1` must not become `?1`.
+  if (token === undefined || after?.kind === 'number' || clause === 'nested') return false;
+  if (clause === 'verbatim') return keywordOf(text, before) === 'OFFSET';
+  if (!precedesOperand(text, before)) return false;
+  if (!/^0*[01]$/.test(text.slice(token.start, token.end))) return true;
+  // SQLite takes 0 and 1 for truth values: it expects more matches, and simplifies AND and OR.
+  const isLogic = [before, after].some((next) => ['AND', 'OR'].includes(keywordOf(text, next)));
+  return clause === 'data' && !isLogic;
+};
+
+/** The unary minus of the number at `at`. The planner would not know the value of `-?`. */
+const signOf = (text: string, tokens: readonly Token[], at: number): Token | undefined => {
+  const sign = tokens[at - 1];
+  const isMinus = tokens[at]?.kind === 'number' && text[sign?.start ?? 0] === '-';
+  return isMinus && precedesOperand(text, tokens[at - 2]) ? sign : undefined;
+};
+
+const integerMax = 2n ** 63n - 1n;
+
+/** SQLite and JavaScript round up to 19 digits alike. */
+const numberCharactersMax = 20;
+
+/** Undefined for the numbers that only SQLite should convert. */
+const literalValue = (
+  text: string,
+  { kind, start, end }: Token,
+  isNegative: boolean,
+): LiteralValue | undefined => {
+  if (kind === 'string') return text.slice(start + 1, end - 1).replaceAll("''", "'");
+  if (kind === 'blob') return Buffer.from(text.slice(start + 2, end - 1), 'hex');
+  const digits = text.slice(start, end);
+  if (digits.length > numberCharactersMax || !/^[\d.]+$/.test(digits)) return undefined;
+  const value = digits.includes('.') ? Number(digits) : BigInt(digits);
+  // `-(0.0)` is a negative zero, but `-(?)` never is.
+  if (value === 0 || value > integerMax) return undefined;
+  return isNegative ? -value : value;
+};

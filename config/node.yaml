@@ -47,6 +47,6 @@ cluster:
 #   maxBytes: 16777216
 
 audit:
-  # The users and their permissions. A node cannot start without this file.
+  # The record of logins, denials and administration.
   file: /var/lib/stockade/audit.log
   onFailure: refuse

@@ -49,7 +49,7 @@ tests:
           - exp_labels: { severity: page }
             exp_annotations:
               summary: The cluster has no leader and cannot accept writes
-              action: "See `stockade nodes` on any node; docs/guides/recovery.md, when the quorum is lost."
+              action: "Run `stockade nodes` on any node. If the quorum is lost, see docs/guides/recovery.md."
       - eval_time: 5m
         alertname: StockadeNoLeader
         exp_alerts: []
@@ -62,27 +62,27 @@ tests:
           - exp_labels: { severity: ticket, instance: n3 }
             exp_annotations:
               summary: n3 has less than 2 GiB of disk left
-              action: Below 1 GiB (or a tenth) new writes are refused, below 256 MiB it does not lead.
+              action: Free disk space. Writes are refused below 1 GiB or 10%, whichever is less.
       - eval_time: 12m
         alertname: StockadeDiskFull
         exp_alerts:
           - exp_labels: { severity: page, instance: n3 }
             exp_annotations:
               summary: n3 is about to refuse writes
-              action: Make room on the disk of its data directory.
+              action: Free space on the disk of its data directory.
       - eval_time: 90s
         alertname: StockadeAlarm
         exp_alerts:
           - exp_labels: { severity: page, instance: n2, alarm: differs }
             exp_annotations:
               summary: n2 raises an alarm
-              action: "`stockade status` names it, docs/guides/recovery.md what to do."
+              action: "Run `stockade status`, and look up the alarm in docs/guides/monitoring.md."
       - eval_time: 7m
         alertname: StockadeFollowerLags
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1, peer: n3 }
             exp_annotations:
-              summary: n3 lacks more than 10,000 entries of the log
+              summary: n3 is more than 10,000 log entries behind
               action: Check its disk and network. It adds no redundancy until it has caught up.
       - eval_time: 12m
         alertname: StockadeFollowerLags
@@ -100,7 +100,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n3 }
             exp_annotations:
               summary: The disk of n3 has a 99th percentile fsync time above 100 ms
-              action: Every write waits for it on a majority of the nodes.
+              action: Check the disk. Every write waits for an fsync on a majority of the nodes.
       - eval_time: 7m
         alertname: StockadeWriteAheadLogLarge
         exp_alerts:
@@ -124,7 +124,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:
               summary: n1 saw more than four leader changes in 15 minutes
-              action: Slow disks, a slow network, or nodes without CPU; see the logs for `role`.
+              action: Check for slow disks, a slow network or CPU starvation. Search the logs for `role`.
       - eval_time: 12m
         alertname: StockadeChangesNotPosted
         exp_alerts: []
@@ -133,8 +133,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:
-              summary: n1 leads, and the receiver of changes is over 10,000 entries behind
-              action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/guides/change-capture.md."
+              summary: n1 has a webhook receiver that is over 10,000 entries behind
+              action: "Check `cdc` in `/status`. Changes beyond `cdc.retentionBytes` are dropped; see docs/guides/change-capture.md."
       - eval_time: 5m
         alertname: StockadeChangesNotCaptured
         exp_alerts: []
@@ -143,8 +143,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n3 }
             exp_annotations:
-              summary: n3 applies writes without capturing what they change
-              action: Its log says why. The stream reports a `GAP` when capture resumes; other nodes have the changes.
+              summary: n3 applies writes without capturing their changes
+              action: See its log for the reason. The stream reports a `GAP` when capture resumes; other nodes have the changes.
       - eval_time: 2m
         alertname: StockadeChangesMissing
         exp_alerts: []
@@ -153,5 +153,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n2 }
             exp_annotations:
-              summary: The stream of changes of n2 has a gap
+              summary: The change stream of n2 has a gap
               action: Consumers of this node receive a `GAP` and must read the tables again; docs/guides/change-capture.md has the reasons.

@@ -9,7 +9,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The cluster has no leader and cannot accept writes
-          action: "See `stockade nodes` on any node; docs/guides/recovery.md, when the quorum is lost."
+          action: "Run `stockade nodes` on any node. If the quorum is lost, see docs/guides/recovery.md."
       - alert: StockadeNodeDown
         expr: up{job="stockade"} == 0
         for: 1m
@@ -23,26 +23,26 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is running but not ready"
-          action: "`stockade status` on it says why."
+          action: "Run `stockade status` on the node to see the reason."
       - alert: StockadeAlarm
         expr: stockade_alarm == 1
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} raises an alarm"
-          action: "`stockade status` names it, docs/guides/recovery.md what to do."
+          summary: "{{ $labels.instance }} has an active alarm"
+          action: "Run `stockade status`, and look up the alarm in docs/guides/monitoring.md."
       - alert: StockadeDiskLow
         expr: stockade_disk_free_bytes < 2 * 1024 * 1024 * 1024
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} has less than 2 GiB of disk left"
-          action: Below 1 GiB (or a tenth) new writes are refused, below 256 MiB it does not lead.
+          action: Free disk space. Writes are refused below 1 GiB or 10%, whichever is less.
       - alert: StockadeDiskFull
         expr: stockade_disk_free_bytes < 1024 * 1024 * 1024
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is about to refuse writes"
-          action: Make room on the disk of its data directory.
+          action: Free space on the disk of its data directory.
       - alert: StockadeCertificateEnds
         expr: stockade_certificate_left_seconds < 14 * 24 * 3600
         for: 1h
@@ -55,7 +55,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in less than two days
-          action: "`stockade-certs renew` now: afterwards the node is alone."
+          action: "Run `stockade-certs renew` now. A node with an expired certificate cannot connect."
       - alert: StockadeApplyLags
         expr: stockade_raft_lag_entries > 5000
         for: 1m
@@ -68,7 +68,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.peer }} lacks more than 10,000 entries of the log"
+          summary: "{{ $labels.peer }} is more than 10,000 log entries behind"
           action: Check its disk and network. It adds no redundancy until it has caught up.
       - alert: StockadeMemberNotConnected
         expr: stockade_peer_connected == 0
@@ -83,7 +83,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The disk of {{ $labels.instance }} has a 99th percentile fsync time above 100 ms
-          action: Every write waits for it on a majority of the nodes.
+          action: Check the disk. Every write waits for an fsync on a majority of the nodes.
       - alert: StockadeWriteAheadLogLarge
         expr: stockade_wal_bytes > 256 * 1024 * 1024
         for: 5m
@@ -110,30 +110,30 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} saw more than four leader changes in 15 minutes"
-          action: Slow disks, a slow network, or nodes without CPU; see the logs for `role`.
+          action: Check for slow disks, a slow network or CPU starvation. Search the logs for `role`.
       - alert: StockadeProcessRestarts
         expr: increase(stockade_process_restarts_total[15m]) > 3
         labels: { severity: ticket }
         annotations:
           summary: "Processes of {{ $labels.instance }} are restarting repeatedly"
-          action: The log of the node says which and why.
+          action: See the log of the node for the process and the reason.
       - alert: StockadeChangesNotPosted
         expr: stockade_cdc_lag_entries > 10000
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} leads, and the receiver of changes is over 10,000 entries behind"
-          action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/guides/change-capture.md."
+          summary: "{{ $labels.instance }} has a webhook receiver that is over 10,000 entries behind"
+          action: "Check `cdc` in `/status`. Changes beyond `cdc.retentionBytes` are dropped; see docs/guides/change-capture.md."
       - alert: StockadeChangesNotCaptured
         expr: stockade_raft_applied_index - stockade_changes_stored_index > 1000
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} applies writes without capturing what they change"
-          action: Its log says why. The stream reports a `GAP` when capture resumes; other nodes have the changes.
+          summary: "{{ $labels.instance }} applies writes without capturing their changes"
+          action: See its log for the reason. The stream reports a `GAP` when capture resumes; other nodes have the changes.
       - alert: StockadeChangesMissing
         expr: increase(stockade_changes_gaps_total[15m]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: The stream of changes of {{ $labels.instance }} has a gap
+          summary: The change stream of {{ $labels.instance }} has a gap
           action: Consumers of this node receive a `GAP` and must read the tables again; docs/guides/change-capture.md has the reasons.

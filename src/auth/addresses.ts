@@ -24,11 +24,11 @@ export const addressRangeFrom = (text: string): AddressRange | string => {
   const [family, bitsMax] = network?.kind() === 'ipv4' ? [ipaddr.IPv4, 32] : [ipaddr.IPv6, 128];
   const prefixBits = prefix === undefined ? bitsMax : Number(prefix);
   if (network === undefined || prefixBits > bitsMax) {
-    return `${JSON.stringify(text)} is not a range of addresses such as 192.0.2.0/24 or 2001:db8::/32`;
+    return `${JSON.stringify(text)} is not an address range such as 192.0.2.0/24 or 2001:db8::/32`;
   }
   const first = family.networkAddressFromCIDR(`${network.toString()}/${prefixBits}`);
   if (first.toString() !== network.toString()) {
-    return `${JSON.stringify(text)} has bits set after its prefix; name the first address of the range`;
+    return `${JSON.stringify(text)} has bits set after its prefix; use the first address of the range`;
   }
   return { network, prefixBits };
 };

@@ -94,7 +94,7 @@ export class AuthFileWatcher {
       const { message } = result;
       log.error(
         { reason, requestId, path, message },
-        'THE AUTH FILE IS REFUSED: the users of the last good one stay in force',
+        'the auth file is invalid; keeping the previous users',
       );
     }
     this.#options.onReloaded(reason, result, requestId);

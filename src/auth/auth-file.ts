@@ -134,7 +134,7 @@ const userFrom = (item: JsonNode, rules: AuthFileRules): FileUser => {
   const tables = tableRulesOf(members.get('tables'));
   const beyond = beyondTables.find((permission) => permissions.has(permission));
   if (tables !== undefined && beyond !== undefined) {
-    refuse(line, `"tables" cannot bind a user who holds ${JSON.stringify(beyond)}`);
+    refuse(line, `"tables" cannot restrict a user who holds ${JSON.stringify(beyond)}`);
   }
   const common = {
     name,
@@ -168,7 +168,7 @@ const nameFrom = (line: number, node: JsonNode | undefined): string => {
   if (node === undefined) refuse(line, 'a user has no "username"');
   if (node.kind !== 'string') refuse(node.line, '"username" must be a string');
   if (node.value !== anonymousName && !isUserName(node.value)) {
-    refuse(node.line, 'a user name has 1 to 64 letters, digits and the characters . _ @ -');
+    refuse(node.line, 'a user name must have 1 to 64 letters, digits and the characters . _ @ -');
   }
   return node.value;
 };
@@ -208,7 +208,7 @@ const credentialFrom = (
     refuse(node.line, 'the password is not a bcrypt hash; make one with `stockade user passwd`');
   }
   const fault = passwordProblem(node.value);
-  if (fault !== undefined) refuse(node.line, `this cannot be a password: ${fault}`);
+  if (fault !== undefined) refuse(node.line, `invalid password: ${fault}`);
   return { kind: 'plaintext', password: node.value };
 };
 
@@ -235,7 +235,8 @@ const requireAnonymous = (
 const tokensFrom = (node: JsonNode | undefined): readonly FileToken[] => {
   if (node === undefined) return [];
   if (node.kind !== 'array') refuse(node.line, '"tokens" must be an array of tokens');
-  if (node.items.length > tokensMax) refuse(node.line, `a user has at most ${tokensMax} tokens`);
+  if (node.items.length > tokensMax)
+    refuse(node.line, `a user may have at most ${tokensMax} tokens`);
   return node.items.map(tokenFrom);
 };
 
@@ -244,9 +245,9 @@ const tokenFrom = (item: JsonNode): FileToken => {
   const { line, members } = item;
   refuseUnknownKeys(members, tokenKeys);
   const id = textOf(line, members.get('id'), 'id');
-  if (!isTokenId(id)) refuse(line, 'the "id" of a token has 16 hexadecimal digits');
+  if (!isTokenId(id)) refuse(line, 'the "id" of a token must have 16 hexadecimal digits');
   const digest = textOf(line, members.get('sha256'), 'sha256');
-  if (!isTokenDigest(digest)) refuse(line, '"sha256" of a token has 64 hexadecimal digits');
+  if (!isTokenDigest(digest)) refuse(line, '"sha256" of a token must have 64 hexadecimal digits');
   const expires = textOf(line, members.get('expires'), 'expires');
   const expiresMs = utcPattern.test(expires) ? Date.parse(expires) : Number.NaN;
   if (Number.isNaN(expiresMs)) {
@@ -306,7 +307,7 @@ const timeLimitOf = (members: ReadonlyMap<string, JsonNode>, key: string): numbe
   if (node === undefined) return undefined;
   const ms = node.kind === 'number' ? Number(node.source) : Number.NaN;
   if (Number.isInteger(ms) && ms >= deadlineMsMin && ms <= deadlineMsMax) return ms;
-  refuse(node.line, `"${key}" must be a whole number from ${deadlineMsMin} to ${deadlineMsMax}`);
+  refuse(node.line, `"${key}" must be an integer from ${deadlineMsMin} to ${deadlineMsMax}`);
 };
 
 const tableRulesOf = (node: JsonNode | undefined): TableRules | undefined => {
@@ -329,14 +330,14 @@ const tableNamesOf = (node: JsonNode | undefined, key: string): readonly string[
   if (texts.length > tablesMax) refuse(node.line, `more than ${tablesMax} tables`);
   for (const { line, text } of texts) {
     if (text.length > 0 && text.length <= tableNameCharactersMax) continue;
-    refuse(line, `the name of a table has 1 to ${tableNameCharactersMax} characters`);
+    refuse(line, `a table name must have 1 to ${tableNameCharactersMax} characters`);
   }
   return texts.map(({ text }) => text);
 };
 
 const refuse: (line: number, reason: string) => never = (line, reason) => {
   throw new CodedError('auth_file_invalid', `line ${line}: ${reason}`, {
-    hint: 'Correct the auth file; until then the users of the last good one stay in force. `stockade user check` reads it the same way.',
+    hint: 'Correct the auth file; until then the previous users apply. Validate it with `stockade user check`.',
   });
 };
 

@@ -31,9 +31,9 @@ export const normalizePassword = (password: string): string => password.normaliz
 /** Why a text cannot be a password, or undefined. */
 export const passwordProblem = (password: string): string | undefined => {
   if (password.length === 0) return 'it is empty';
-  if (password.includes('\0')) return 'it holds a NUL character';
+  if (password.includes('\0')) return 'it contains a NUL character';
   if (Buffer.byteLength(normalizePassword(password)) > passwordBytesMax) {
-    return `it has more than ${passwordBytesMax} bytes, which bcrypt would cut off`;
+    return `it has more than ${passwordBytesMax} bytes, which bcrypt would truncate`;
   }
   return undefined;
 };
@@ -52,7 +52,7 @@ const malformed = (reason: string): BasicCredentials => ({ kind: 'malformed', re
 export const basicCredentialsFrom = (header: string): BasicCredentials => {
   if (header.length > headerCharactersMax) return malformed('the Authorization header is too long');
   const base64 = basicPattern.exec(header)?.[1];
-  if (base64 === undefined) return malformed('only the schemes Basic and Bearer are understood');
+  if (base64 === undefined) return malformed('only the Basic and Bearer schemes are supported');
   const bytes = Buffer.from(base64, 'base64');
   if (bytes.toString('base64').replace(/=+$/, '') !== base64.replace(/=+$/, '')) {
     return malformed('the credentials are not base64');

@@ -17,7 +17,7 @@ import {
 export const hashPassword = (password: string, cost: number = bcryptCostDefault): string => {
   const fault = passwordProblem(password);
   if (fault !== undefined) {
-    throw new CodedError('usage', `This cannot be a password: ${fault}`, {
+    throw new CodedError('usage', `Invalid password: ${fault}`, {
       hint: `Choose one of 1 to ${passwordBytesMax} bytes.`,
     });
   }

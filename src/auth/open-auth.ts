@@ -290,7 +290,7 @@ export class Auth {
   }
 
   #fromCache(attempt: PasswordAttempt): Login | undefined {
-    // A full hasher refuses guesses, so proofs from other addresses must not answer them either.
+    // A full hasher refuses guesses, so logins cached for other addresses must not confirm them.
     const proof = this.#proofs.get(this.#hasher.isFull ? addressKey(attempt) : attempt.digest);
     if (proof === undefined) return undefined;
     const nowMs = this.#options.nowMs();

@@ -132,7 +132,7 @@ class Parser {
     } catch {
       // The position in the message of JSON.parse would be relative to this fragment.
     }
-    throw new Fault('a string holds a control character or a broken escape');
+    throw new Fault('a string contains a control character or an invalid escape');
   }
 
   #scalar(line: number): JsonNode {

@@ -41,7 +41,7 @@ export async function* verified(
     yield chunk;
   }
   if (bytes !== wanted) throw invalid(`has ${bytes} bytes, its manifest says ${wanted}`);
-  if (hash.digest('hex') !== sha256) throw invalid('is not what was stored: its digest differs');
+  if (hash.digest('hex') !== sha256) throw invalid('is corrupt: its digest differs');
 }
 
 /** Decompresses the stream if it starts with the gzip signature. */
@@ -120,7 +120,7 @@ export const fetchChunks = async (
     );
     const content = contentOfFile(path, true);
     if (manifest !== undefined && content.digest !== manifest.content) {
-      throw invalid('does not hold the state that it was taken from: its content hash differs');
+      throw invalid('does not match its source database: its content hash differs');
     }
     return { ...content, bytes };
   } catch (error) {

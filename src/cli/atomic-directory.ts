@@ -83,7 +83,7 @@ const unwritable = (root: string, error: unknown): unknown => {
     });
   }
   if (code === 'ENOTEMPTY') {
-    return new CodedError('already_exists', `${root} was filled by another run meanwhile`, {
+    return new CodedError('already_exists', `${root} was created concurrently by another command`, {
       hint: 'Inspect its contents, or choose another directory with --data DIR.',
       cause: error,
     });

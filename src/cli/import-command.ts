@@ -25,9 +25,9 @@ const importDatabase = async (input: CommandInput): Promise<void> => {
   if (!input.flag('force')) {
     throw new CodedError(
       'already_exists',
-      'an import of a database file or of a large dump replaces what is in the database',
+      'an import of a database file or of a large dump replaces the current data',
       {
-        hint: 'Give --force to confirm.',
+        hint: 'Pass --force to confirm.',
       },
     );
   }

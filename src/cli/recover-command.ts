@@ -48,7 +48,7 @@ const requireStarted = (directory: string): void => {
 const run = async (input: CommandInput): Promise<number> => {
   if (input.args.length === 0) {
     throw usage(
-      'name the data directories',
+      'specify the data directories',
       'For example: stockade recover /var/lib/stockade/data',
     );
   }
@@ -84,7 +84,7 @@ const requireOneCluster = (nodes: readonly StoppedNode[]): void => {
     'recovery_refused',
     'these directories do not belong to distinct nodes of one cluster',
     {
-      hint: 'Name every directory once, all of one cluster.',
+      hint: 'List each directory once. All must belong to one cluster.',
     },
   );
 };

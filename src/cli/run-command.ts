@@ -11,7 +11,7 @@ const run = async (input: CommandInput): Promise<number> => {
   refuseWeakening(processEnvironment());
   if (input.text('config') === '') {
     throw new CodedError('usage', '--config is missing', {
-      hint: 'Name the configuration file: stockade run --config node.yaml',
+      hint: 'Specify the configuration file: stockade run --config node.yaml',
     });
   }
   // Keeps the files that SQLite and child processes create private.

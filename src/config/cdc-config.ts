@@ -17,7 +17,7 @@ export const cdcSettings: readonly Setting[] = [
     kind: 'flag',
     defaultValue: 'false',
     description:
-      'Capture what writes change (docs/guides/change-capture.md): GET /db/changes. Each entry is then applied in a transaction of its own.',
+      'Capture row changes for GET /db/changes; see docs/guides/change-capture.md. Each entry is then committed separately.',
   },
   {
     key: 'cdc.retentionBytes',

@@ -57,7 +57,7 @@ export const clusterConfigFrom = (
   if (bootstrapExpect > 0 && isWildcardAddress(advertisedHost)) {
     throw invalid(
       `the others cannot reach this node at ${advertisedHost}`,
-      'Set peer.advertise to the host that others reach it by.',
+      'Set peer.advertise to a host that other nodes can reach.',
     );
   }
   return {

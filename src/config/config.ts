@@ -351,7 +351,7 @@ const validateValue = (setting: Setting, text: string, base: string): string => 
     case 'integer': {
       const [min, max] = [setting.min ?? 0, setting.max ?? Number.MAX_SAFE_INTEGER];
       if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return text;
-      throw invalid(`${key} is ${JSON.stringify(text)}`, `Use a whole number, ${min} to ${max}.`);
+      throw invalid(`${key} is ${JSON.stringify(text)}`, `Use an integer from ${min} to ${max}.`);
     }
     case 'duration': {
       const ms = durationMsOf(text);

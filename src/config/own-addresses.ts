@@ -51,7 +51,7 @@ export const requireDistinctAddresses = (own: OwnAddresses): void => {
         hint:
           other === 'join'
             ? 'join.listen defaults to one port above peer.listen. Choose distinct ports.'
-            : 'Give each a port of its own.',
+            : 'Use distinct ports.',
       },
     );
   }

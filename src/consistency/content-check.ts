@@ -67,7 +67,7 @@ export const checkContent = async (options: ContentCheckOptions): Promise<CheckR
       return response?.done === true;
     }),
   ]);
-  if (prepared[0] !== true) return { kind: 'failed', reason: 'the reader here did not start' };
+  if (prepared[0] !== true) return { kind: 'failed', reason: 'the local reader did not start' };
   const proposed = raft.proposeBarrier(Buffer.from(id, 'hex'));
   drain();
   if (proposed.kind === 'refused') {
@@ -131,7 +131,7 @@ export const reportOf = (
       rows: content?.rows ?? 0,
       agrees: isCompared ? content.digest === own.digest : unhashed,
       differingTables: isCompared ? tablesThatDiffer(content, own) : [],
-      error: content === undefined ? part.reason || 'it was at another entry' : '',
+      error: content === undefined ? part.reason || 'it was at a different log index' : '',
     };
   });
   return { index, result, nodes };

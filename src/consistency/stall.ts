@@ -102,7 +102,7 @@ export class Stall {
       return `the database of this node is damaged: ${diskError}; it votes and logs, and gets a snapshot from a leader that is past this; ${damageAdvice}`;
     }
     if (diskError !== '') {
-      return `this machine cannot write its database: ${diskError}; this node votes and logs, but serves no requests until a retry succeeds; check its disk, no entry is to blame`;
+      return `this machine cannot write its database: ${diskError}; this node votes and logs, but serves no requests until a retry succeeds; check its disk`;
     }
     const [first, ...more] = suspects;
     const which =
@@ -125,7 +125,10 @@ export class Stall {
     const digests = new Map(theirs?.entries.map(({ index, digest }) => [index, digest]));
     const other = ours.find(({ index, digest }) => (digests.get(index) ?? digest) !== digest);
     if (other !== undefined && this.isStalled) {
-      quarantine.begin(`entry ${other.index} of its log is not the one of the leader`, other.index);
+      quarantine.begin(
+        `entry ${other.index} of its log differs from that of the leader`,
+        other.index,
+      );
     } else if (
       indicatesCorruption(this.#options.diskError()) &&
       (theirs?.appliedIndex ?? 0) >= through

@@ -25,7 +25,7 @@ export const requireLog = (
   if (!identity.hasLog || hasSegments(dataDirectory, files)) return;
   throw new CodedError(
     'log_damaged',
-    `the Raft log of ${dataDirectory} is gone: this node forgot its votes and what it acknowledged`,
+    `the Raft log of ${dataDirectory} is missing: this node has lost its votes and acknowledged entries`,
     { hint: rejoinAdvice },
   );
 };

@@ -69,7 +69,7 @@ export const readDirectoryIdentity = (directory: string, files: FileSystem): Dir
   const status = files.status(directory);
   if (status?.kind !== 'directory') {
     throw new CodedError('config_invalid', `the data directory ${directory} does not exist`, {
-      hint: 'It is made by `stockade init`, `stockade join` or `stockade up`.',
+      hint: 'It is created by `stockade init`, `stockade join` or `stockade up`.',
     });
   }
   requirePrivate(directory, status);

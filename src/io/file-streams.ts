@@ -33,7 +33,7 @@ export const syncPath = async (path: string): Promise<void> => {
  * blocks even the removal of a nonexistent path.
  */
 export const whenWritable = (directory: string, done: () => void): void =>
-  rmdir(join(directory, 'nothing of this name'), () => done());
+  rmdir(join(directory, 'no such file'), () => done());
 
 /**
  * Saves a stream atomically and durably with mode 0600. On failure, removes the temporary file and

@@ -159,7 +159,7 @@ export class Channel {
       case 'reply':
         return result.reply;
       case 'gone':
-        throw new Error('the process at the other end of the pipe is gone');
+        throw new Error('the process at the other end of the pipe has exited');
       default:
         return unreachable(result);
     }

@@ -80,7 +80,7 @@ export const segmentHeaderFrom = (page: Buffer, path: string): SegmentHeader | u
   if (version !== formatVersion) {
     throw new CodedError(
       'data_directory_foreign',
-      `${path} has version ${version} of the log format; this program knows version ${formatVersion}.`,
+      `${path} has version ${version} of the log format; this build supports version ${formatVersion}.`,
       { hint: 'Start the version of Stockade that wrote this directory.' },
     );
   }

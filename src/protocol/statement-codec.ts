@@ -48,7 +48,7 @@ const checkPlaces = (places: readonly number[], { positional, named }: Statement
   let last = 0;
   for (const place of places) {
     if (!Number.isInteger(place) || place <= last)
-      throw malformedMessage(`a value at place ${place}`);
+      throw malformedMessage(`a value at position ${place}`);
     last = place;
   }
   const some = places.length > 0 && last > places.length;

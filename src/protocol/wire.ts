@@ -117,7 +117,7 @@ export class WireWriter {
   stringField(field: number, value: string): void {
     this.tag(field, wireType.bytes);
     if (value.length <= shortTextMax && this.#shortAscii(value)) return;
-    if (!value.isWellFormed()) throw malformedMessage('text with half of a surrogate pair');
+    if (!value.isWellFormed()) throw malformedMessage('text with an unpaired surrogate');
     const bytes = Buffer.byteLength(value);
     this.#varint(bytes);
     this.#reserve(bytes);

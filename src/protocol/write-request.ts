@@ -62,11 +62,11 @@ export const backendRefusalOf = (refusal: Refusal): WriteRefusal => {
     case 'not-leader':
       return notLeader;
     case 'too-much-uncommitted':
-      return refused('queue_full', 'too many writes wait for a quorum; try again');
+      return refused('queue_full', 'too many writes are waiting for a quorum; try again');
     case 'transfer-in-progress':
       return refused('no_leader', 'leadership is being transferred; try again');
     case 'configuration-in-progress':
-      return refused('queue_full', 'a change of the cluster is under way; try again');
+      return refused('queue_full', 'a membership change is in progress; try again');
     case 'no-entry-of-own-term-committed':
       return refused('no_leader', 'the new leader is not ready yet; try again');
     case 'target-stalled':

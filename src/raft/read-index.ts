@@ -38,7 +38,7 @@ export const readIndex = (state: RaftState, context: number): Refusal | undefine
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
   if (state.commitIndex < role.barrierIndex) return { kind: 'no-entry-of-own-term-committed' };
   if (role.reads.waiting.length + role.reads.inFlight >= readsWaitingMax) {
-    return { kind: 'invalid', reason: 'too many reads wait for a quorum' };
+    return { kind: 'invalid', reason: 'too many reads are waiting for a quorum' };
   }
   role.reads.waiting.push(context);
   return undefined;

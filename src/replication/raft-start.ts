@@ -100,7 +100,7 @@ export const requireLogOfDatabase = (
   if (appliedIndex <= log.lastIndex || isSnapshot || membership.voters.length < 2) return;
   throw new CodedError(
     'log_damaged',
-    `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has forgotten what it acknowledged`,
+    `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has lost acknowledged entries`,
     { hint: rejoinAdvice },
   );
 };

@@ -94,7 +94,7 @@ export const families: Readonly<Record<string, Family>> = {
   ),
 
   stockade_backup_runs_total: counter('Scheduled backup attempts, by result.'),
-  stockade_backup_running: gauge('1 while a scheduled backup is under way here.'),
+  stockade_backup_running: gauge('1 while a scheduled backup is running on this node.'),
   stockade_backup_newest_timestamp_seconds: gauge(
     'Unix time of the newest backup known to this node.',
   ),

@@ -266,7 +266,7 @@ export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void
   if (!usages.includes(purpose.serverAuth)) {
     throw invalid(
       'the HTTPS certificate is not a server certificate',
-      'Make one with `stockade-certs node`, or ask your authority for one with serverAuth.',
+      'Create one with `stockade-certs node`, or request one from your CA with serverAuth.',
     );
   }
   if (material.clientCa !== undefined) {

@@ -149,7 +149,7 @@ export type ClientCertificate =
   | { readonly kind: 'none' }
   | Refused;
 
-/** A certificate that claims a Stockade identity is judged by that claim alone. */
+/** A certificate that claims a Stockade identity is identified by that claim alone. */
 const stockadeUri = /URI:"?spiffe:\/\/[0-9a-f]{32}\//i;
 
 const fieldOf = (certificate: X509Certificate, field: UserField): string => {

@@ -74,7 +74,7 @@ export class Dialer {
     this.#socket = socket;
     let reason = 'the connection was closed in the handshake';
     const overdue = (): void => {
-      reason = 'no handshake in time';
+      reason = 'the handshake timed out';
       socket.destroy();
     };
     socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, overdue));

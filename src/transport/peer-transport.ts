@@ -271,7 +271,7 @@ class OpenTransport implements Transport {
 
   #takeSnapshot(connection: PeerConnection, name: NodeName): void {
     if (this.#incoming.has(name)) {
-      connection.decline('another snapshot of this node is under way');
+      connection.decline('another snapshot of this node is in progress');
       return;
     }
     this.#incoming.set(name, connection);

@@ -72,7 +72,7 @@ export class SnapshotSending implements SnapshotFrames {
     const { received, complete } = progress.value;
     if (complete) {
       this.#end({ kind: 'complete' });
-      this.#connection?.close('the snapshot was taken');
+      this.#connection?.close('the snapshot transfer is complete');
       return undefined;
     }
     if (received > this.#sent || received < this.#received) return 'progress out of order';
@@ -154,7 +154,9 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   overdue(nowMs: number): string | undefined {
     const waited = nowMs - this.#sinceMs;
     if (this.#snapshot === undefined) {
-      return waited >= snapshotOfferTimeoutMs ? 'no offer of a snapshot in time' : undefined;
+      return waited >= snapshotOfferTimeoutMs
+        ? 'timed out waiting for a snapshot offer'
+        : undefined;
     }
     return waited >= snapshotDeadlineMs(this.#snapshot, this.#arrived)
       ? 'the snapshot takes too long'
@@ -180,7 +182,7 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   complete(): void {
     this.#acknowledged = this.#snapshot?.bytes ?? 0;
     this.#report(true);
-    this.#connection.close('the snapshot was taken');
+    this.#connection.close('the snapshot transfer is complete');
   }
 
   refuse(reason: string): void {

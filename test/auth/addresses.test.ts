@@ -68,6 +68,6 @@ test('a malformed range, or one with host bits set, is refused', () => {
   assert.match(faultOf('10.0.0.1/8'), /bits set after its prefix/);
   assert.match(faultOf('2001:db8::1/32'), /bits set after its prefix/);
   for (const text of ['10.0.0.0/33', '::/129', '10.0.0.0/08', '10.0.0.0/', 'lan', '10/8', '']) {
-    assert.match(faultOf(text), /not a range of addresses/, text);
+    assert.match(faultOf(text), /not an address range/, text);
   }
 });

@@ -161,7 +161,7 @@ test('AUTH-14 an invalid user rule is refused, not ignored', () => {
     ['"tables": ["t"]', /"tables" must be an object/],
     ['"tables": {"reed": ["t"]}', /unknown key "reed"/],
     ['"tables": {"read": "t"}', /"read" must be an array/],
-    ['"tables": {"read": [""]}', /the name of a table/],
+    ['"tables": {"read": [""]}', /a table name must/],
     ['"tokens": {}', /"tokens" must be an array/],
     [`"tokens": [{${token}}]`, /"expires" must be a string/],
     [`"tokens": [{${token}, "expires": "tomorrow"}]`, /must be a time/],
@@ -184,7 +184,7 @@ test('AUTH-14 an invalid user rule is refused, not ignored', () => {
 test('AUTH-14 table rules are refused for a user whose permissions bypass them', () => {
   for (const permission of ['all', 'backup', 'load']) {
     const user = `{"username": "u", "password": "${hash}", "perms": ["${permission}"], "tables": {}}`;
-    assert.match(refusal(`[${admin}, ${user}]`), /"tables" cannot bind/, permission);
+    assert.match(refusal(`[${admin}, ${user}]`), /"tables" cannot restrict/, permission);
   }
 });
 

@@ -252,7 +252,7 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
   );
   assert.match(
     (await user('rules root --read orders')).stderr,
-    /cannot bind a user who holds "all"/,
+    /cannot restrict a user who holds "all"/,
   );
   assert.equal(text(), before);
 });
@@ -308,10 +308,10 @@ test("importing rqlite's auth file hashes the passwords and gives a valid file",
   assert.equal((await user(`import ${source}`)).code, 5, 'existing users require --replace');
   for (const [users, reason] of [
     [[bob, { username: 'eve', perms: ['all'] }], /line 1 of rqlite's file: "password" is missing/],
-    [[bob, { username: 'eve', password: 'x' }], /"perms" is missing; rqlite would give/],
+    [[bob, { username: 'eve', password: 'x' }], /"perms" is missing; rqlite would reuse/],
     [[bob, { ...mary, perms: ['sudo'] }], /unknown permission "sudo"/],
     [[bob, { ...mary, password: '' }], /cannot be used: it is empty/],
-    [[bob, { ...mary, username: 'a b' }], /a user name has/],
+    [[bob, { ...mary, username: 'a b' }], /a user name must have/],
   ] as const) {
     rqlite(users);
     const refused = await user(`import ${source} --replace`);

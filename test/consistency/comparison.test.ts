@@ -94,7 +94,7 @@ test('a report lists changed, missing and extra tables, and ignores hashes at ot
     [
       ['n1', true, [], ''],
       ['n2', false, ['changed', 'more', 'missing'], ''],
-      ['n3', undefined, [], 'it was at another entry'],
+      ['n3', undefined, [], 'it was at a different log index'],
       ['n4', undefined, [], 'it did not respond'],
     ],
   );

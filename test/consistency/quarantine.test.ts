@@ -88,7 +88,7 @@ test('on a full disk a quarantine holds in memory and is saved later', (t) => {
 test('an unreadable mark still means quarantine', (t) => {
   const { directory, start } = open(t);
   writeFileSync(join(directory, 'db', '00000001', 'quarantine.json'), 'half a senten');
-  assert.equal(start().mark?.reason, 'its mark cannot be read');
+  assert.equal(start().mark?.reason, 'the quarantine file cannot be read');
 });
 
 test('a snapshot is requested every few seconds but installed once an hour, also across restarts', (t) => {

@@ -59,6 +59,6 @@ test('the alarm blames no entry if the disk is failing', () => {
   blame('the database in /data cannot be opened: disk I/O error (SQLITE_IOERR_WRITE)');
   for (let ms = 0; ms <= stallMs; ms += tickMs) pass(tickMs);
   const message = alarms.active[0]?.message ?? '';
-  assert.match(message, /SQLITE_IOERR_WRITE.*check its disk, no entry is to blame/);
+  assert.match(message, /SQLITE_IOERR_WRITE.*check its disk/);
   assert.doesNotMatch(message, /entry 7|recovery\.md/);
 });

@@ -21,7 +21,7 @@ const rowsOf = (text: string): readonly (readonly string[])[] =>
     )
     .map(([name = '', ...cells]) => [name.replaceAll('`', ''), ...cells]);
 
-test('docs/reference/errors.md lists every code of src/errors.ts once, with its sentence', () => {
+test('docs/reference/errors.md lists every code of src/errors.ts once, with its description', () => {
   const rows = rowsOf(page('reference/errors.md'));
   assert.deepEqual(
     rows.map(([code, , description]) => [code, description]),

@@ -31,7 +31,7 @@ const configurations = JSON.parse(readFileSync(file, 'utf8')) as Record<string, 
 const configuration = configurations[name];
 if (configuration === undefined) throw new Error(`no configuration ${name} in ${file}`);
 
-const own: RecordedUser = { username: 'admin', password: 'recorded answers', perms: ['all'] };
+const own: RecordedUser = { username: 'admin', password: 'recorded responses', perms: ['all'] };
 const users = (configuration.authFile ?? [own]).map((user) => ({
   ...user,
   password: user.username === '*' ? '' : hashPassword(user.password, 10),

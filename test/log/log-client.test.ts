@@ -429,7 +429,7 @@ test('non-Error values and errors without a hint can be serialized', () => {
   const thrown = serializeError('the cable fell out');
   assert.equal(thrown.code, 'storage_failed');
   assert.match(thrown.message, /the cable fell out/);
-  const back = errorFrom(serializeError(new CodedError('disk_full', 'No room.')));
+  const back = errorFrom(serializeError(new CodedError('disk_full', 'No space.')));
   assert.equal(back.code, 'disk_full');
   assert.ok(!('hint' in back.details), 'a missing hint stays absent');
 });

@@ -122,7 +122,7 @@ test('another format version is refused with a clear error', () => {
   refuses(
     disk,
     'data_directory_foreign',
-    /version 2 of the log format; this program knows version 1/,
+    /version 2 of the log format; this build supports version 1/,
   );
 });
 

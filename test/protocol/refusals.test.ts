@@ -45,9 +45,9 @@ test('invalid parameter positions are rejected by encoder and decoder', () => {
     commandOf({ statements: [{ text: 0, positional, named, places }] });
   assert.deepEqual(decodeCommand(encodeCommand(statement([2]))).statements[0]?.places, [2]);
   for (const places of [[], [1], [3], [0], [2, 3]]) {
-    assert.throws(() => encodeCommand(statement(places)), /places? of|at place/, String(places));
+    assert.throws(() => encodeCommand(statement(places)), /places? of|at position/, String(places));
   }
-  assert.throws(() => encodeCommand(statement([2, 2], [1n, 2n])), /at place 2/);
+  assert.throws(() => encodeCommand(statement([2, 2], [1n, 2n])), /at position 2/);
   // The last byte of this command is the position.
   const bytes = encodeCommand(statement([2]));
   const at = bytes.lastIndexOf(Buffer.from([0x20, 2]));

@@ -265,7 +265,7 @@ test('pending reads are limited, including those in rounds in flight', () => {
     assert.equal(node.raft.readIndex(context), undefined);
     if (context === 10) node.cluster.settle('a');
   }
-  const refusal = { kind: 'invalid', reason: 'too many reads wait for a quorum' };
+  const refusal = { kind: 'invalid', reason: 'too many reads are waiting for a quorum' };
   assert.deepEqual(node.raft.readIndex(0), refusal);
   node.receive(response(b, 1));
   assert.equal(confirmed(node).length, 10);

@@ -202,7 +202,7 @@ const syncSome = (world: World, sim: SimNode, { node }: Incarnation, count: numb
     if (error instanceof CodedError && error.code === 'disk_full') {
       // The log retries once space is available.
       counts.disksFull += 1;
-      world.trace(() => `${sim.id} has no room on its disk`);
+      world.trace(() => `${sim.id} has no space on its disk`);
       sim.disk.onDiskFull();
       return;
     }

@@ -136,7 +136,7 @@ test('a refusal before or during a transfer is reported to the sender once', asy
   const receiver = await openReceiver(t, true, {
     onSnapshot: (_from, _snapshot, incoming) => {
       let received = 0;
-      if (refuseAt === 0) incoming.refuse('no room');
+      if (refuseAt === 0) incoming.refuse('no space');
       else
         incoming.accept({
           onChunk: (chunk) => {
@@ -151,7 +151,7 @@ test('a refusal before or during a transfer is reported to the sender once', asy
   const sender = await openSender(t, receiver);
   const first = send(sender, Buffer.alloc(10));
   await until('a refusal', () => first.ends.length > 0);
-  assert.deepEqual(first.ends, [{ kind: 'failed', reason: 'refused by the peer: no room' }]);
+  assert.deepEqual(first.ends, [{ kind: 'failed', reason: 'refused by the peer: no space' }]);
   refuseAt = snapshotWindowBytes;
   const second = send(sender, Buffer.alloc(10 * snapshotWindowBytes));
   await until('another', () => second.ends.length > 0);
@@ -183,7 +183,7 @@ test('FRM-10 a concurrent second snapshot from one node is refused and the first
   const second = send(sender, snapshot);
   await until('the second is refused', () => second.ends.length > 0);
   assert.deepEqual(second.ends, [
-    { kind: 'failed', reason: 'refused by the peer: another snapshot of this node is under way' },
+    { kind: 'failed', reason: 'refused by the peer: another snapshot of this node is in progress' },
   ]);
   receiver.incoming?.complete();
   await until('the first ends', () => first.ends.length > 0);
@@ -327,7 +327,7 @@ test('FRM-10 an unfinished transfer and a connection without an offer time out',
     nowMs += 2000;
     await new Promise((resolve) => setTimeout(resolve, 300));
   }
-  assert.match(receiver.node.refused.join(), /no offer of a snapshot in time/);
+  assert.match(receiver.node.refused.join(), /timed out waiting for a snapshot offer/);
 });
 
 test('progress reports only the bytes written to disk', async (t) => {

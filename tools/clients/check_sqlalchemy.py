@@ -52,7 +52,7 @@ with engine.connect() as connection:
     except exc.DBAPIError as error:
         assert "no such table: nowhere" in str(error), error
 
-# Several rows go as one transaction of the server's: all or nothing. (pyrqlite logs the error of one
+# Several rows are sent as one atomic transaction. (pyrqlite logs the error of one
 # of them and raises none.)
 with engine.connect() as connection:
     connection.execute(insert(people), [{"name": "new"}, {"name": "ada"}])

@@ -162,9 +162,13 @@ export const passphraseFrom = (input: CommandInput): Passphrase | undefined => {
   if (!input.given('passphrase-file')) return undefined;
   const path = input.text('passphrase-file');
   if (path === '-' && input.flag('confirm')) {
-    throw new CodedError('usage', 'standard input cannot both hold the passphrase and confirm', {
-      hint: 'Put the passphrase in a file with mode 0600 and pass its path.',
-    });
+    throw new CodedError(
+      'usage',
+      'standard input cannot be used for both the passphrase and --confirm',
+      {
+        hint: 'Put the passphrase in a file with mode 0600 and pass its path.',
+      },
+    );
   }
   const text = path === '-' ? readStandardInput() : diskFiles.readSecret(resolve(path));
   const passphrase = text.replace(/\r?\n$/, '');

@@ -130,7 +130,7 @@ const requireReplaceable = (out: string, { name, cluster }: OfflineRequest): voi
   const earlier = admissionIn(out);
   if (earlier?.name === name && earlier.cluster === cluster) return;
   throw new CodedError('already_exists', `${out} already exists`, {
-    hint: 'Name another file with --out FILE.',
+    hint: 'Specify another file with --out FILE.',
   });
 };
 

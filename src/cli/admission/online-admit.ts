@@ -90,7 +90,7 @@ const requireSameCluster = async (
   throw new CodedError(
     'config_invalid',
     `the authority in ${authority.path} belongs to cluster ${authority.cluster}, but this node belongs to ${cluster}`,
-    { hint: "Name the authority directory of this node's cluster with --authority DIR." },
+    { hint: "Specify the authority directory of this node's cluster with --authority DIR." },
   );
 };
 

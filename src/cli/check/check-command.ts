@@ -82,7 +82,7 @@ const textOf = (
   });
   const table = posture.map(({ state, what, detail }) => row(marks[state], what, detail));
   return (
-    `${row('ok', 'settings', `${path} can be read, every name in it is known`)}${checks.join('')}` +
+    `${row('ok', 'settings', `${path} is readable and has no unknown settings`)}${checks.join('')}` +
     `\nsecurity posture\n${table.join('')}`
   );
 };
@@ -117,7 +117,7 @@ export interface PostureRow {
 const reach = (address: Address): string => {
   if (isLoopback(address.host)) return `${addressText(address)}, this machine only`;
   const everywhere = isIP(address.host) !== 0 && /^(?:0\.0\.0\.0|::)$/.test(address.host);
-  return `${addressText(address)}, ${everywhere ? 'every network of this machine' : 'a network'}`;
+  return `${addressText(address)}, ${everywhere ? 'all network interfaces' : 'a network'}`;
 };
 
 const strict = (what: string, detail: string): PostureRow => ({ what, state: 'strict', detail });
@@ -143,7 +143,7 @@ const postureOf = (
     ),
     strict(
       'API',
-      `${reach(http.listen)}: HTTPS only, TLS 1.3 or 1.2 with forward secrecy, every request has a user`,
+      `${reach(http.listen)}: HTTPS only, TLS 1.3 or 1.2 with forward secrecy, authentication required`,
     ),
     strict(
       'client certificates',

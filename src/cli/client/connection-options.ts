@@ -58,7 +58,7 @@ const exists = (path: string): boolean => diskFiles.stateOf(path) !== undefined;
 
 const noClusterFile = (path: string, cause?: unknown): CodedError =>
   new CodedError('usage', `${path} is not a valid cluster.json`, {
-    hint: 'Name the file that stockade up wrote, or give a URL.',
+    hint: 'Specify the file that stockade up wrote, or give a URL.',
     cause,
   });
 

@@ -140,9 +140,9 @@ export const restoreCommand: Command = {
     if (!input.flag('force')) {
       throw new CodedError(
         'already_exists',
-        'a restore of a database file replaces what is in the database',
+        'a restore of a database file replaces the current data',
         {
-          hint: 'Back up the current data first (stockade backup before-restore.sqlite), then give --force.',
+          hint: 'Back up the current data first (stockade backup before-restore.sqlite), then pass --force.',
         },
       );
     }

@@ -123,7 +123,7 @@ const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promi
   }
   for (const line of lines) {
     // Prevents infinite recursion.
-    if (/^\s*\.read\b/.test(line)) throw usageError('.read', 'FILE (files do not read others)');
+    if (/^\s*\.read\b/.test(line)) throw usageError('.read', 'FILE (.read cannot be nested)');
     await session.line(line);
     if (session.hasStopped) return;
   }

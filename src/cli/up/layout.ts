@@ -152,7 +152,7 @@ export const requireFreePorts = async (layout: UpLayout): Promise<void> => {
         fault === 'EADDRINUSE' ? 'is in use by another program' : `cannot be used: ${fault}`;
       throw new CodedError('address_in_use', `port ${port} (node ${name}) ${reason}`, {
         hint:
-          'If this cluster runs already, use it; else choose other ports and another directory: ' +
+          'If this cluster is already running, use it. Otherwise choose other ports and another directory: ' +
           '--port-base 5001 --data DIR.',
       });
     }

@@ -58,7 +58,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   const write = textWriter(options);
   const cluster = clusterIdFromBytes(random.bytes(16));
 
-  progress('making two certificate authorities');
+  progress('creating two certificate authorities');
   const authority = authorityIn(layout.authority, cluster, write);
   write(layout.peerCa, trustText(authority, 'peer', authorityMachine), publicMode);
   write(layout.httpsCa, trustText(authority, 'client', authorityMachine), publicMode);
@@ -71,7 +71,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
     return issued;
   };
 
-  progress('making the administrator');
+  progress('creating the administrator');
   const application = newApplicationUser(random);
   const { password, authFile } = newAdministrator(random, options.hashCost, [application.user]);
   write(layout.applicationToken, `${application.token}\n`);
@@ -80,7 +80,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   writePair(layout.adminCertificate, layout.adminKey, { kind: 'user', name: adminName }, []);
 
   const members = layout.nodes.map((node): MemberRecord => {
-    progress(`making the certificates of ${node.name}`);
+    progress(`creating the certificates of ${node.name}`);
     const name = nodeNameFrom(node.name);
     const store = storeIdFrom(Buffer.from(random.bytes(16)).toString('hex'));
     for (const directory of [node.directory, node.certs, node.data])

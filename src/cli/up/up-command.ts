@@ -73,7 +73,7 @@ const directoryFor = (root: string, input: CommandInput): Directory => {
   const portBase = input.given('port-base') ? input.integer('port-base') : mark.portBase;
   if (input.given('nodes') && input.integer('nodes') !== mark.nodes) {
     throw new CodedError('config_invalid', `the cluster in ${root} has ${mark.nodes} nodes`, {
-      hint: 'Leave --nodes out to resume it, or choose another directory with --data DIR.',
+      hint: 'Omit --nodes to resume it, or choose another directory with --data DIR.',
     });
   }
   if (portBase !== mark.portBase) {
@@ -81,7 +81,7 @@ const directoryFor = (root: string, input: CommandInput): Directory => {
       'config_invalid',
       `the cluster in ${root} uses ports from ${mark.portBase}`,
       {
-        hint: 'Leave --port-base out to resume it, or choose another directory with --data DIR.',
+        hint: 'Omit --port-base to resume it, or choose another directory with --data DIR.',
       },
     );
   }
@@ -101,7 +101,7 @@ const listDirectory = (root: string): readonly string[] => {
 };
 
 const foreign = (root: string, reason: string): CodedError =>
-  new CodedError('data_directory_foreign', `${root} is left alone: ${reason}`, {
+  new CodedError('data_directory_foreign', `${root} cannot be used: ${reason}`, {
     hint: 'Choose an empty or a new directory with --data DIR.',
   });
 

@@ -80,7 +80,7 @@ export const authFileOf = (
 const textOf = (path: string): string => {
   if (systemEffects.files.status(path) === undefined) {
     throw new CodedError('usage', `there is no ${path}`, {
-      hint: 'Name the auth file with --file FILE, or the directory of the node with --data DIR. If it is lost, take the one of another node, or make a new one: stockade user add admin --perms all',
+      hint: 'Specify the auth file with --file FILE, or the directory of the node with --data DIR. If it is lost, copy it from another node, or create a new one: stockade user add admin --perms all',
     });
   }
   return readPrivateText(path, systemEffects.files);

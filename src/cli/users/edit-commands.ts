@@ -112,7 +112,7 @@ const namedPermissions = (
   const [name, ...words] = input.args;
   const perms = permissionsFrom(words.flatMap(listFrom));
   if (name !== undefined && perms.length > 0) return { name, perms };
-  throw new CodedError('usage', 'name a user and its permissions', {
+  throw new CodedError('usage', 'specify a user and its permissions', {
     hint: `For example: stockade user ${verb} app query execute`,
   });
 };
@@ -135,7 +135,7 @@ const revoke = async (input: CommandInput): Promise<number> => {
     const missing = perms.find((perm) => !user.perms.includes(perm));
     if (missing !== undefined) {
       const hint = user.perms.includes('all')
-        ? 'It holds all, which stands for every other: revoke all and grant what it needs.'
+        ? 'The permission "all" includes every other: revoke all, and grant what the user needs.'
         : 'See: stockade user list';
       throw new CodedError('usage', `${name} does not hold ${missing}`, { hint });
     }

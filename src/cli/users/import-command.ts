@@ -120,7 +120,7 @@ const refuse: (line: number, reason: string) => never = (line, reason) => {
 
 const text = (line: number, node: JsonNode | undefined, key: string): string => {
   if (node === undefined) {
-    refuse(line, `"${key}" is missing; rqlite would give this user that of the user before`);
+    refuse(line, `"${key}" is missing; rqlite would reuse the value of the previous user`);
   }
   if (node.kind !== 'string') refuse(node.line, `"${key}" must be a string`);
   return node.value;
@@ -161,7 +161,7 @@ const userFrom = (item: JsonNode, warnings: string[]): ReadUser => {
   }
   const username = text(line, members.get('username'), 'username');
   if (username !== '*' && !isUserName(username)) {
-    refuse(line, 'a user name has 1 to 64 letters, digits and the characters . _ @ -');
+    refuse(line, 'a user name must have 1 to 64 letters, digits and the characters . _ @ -');
   }
   const perms = permsFrom(line, members.get('perms'));
   if (username === '*') return { user: anonymous(perms, warnings) };
@@ -171,7 +171,7 @@ const userFrom = (item: JsonNode, warnings: string[]): ReadUser => {
   if (fault !== undefined) refuse(line, `the password of ${username} cannot be used: ${fault}`);
   if (Array.from(password).length < charactersGood) {
     warnings.push(
-      `${username}: its password is short; give it another: stockade user passwd ${username}`,
+      `${username}: its password is short; change it with: stockade user passwd ${username}`,
     );
   }
   return { user: { username, perms }, password };
@@ -179,7 +179,7 @@ const userFrom = (item: JsonNode, warnings: string[]): ReadUser => {
 
 const permsFrom = (line: number, node: JsonNode | undefined): readonly string[] => {
   if (node === undefined) {
-    refuse(line, '"perms" is missing; rqlite would give this user those of the user before');
+    refuse(line, '"perms" is missing; rqlite would reuse the permissions of the previous user');
   }
   if (node.kind !== 'array') refuse(node.line, '"perms" must be an array');
   return node.items.map((item) => {

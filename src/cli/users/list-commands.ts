@@ -71,7 +71,7 @@ const warningsFor = (user: FileUser, nowMs: number): readonly string[] => {
   return [
     ...(credential.kind === 'plaintext' ? ['its password is stored in plain text'] : []),
     ...(cheap
-      ? [`its hash has a cost below ${bcryptCostDefault}; a new password gets a better one`]
+      ? [`its hash has a cost below ${bcryptCostDefault}; set a new password to rehash it`]
       : []),
     ...expired.map(({ id }) => `its token ${id} has expired`),
   ].map((warning) => `line ${line}: ${name}: ${warning}`);

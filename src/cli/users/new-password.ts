@@ -82,7 +82,7 @@ export const newPassword = async (input: CommandInput, user: string): Promise<st
   const weakness = weaknessOf(password, user, input.flag('allow-short'));
   if (weakness === undefined) return password;
   throw new CodedError('usage', `the password was rejected: ${weakness}`, {
-    hint: `Choose one of ${charactersMin} to 72 bytes, or let --generate make one.`,
+    hint: `Choose one of ${charactersMin} to 72 bytes, or use --generate.`,
   });
 };
 

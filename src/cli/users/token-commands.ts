@@ -48,7 +48,7 @@ const add = async (input: CommandInput): Promise<number> => {
     return withUser(users, { ...user, tokens: [...(user.tokens ?? []), listed] });
   });
   process.stderr.write(
-    `token ${id} of ${name}, until ${expires}; it is shown this once:\n` +
+    `token ${id} of ${name}, until ${expires}; it is shown only once:\n` +
       'send it as Authorization: Bearer TOKEN\n',
   );
   process.stdout.write(`${token}\n`);

@@ -47,7 +47,7 @@ export const requestStore = async (
       try {
         const response = await sendRequest(endpoint, access, request);
         if (response.status < 500) return response;
-        reason = `${endpoint} answers ${response.status}`;
+        reason = `${endpoint} returned ${response.status}`;
       } catch (error) {
         reason = `${endpoint}: ${error instanceof Error ? error.message : String(error)}`;
       }

@@ -105,7 +105,9 @@ const serveJoiningPeer = (
     options.onRefused(from, reason);
     socket.destroy();
   };
-  const cancelTimeout = awakeTimeout(joinRequestTimeoutMs, () => broken('no request in time'));
+  const cancelTimeout = awakeTimeout(joinRequestTimeoutMs, () =>
+    broken('timed out waiting for the request'),
+  );
   socket.once('close', cancelTimeout);
   const binding = socket.exportKeyingMaterial(bindingBytes, bindingLabel, Buffer.alloc(0));
   new FrameLink(socket, {

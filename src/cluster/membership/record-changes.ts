@@ -163,5 +163,5 @@ const notYet = (reason: string): CodedError =>
 const notNow = (refusal: Refusal): CodedError =>
   new CodedError('not_ready', `the cluster cannot be changed now (${refusal.kind})`, {
     applied: 'no',
-    hint: 'Another change is under way, or the leader is new; try again.',
+    hint: 'Another change is in progress, or the leader is new; try again.',
   });

@@ -51,7 +51,7 @@ const columnWithNull = (engine: Engine, table: string): SqlValue | undefined => 
 /** Refuses a table whose dump would not load. */
 const requireFit = (engine: Engine, { name, virtual }: Table): void => {
   if (virtual?.isDerived === true) return;
-  if (virtual?.content === '') throw unfit(`the full-text index ${name} keeps no text`);
+  if (virtual?.content === '') throw unfit(`the full-text index ${name} is contentless`);
   const { computed } = columnsOf(engine, name);
   if (computed.length > 0 && !canRead(engine, name, computed)) {
     throw unfit(`the table ${name} has a row for which a generated column fails`);

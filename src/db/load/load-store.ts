@@ -53,7 +53,7 @@ export class LoadStore {
     // A delayed repeat must not take the lock again.
     if (this.isFinished(step)) return undefined;
     if (active !== undefined && active.id !== id) {
-      if (timeMs - active.timeMs < loadExpiryMs) return 'another load is under way';
+      if (timeMs - active.timeMs < loadExpiryMs) return 'another load is in progress';
       this.clear();
       active = undefined;
     }
@@ -85,7 +85,7 @@ export class LoadStore {
   /** Why the chunks must not replace the database, or undefined. */
   problemOf(step: LoadEnd, timeMs: number): string | undefined {
     const active = this.#active();
-    if (active?.id !== idOf(step)) return 'another load took its place; load it again';
+    if (active?.id !== idOf(step)) return 'another load replaced it; load it again';
     if (active.bytes !== step.bytes) return 'a chunk is missing; load it again';
     const lockIndex = lockIndexAt(active, timeMs);
     // Otherwise the file could lack a write that was acknowledged after its copy was taken.
@@ -94,7 +94,7 @@ export class LoadStore {
     }
     const hash = createHash('sha256');
     for (const chunk of this.chunks()) hash.update(chunk);
-    return hash.digest().equals(step.digest) ? undefined : 'the chunks are not what was sent';
+    return hash.digest().equals(step.digest) ? undefined : 'the chunks do not match the upload';
   }
 
   /** Total size of the chunks. */

@@ -107,7 +107,10 @@ export class Upload {
         .trimEnd()
         .endsWith(failedDumpEnd)
     ) {
-      throw refuse('sqlite3 met an error while it wrote this dump', 'Dump again, or use .recover.');
+      throw refuse(
+        'sqlite3 encountered an error while it wrote this dump',
+        'Dump again, or use .recover.',
+      );
     }
     const script = planScript(this.#statements());
     this.#script = { ...script, replace };

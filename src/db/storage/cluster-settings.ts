@@ -44,7 +44,7 @@ const settingsFrom = (message: Uint8Array): ClusterSettings => {
   if (version === settingsVersion) return { foreignKeys };
   throw new CodedError(
     'config_invalid',
-    `the cluster has settings of version ${version}, this program knows ${settingsVersion}`,
+    `the cluster has settings of version ${version}, this build supports ${settingsVersion}`,
     { hint: 'Start the version of this program that the other nodes run.' },
   );
 };

@@ -57,7 +57,7 @@ const markFrom = (text: string): QuarantineMark => {
   const fields = fieldsOf(text);
   const { reason, index, sinceMs } = fields;
   return {
-    reason: typeof reason === 'string' ? reason : 'its mark cannot be read',
+    reason: typeof reason === 'string' ? reason : 'the quarantine file cannot be read',
     index: typeof index === 'number' ? index : 0,
     sinceMs: typeof sinceMs === 'number' ? sinceMs : 0,
   };

@@ -153,9 +153,9 @@ export const storedOutcomeOf = (done: Done, statements: number): StoredOutcome =
 };
 
 const partlyFailed =
-  'a statement failed when the request was sent first; others may have been applied';
+  'a statement failed when the request was first sent; others may have been applied';
 
-const failedBefore = 'the request failed when it was sent first; nothing was applied';
+const failedBefore = 'the request failed when it was first sent; nothing was applied';
 
 const numberFrom = (value: SqlValue | undefined): number => {
   invariant(typeof value === 'number', 'the column is numeric');

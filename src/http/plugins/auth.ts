@@ -51,7 +51,7 @@ const unauthenticated = errorResponse(
 );
 
 const tooManyAttempts =
-  'Too many logins failed from this address or for this user, or too many are under way; wait, then try again';
+  'Too many logins failed from this address or for this user, or too many are in progress; wait, then try again';
 
 const permissionsOf = ({ state }: FastifyRequest) => {
   invariant(state.config.permissions !== undefined, 'every route must declare its permissions');

@@ -68,7 +68,10 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
     return [...lines, '[+]leader does not exist'];
   }
   if (leaderSilentMs(services.backend) > Math.max(contactMsMin, contactElections * electionMs)) {
-    return [...lines, '[+]leader not contactable: it is silent, or the process of this node is'];
+    return [
+      ...lines,
+      '[+]leader not contactable: the leader or the local node process is not responding',
+    ];
   }
   lines.push('[+]leader ok');
   if (!view.ready) return [...lines, '[+]store not ready'];

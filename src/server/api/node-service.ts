@@ -138,7 +138,10 @@ const killRunningQuery = async (id: string, node: RaftNode): Promise<DoneReply> 
   if (states.includes('forwarded')) {
     const url = node.view().leader?.apiUrl;
     const there = url ? ` (${url})` : '';
-    return refused('not_killable', `The leader${there} runs this request: end it there, by its id`);
+    return refused(
+      'not_killable',
+      `The leader${there} runs this request: cancel it there, by its id`,
+    );
   }
   return refused('not_found', 'No request with this id is running on this node');
 };

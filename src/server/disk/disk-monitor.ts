@@ -44,12 +44,12 @@ export interface DiskMonitorOptions {
 
 const levelMessages: Readonly<Record<DiskState['level'], string>> = {
   ample: 'the disk has free space again: writes are accepted',
-  low: 'the disk is nearly full: new writes are refused, unless the free pages of the database make up for it',
+  low: 'the disk is nearly full: new writes are refused, unless the database has enough free pages',
   critical: 'disk space is critically low: this node cannot append entries or be the leader',
 };
 
 const stalled =
-  'the Raft log cannot be written for seconds: this node refuses writes and gives up leadership until the disk recovers. ';
+  'the Raft log has been unwritable for several seconds: this node refuses writes and gives up leadership until the disk recovers. ';
 const stalledBecause = {
   full: 'The disk has no space for this node: free some, or check its quota',
   silent: 'The disk does not respond: check the kernel log and the health of the disk',

@@ -73,7 +73,7 @@ export const planNeutralize = async (
   const found = await Promise.all(nodes.map((node) => find(node, index)));
   const [first] = found;
   if (first === undefined)
-    throw recoveryRefused('no data directory was named', 'Name at least one.');
+    throw recoveryRefused('no data directory was named', 'Specify at least one.');
   const open = found.filter((one) => !one.isNeutral);
   const digests = new Set(open.map(({ digest }) => digest));
   const terms = new Set(found.map(({ entry }) => entry.term));

@@ -43,7 +43,7 @@ before(async () => {
     material: () => material,
     admit: () => {
       requested += 1;
-      return Promise.reject(new CodedError('permission_denied', 'nobody is let in here'));
+      return Promise.reject(new CodedError('permission_denied', 'admission refused'));
     },
     onRefused: () => undefined,
   });

@@ -119,7 +119,7 @@ test('a dump rebuilds a full-text index whose content is a view', (t) => {
 });
 
 test('a dump that would not load is refused', (t) => {
-  assert.throws(() => createReplicas(t, index("a, c=''")).dump(), /keeps no text/);
+  assert.throws(() => createReplicas(t, index("a, c=''")).dump(), /is contentless/);
   assert.throws(
     () => createReplicas(t, 'ALTER TABLE t ADD c AS (json(a))').dump(),
     /generated column/,

@@ -100,7 +100,7 @@ test('a contentless full-text index fails the dump before its first byte', async
   execute(writer, ["INSERT INTO f(rowid, x) VALUES(1, 'gone')"]);
   await assert.rejects(
     makeDump({ dataDirectory: directory, ...effects }, []),
-    (error) => error instanceof CodedError && /f keeps no text/.test(error.message),
+    (error) => error instanceof CodedError && /f is contentless/.test(error.message),
   );
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
   assert.match(await dumpText(directory, ['t']), /CREATE TABLE t/);

@@ -177,16 +177,16 @@ test('invalid chunks give a deterministic error and change nothing', (t) => {
   const [first, second] = steps;
   const end = steps.at(-1);
   assert.ok(first !== undefined && second !== undefined && end !== undefined);
-  assert.match(applySteps(writer, [end]), /another load took its place/);
+  assert.match(applySteps(writer, [end]), /another load replaced it/);
   assert.match(applySteps(writer, [second]), /a chunk is missing/);
   assert.equal(applySteps(writer, [first, first]), done);
   assert.match(applySteps(writer, [end]), /a chunk is missing/);
-  assert.match(applySteps(writer, stepsOf(bytes, 2).slice(0, 1)), /another load is under way/);
+  assert.match(applySteps(writer, stepsOf(bytes, 2).slice(0, 1)), /another load is in progress/);
   // One chunk does not match the digest.
   const wrong = Buffer.from(bytes);
   wrong[bytes.length - 1] = 1 ^ (wrong[bytes.length - 1] ?? 0);
   const mixed = [...stepsOf(wrong).slice(1, -1), end];
-  assert.match(applySteps(writer, mixed), /not what was sent/);
+  assert.match(applySteps(writer, mixed), /do not match the upload/);
   assert.match(tables(writer), /"old"/);
   const later = entryTimeMs + 30_000;
   const another = stepsOf(bytes, 2);

@@ -160,6 +160,6 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
   assert.ok(compactions >= batches / 10 && checkpoints > 0);
   assert.ok(new Set(losses).size > 5, 'the power failures lose varying amounts');
   t.diagnostic(
-    `${batches} batches, ${losses.length} cuts, ${compactions} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
+    `${batches} batches, ${losses.length} cuts, ${compactions} compactions, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
   );
 });

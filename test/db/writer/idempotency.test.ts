@@ -119,7 +119,7 @@ test('large results are not stored, but a failure is still reported', (context) 
     ['INSERT INTO t(v) VALUES(?)', long],
   ];
   const reported = twice(writer, failing, { key: 'failing', transaction: true });
-  assert.equal(reported, 'entry 4: the request failed when it was sent first; nothing was applied');
+  assert.equal(reported, 'entry 4: the request failed when it was first sent; nothing was applied');
 });
 
 test('a command authorized for another schema is not recorded', (context) => {

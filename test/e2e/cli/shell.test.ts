@@ -299,7 +299,7 @@ test('a backup is a valid, private file that appears only when complete', async 
   assert.match(unpacked.stderr, /the load did not complete: table greeting already exists/);
   const careful = await stockade(['restore', file, '--server', cluster.directory]);
   assert.equal(careful.code, 5);
-  assert.match(careful.stderr, /stockade backup before-restore\.sqlite\), then give --force/);
+  assert.match(careful.stderr, /stockade backup before-restore\.sqlite\), then pass --force/);
   const nobody = await stockade([
     'backup',
     file,

@@ -160,7 +160,7 @@ test('an unrelated directory is left untouched', async (t) => {
   assert.equal(ended.code, 5);
   assert.match(
     ended.stderr,
-    /is left alone: it holds files that were not created by stockade up\n {2}Choose/,
+    /cannot be used: it holds files that were not created by stockade up\n {2}Choose/,
   );
   assert.equal(readFileSync(join(directory, 'thesis.txt'), 'utf8'), 'three years of work');
 });

@@ -232,10 +232,10 @@ test('a node that missed compacted entries catches up through a snapshot', async
     // The log shows that the database should not be empty.
     assert.match(await refusedBy(['db']), /the log begins after entry/);
     // Without the log its votes are lost, whether or not the database exists.
-    assert.match(await refusedBy(['db', 'raft']), /forgot its votes/);
+    assert.match(await refusedBy(['db', 'raft']), /has lost its votes/);
     rmSync(data, { recursive: true });
     cpSync(kept, data, { recursive: true });
-    assert.match(await refusedBy(['raft']), /forgot its votes/);
+    assert.match(await refusedBy(['raft']), /has lost its votes/);
     assert.deepEqual(list(join(data, 'incoming')), []);
     await cluster.execute(leader, ["INSERT INTO marks VALUES ('two are enough')"]);
   });

@@ -64,7 +64,7 @@ test('CON-01 the page runs statements, shows schema and cluster, ends a request 
     return Promise.resolve({ kind: 'done' });
   };
   apiServer.backend.statusPart = {
-    alarms: [{ name: 'disk_low', message: '<i>little</i> room', since: '2026-01-01T00:00:00Z' }],
+    alarms: [{ name: 'disk_low', message: '<i>little</i> space', since: '2026-01-01T00:00:00Z' }],
   };
 
   await browser.value('document.getElementById("editor").focus()');
@@ -98,7 +98,7 @@ SELECT * FROM t; SELECT nonsense`);
   await browser.value('location.hash = "cluster"');
   await browser.until(`${textOf('cluster-parts')}.includes('SELECT <b>')`);
   const cluster = String(await browser.value(textOf('cluster-parts')));
-  for (const shown of ['[+]node ok', '<i>little</i> room']) assert.ok(cluster.includes(shown));
+  for (const shown of ['[+]node ok', '<i>little</i> space']) assert.ok(cluster.includes(shown));
   await browser.value('document.querySelector("#cluster-parts button").click()');
   await browser.until(`${textOf('announcement')} === 'request test-99 was ended'`);
   assert.deepEqual(ended, ['test-99']);

@@ -130,7 +130,7 @@ test('lag is measured against the leader, and is unknown without a report', () =
         api_addr: 'https://b:1',
         version: '1',
       },
-      { id: 'n3', leader: false, voter: false, reachable: false, error: 'no answer' },
+      { id: 'n3', leader: false, voter: false, reachable: false, error: 'no response' },
     ],
   };
   const outcomes = {
@@ -149,7 +149,7 @@ test('lag is measured against the leader, and is unknown without a report', () =
   assert.deepEqual(shown, [
     ['n1', 'leader', 'none', '1'],
     ['n2', 'follower', '1 entry behind', '1'],
-    ['n3', 'read replica', 'not known', 'no answer'],
+    ['n3', 'read replica', 'not known', 'no response'],
   ]);
   assert.deepEqual(
     nodeViews(nodes, undefined).map(({ lag }) => lag),

@@ -58,7 +58,7 @@ test('an exception during authentication is a 500 for that request only', async 
   const { send, auth, faults } = await openTestApiServer(context);
   const path = '/db/query?q=SELECT+1';
   const fail = (): never => {
-    throw new Error('a fault of ours');
+    throw new Error('injected error');
   };
   Object.assign(auth, { remembered: fail });
   const response = await send('GET', path, { user });
@@ -72,7 +72,7 @@ test('a broken invariant is not caught: the process must stop', () => {
   const callback = caught<undefined>(
     () => assert.fail('it must not be logged as an ordinary error'),
     'r',
-    () => assert.fail('answered'),
+    () => assert.fail('no response was expected'),
     () => {
       throw new InvariantError('broken invariant: the test says so');
     },

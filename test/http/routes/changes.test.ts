@@ -197,7 +197,7 @@ test('DOS-08 streams per user are limited, and closing one frees its slot', asyn
   });
 });
 
-for (const end of ['its rights are taken away', 'its token expires']) {
+for (const end of ['its permissions are revoked', 'its token expires']) {
   test(`a stream ends when ${end}`, async (t) => {
     const { id, token, digest } = newToken(cryptoRandom);
     const tokens = [{ id, sha256: digest, expires: '2099-01-01T00:00:00Z' }];

@@ -108,7 +108,7 @@ test('LOAD-05 a refused load gives a reason, changes nothing and leaves no files
       /neither a database file nor text/,
     ],
     [gzipSync(intact).subarray(0, -4), /gzip data is truncated/],
-    ['BEGIN; CREATE TABLE t(a);\nROLLBACK; -- due to errors\n', /sqlite3 met an error/],
+    ['BEGIN; CREATE TABLE t(a);\nROLLBACK; -- due to errors\n', /sqlite3 encountered an error/],
   ] as const) {
     const response = await load(apiServer, body);
     assert.equal(response.status, 400, response.text);

@@ -168,7 +168,7 @@ test('a request that finds no leader waits for the next one', async (context) =>
 const changing: BackendRefusal = {
   kind: 'refused',
   code: 'no_leader',
-  message: 'leadership is being handed over; try again',
+  message: 'leadership is being transferred; try again',
   applied: 'no',
 };
 

@@ -29,7 +29,7 @@ test('a load whose last reply was lost and which replicas have forgotten has an 
   const replies: DataReply[] = [
     resultsReply(Buffer.alloc(0), 1),
     { kind: 'error', response: errorResponse('leadership_lost', 'lost', 'unknown') },
-    resultsReply(Buffer.alloc(0), 9, 'another load took its place; load it again'),
+    resultsReply(Buffer.alloc(0), 9, 'another load replaced it; load it again'),
     resultsReply(Buffer.alloc(0), 10),
   ];
   const sending = new LoadReplication(

@@ -247,11 +247,11 @@ test('a frozen file system raises an alarm and transfers leadership without a pe
       directory,
       whenWritable: (thaw) => probes.push(thaw),
       alarms: { raise: (name) => done.push(name), clear: () => undefined },
-      giveUpLeadership: () => done.push('hand over'),
+      giveUpLeadership: () => done.push('transfer'),
     });
     for (let polls = 0; polls < 7; polls++) monitor.poll();
     assert.deepEqual([probes.length, monitor.appends], [1, false]);
-    assert.deepEqual(done, ['log_stalled', 'hand over']);
+    assert.deepEqual(done, ['log_stalled', 'transfer']);
     probes[0]?.();
     monitor.poll();
     assert.equal(monitor.appends, true);

@@ -21,15 +21,10 @@ import {
 } from './backup-config.ts';
 import { type CdcConfig, cdcConfigFrom } from './cdc-config.ts';
 import { type ClusterConfig, clusterConfigFrom } from './cluster-config.ts';
-import { nextPort, requireDistinctAddresses } from './own-addresses.ts';
+import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import type { QueueSettings } from './queue-config.ts';
 import { environmentNameOf, type Setting, settings } from './settings.ts';
 import { closestName } from './spelling.ts';
-
-export interface Address {
-  readonly host: string;
-  readonly port: number;
-}
 
 /** A node's settings, checked and resolved. */
 export interface NodeConfig {

@@ -1,7 +1,11 @@
 // Checks that a node's listen addresses do not overlap. Runs when the configuration is loaded, and
 // before a join token is spent.
 import { CodedError } from '#errors.ts';
-import type { Address } from './config.ts';
+
+export interface Address {
+  readonly host: string;
+  readonly port: number;
+}
 
 export interface OwnAddresses {
   readonly http: Address;

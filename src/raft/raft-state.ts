@@ -4,15 +4,84 @@ import { invariant, unreachable } from '#invariant.ts';
 import { membershipProblem } from './configuration.ts';
 import type { EntryLoads } from './entry-loads.ts';
 import { createLogView, type LogView } from './log-view.ts';
-import { createMembershipHistory, type Membership, type MembershipHistory } from './membership.ts';
+import {
+  type ConfigurationCodec,
+  createMembershipHistory,
+  type Membership,
+  type MembershipHistory,
+} from './membership.ts';
 import type { Message } from './message.ts';
 import { createOutbox, enqueue, type Outbox } from './outbox.ts';
 import { createPersistence, type Persistence } from './persistence.ts';
 import type { Progress } from './progress.ts';
-import type { RaftOptions, RaftStart } from './raft.ts';
-import type { Reads } from './read-index.ts';
 import type { SoftState } from './ready.ts';
-import { type HardState, type LogIndex, laterOf, type NodeId, type Term } from './types.ts';
+import {
+  type Entry,
+  type HardState,
+  type LogIndex,
+  laterOf,
+  type NodeId,
+  type Term,
+} from './types.ts';
+
+interface ReadRound {
+  readonly number: number;
+  readonly index: LogIndex;
+  readonly contexts: readonly number[];
+}
+
+/** A leader's reads. */
+export interface Reads {
+  /** Reads that arrived since the last round began. */
+  waiting: number[];
+  /** Rounds in progress, oldest first. */
+  rounds: ReadRound[];
+  lastRound: number;
+  /** Reads in all rounds in progress. */
+  inFlight: number;
+}
+
+/** Settings and injected dependencies. */
+export interface RaftOptions {
+  readonly self: NodeId;
+  /** An election starts after `electionTicks` to `2 * electionTicks - 1` ticks without a leader. */
+  readonly electionTicks: number;
+  readonly heartbeatTicks: number;
+  /** Maximum size of the entries in one append. */
+  readonly appendBytesMax: number;
+  /** Maximum appends and bytes in flight to one follower. */
+  readonly inFlightMessagesMax: number;
+  readonly inFlightBytesMax: number;
+  readonly uncommittedBytesMax: number;
+  /** Maximum size of the cache of recent entries. */
+  readonly cachedBytesMax: number;
+  /** Serializes the `data` of configuration entries. */
+  readonly configurationCodec: ConfigurationCodec;
+  /** A non-negative integer from 0 to `below - 1`, from a generator that the caller seeds. */
+  readonly random: (below: number) => number;
+  /**
+   * The lowest term to campaign in until a leader has been followed. A node restored from a disk
+   * copy does not know which terms were used since. Terms may be skipped (3.3).
+   */
+  readonly termFloor?: Term;
+}
+
+/** The initial state, recovered from the log and the database. */
+export interface RaftStart {
+  readonly hardState: HardState;
+  /** The log starts after this entry. Index and term are 0 if nothing is compacted. */
+  readonly compactedIndex: LogIndex;
+  readonly compactedTerm: Term;
+  /** The first index of each term in the log, ascending. */
+  readonly terms: readonly { readonly from: LogIndex; readonly term: Term }[];
+  readonly lastIndex: LogIndex;
+  /** Consecutive entries ending at `lastIndex`, up to `cachedBytesMax`. */
+  readonly recentEntries: readonly Entry[];
+  readonly appliedIndex: LogIndex;
+  /** The membership at `appliedIndex`, and all later configuration entries in order. */
+  readonly membership: Membership;
+  readonly configurationEntries: readonly Entry[];
+}
 
 /** Follower state. */
 export interface Following {

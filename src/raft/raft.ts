@@ -2,10 +2,17 @@
 // randomness of its own. This file defines its interface and dispatches calls.
 import { describeState } from './describe.ts';
 import { campaign, tickElection, tickLeader } from './election.ts';
-import type { ConfigurationCodec, Membership, MembershipChange } from './membership.ts';
+import type { Membership, MembershipChange } from './membership.ts';
 import type { Message } from './message.ts';
 import { propose, proposeAll, proposeConfiguration } from './propose.ts';
-import { createRaftState, currentSoftState, membershipOf, type RaftState } from './raft-state.ts';
+import {
+  createRaftState,
+  currentSoftState,
+  membershipOf,
+  type RaftOptions,
+  type RaftStart,
+  type RaftState,
+} from './raft-state.ts';
 import { readIndex } from './read-index.ts';
 import type { Proposed, Ready, Refusal, SoftState } from './ready.ts';
 import {
@@ -20,49 +27,7 @@ import {
 import { step } from './step.ts';
 import { hasReady, takeReady } from './take-ready.ts';
 import { transferLeadership } from './transfer.ts';
-import type { Entry, HardState, LogIndex, NodeId, Term } from './types.ts';
-
-/** Settings and injected dependencies. */
-export interface RaftOptions {
-  readonly self: NodeId;
-  /** An election starts after `electionTicks` to `2 * electionTicks - 1` ticks without a leader. */
-  readonly electionTicks: number;
-  readonly heartbeatTicks: number;
-  /** Maximum size of the entries in one append. */
-  readonly appendBytesMax: number;
-  /** Maximum appends and bytes in flight to one follower. */
-  readonly inFlightMessagesMax: number;
-  readonly inFlightBytesMax: number;
-  readonly uncommittedBytesMax: number;
-  /** Maximum size of the cache of recent entries. */
-  readonly cachedBytesMax: number;
-  /** Serializes the `data` of configuration entries. */
-  readonly configurationCodec: ConfigurationCodec;
-  /** A non-negative integer from 0 to `below - 1`, from a generator that the caller seeds. */
-  readonly random: (below: number) => number;
-  /**
-   * The lowest term to campaign in until a leader has been followed. A node restored from a disk
-   * copy does not know which terms were used since. Terms may be skipped (3.3).
-   */
-  readonly termFloor?: Term;
-}
-
-/** The initial state, recovered from the log and the database. */
-export interface RaftStart {
-  readonly hardState: HardState;
-  /** The log starts after this entry. Index and term are 0 if nothing is compacted. */
-  readonly compactedIndex: LogIndex;
-  readonly compactedTerm: Term;
-  /** The first index of each term in the log, ascending. */
-  readonly terms: readonly { readonly from: LogIndex; readonly term: Term }[];
-  readonly lastIndex: LogIndex;
-  /** Consecutive entries ending at `lastIndex`, up to `cachedBytesMax`. */
-  readonly recentEntries: readonly Entry[];
-  readonly appliedIndex: LogIndex;
-  /** The membership at `appliedIndex`, and all later configuration entries in order. */
-  readonly membership: Membership;
-  readonly configurationEntries: readonly Entry[];
-}
+import type { Entry, LogIndex, NodeId, Term } from './types.ts';
 
 /** A leader's view of one follower. */
 export interface Follower {

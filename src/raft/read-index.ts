@@ -4,26 +4,9 @@
 import { invariant } from '#invariant.ts';
 import { readRoundsInFlightMax, readsWaitingMax } from './limits.ts';
 import { quorumReached } from './quorum.ts';
-import { type Leading, leaderOf, membershipOf, type RaftState } from './raft-state.ts';
+import { type Leading, leaderOf, membershipOf, type RaftState, type Reads } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
-import { indexZero, type LogIndex } from './types.ts';
-
-interface ReadRound {
-  readonly number: number;
-  readonly index: LogIndex;
-  readonly contexts: readonly number[];
-}
-
-/** A leader's reads. */
-export interface Reads {
-  /** Reads that arrived since the last round began. */
-  waiting: number[];
-  /** Rounds in progress, oldest first. */
-  rounds: ReadRound[];
-  lastRound: number;
-  /** Reads in all rounds in progress. */
-  inFlight: number;
-}
+import { indexZero } from './types.ts';
 
 export const createReads = (): Reads => ({
   waiting: [],

@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
-import type { RaftStart } from '#raft/raft.ts';
+import type { RaftStart } from '#raft/raft-state.ts';
 import { logIndex, type Term, term } from '#raft/types.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 

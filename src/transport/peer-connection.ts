@@ -45,8 +45,17 @@ import {
   snapshotFrameBytesMax,
 } from './limits.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
-import type { SnapshotFrames } from './snapshot-transfer.ts';
 import type { CallResponse, PeerIdentity, PeerKey, TransportOptions } from './transport.ts';
+
+/** Handles the frames of a snapshot connection. */
+export interface SnapshotFrames {
+  /** Returns a description of the protocol violation, if any. */
+  onFrame(kind: number, payload: Buffer): string | undefined;
+  /** Polled periodically. Returns a reason if the transfer has timed out. */
+  overdue(nowMs: number): string | undefined;
+  /** Called once when the connection closes. */
+  onClosed(reason: string): void;
+}
 
 /** The transport's settings and lifecycle callbacks. */
 export interface ConnectionOwner {

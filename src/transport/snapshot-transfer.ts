@@ -11,7 +11,7 @@ import {
   snapshotOfferTimeoutMs,
   snapshotWindowBytes,
 } from './limits.ts';
-import type { PeerConnection } from './peer-connection.ts';
+import type { PeerConnection, SnapshotFrames } from './peer-connection.ts';
 import type {
   IncomingSnapshot,
   OutgoingSnapshot,
@@ -21,16 +21,6 @@ import type {
   TransportOptions,
 } from './transport.ts';
 import { broken, type Decoded, decoded } from './wire-fields.ts';
-
-/** Handles the frames of a snapshot connection. */
-export interface SnapshotFrames {
-  /** Returns a description of the protocol violation, if any. */
-  onFrame(kind: number, payload: Buffer): string | undefined;
-  /** Polled periodically. Returns a reason if the transfer has timed out. */
-  overdue(nowMs: number): string | undefined;
-  /** Called once when the connection closes. */
-  onClosed(reason: string): void;
-}
 
 /** The time allowed since the offer, extended for verification once all bytes have arrived. */
 export const snapshotDeadlineMs = (

@@ -1,7 +1,7 @@
 // A deterministic in-memory cluster. Tests drive every tick, delivery, partition and crash.
 import { invariant } from '#invariant.ts';
 import type { Message } from '#raft/message.ts';
-import type { RaftOptions } from '#raft/raft.ts';
+import type { RaftOptions } from '#raft/raft-state.ts';
 import type { Alarm, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
 import { type Entry, logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
 import { jsonCodec, membershipOf } from './membership-codec.ts';

@@ -1,41 +1,21 @@
 // Flow control: windows, probes, entry loads and backpressure.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Append, Message } from '#raft/message.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { appliedBy, command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
+  appendsTo,
   b,
   c,
   contentsWith,
   createLoneNode,
   entriesOf,
   heartbeatTo,
-  type LoneNode,
+  leaderOfThree,
+  propose,
 } from './lone-node.ts';
-
-const appendsTo = (to: string, messages: readonly Message[]): Append[] =>
-  messages.filter((message) => message.kind === 'append').filter((append) => append.to === to);
-
-/** A leader of three whose log is `1 2(barrier)` and whose followers have all of it. */
-const leaderOfThree = (options = {}): LoneNode => {
-  const node = createLoneNode(contentsWith(['a', 'b', 'c']), options);
-  node.lead();
-  for (const follower of [b, c]) {
-    node.receive(acceptedBy(follower, 2, 1));
-    node.receive(acceptedBy(follower, 2, 2));
-  }
-  node.sent();
-  return node;
-};
-
-const propose = (node: LoneNode, ...texts: readonly string[]): readonly Message[] => {
-  for (const text of texts) assert.equal(node.raft.propose(command(text)).kind, 'accepted');
-  node.cluster.settle('a');
-  return node.sent();
-};
 
 test('appends to an unresponsive follower are limited by count', () => {
   const node = leaderOfThree({ inFlightMessagesMax: 3, appendBytesMax: 1 });

@@ -1,9 +1,11 @@
 // A single node for testing one rule at a time. Tests script its peers and inspect its output.
+import assert from 'node:assert/strict';
 import type { Membership } from '#raft/membership.ts';
-import type { Message } from '#raft/message.ts';
-import type { Raft, RaftOptions } from '#raft/raft.ts';
+import type { Append, Message } from '#raft/message.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { RaftOptions } from '#raft/raft-state.ts';
 import { type Entry, type EntryKind, logIndex, nodeId, type Term, term } from '#raft/types.ts';
-import { type Cluster, createCluster, createdContents, type Member } from './cluster.ts';
+import { type Cluster, command, createCluster, createdContents, type Member } from './cluster.ts';
 import { jsonCodec, membershipOf } from './membership-codec.ts';
 import { type DiskContents, emptyContents } from './memory-disk.ts';
 
@@ -176,3 +178,24 @@ export const snapshotTo = (
   indexTerm: term(indexTerm),
   membership: membershipOf(['a', 'b', 'c']),
 });
+
+export const appendsTo = (to: string, messages: readonly Message[]): Append[] =>
+  messages.filter((message) => message.kind === 'append').filter((append) => append.to === to);
+
+/** A leader of three whose log is `1 2(barrier)` and whose followers have all of it. */
+export const leaderOfThree = (options = {}): LoneNode => {
+  const node = createLoneNode(contentsWith(['a', 'b', 'c']), options);
+  node.lead();
+  for (const follower of [b, c]) {
+    node.receive(acceptedBy(follower, 2, 1));
+    node.receive(acceptedBy(follower, 2, 2));
+  }
+  node.sent();
+  return node;
+};
+
+export const propose = (node: LoneNode, ...texts: readonly string[]): readonly Message[] => {
+  for (const text of texts) assert.equal(node.raft.propose(command(text)).kind, 'accepted');
+  node.cluster.settle('a');
+  return node.sent();
+};

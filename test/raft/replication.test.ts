@@ -1,12 +1,13 @@
 // Replication and commit (dissertation 3.5, 3.6, 10.2.1).
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Append, Message } from '#raft/message.ts';
+import type { Message } from '#raft/message.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { appliedBy, command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
+  appendsTo,
   appendTo,
   b,
   c,
@@ -14,31 +15,12 @@ import {
   createLoneNode,
   entriesOf,
   type LoneNode,
+  leaderOfThree,
+  propose,
 } from './lone-node.ts';
 
 const termsOf = (node: LoneNode): number[] =>
   node.member.node.disk.written.entries.map((entry) => entry.term);
-
-const appendsTo = (to: string, messages: readonly Message[]): Append[] =>
-  messages.filter((message) => message.kind === 'append').filter((append) => append.to === to);
-
-/** A leader of three whose log is `1 2(barrier)` and whose followers have all of it. */
-const leaderOfThree = (options = {}): LoneNode => {
-  const node = createLoneNode(contentsWith(['a', 'b', 'c']), options);
-  node.lead();
-  for (const follower of [b, c]) {
-    node.receive(acceptedBy(follower, 2, 1));
-    node.receive(acceptedBy(follower, 2, 2));
-  }
-  node.sent();
-  return node;
-};
-
-const propose = (node: LoneNode, ...texts: readonly string[]): readonly Message[] => {
-  for (const text of texts) assert.equal(node.raft.propose(command(text)).kind, 'accepted');
-  node.cluster.settle('a');
-  return node.sent();
-};
 
 test('3.5 an append is rejected if its previous entry is missing or differs', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));

@@ -4,11 +4,15 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
-import { Members, recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
+import {
+  Members,
+  type PeerRole,
+  recoveredMessage,
+  removedMessage,
+} from '#cluster/membership/members.ts';
 import { Introductions } from '#cluster/peers/introductions.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isolatedAfterMs, PeerGate } from '#cluster/peers/peer-gate.ts';
-import type { PeerRole } from '#cluster/peers/peer-permissions.ts';
 import { Engines } from '#cluster/peers/sqlite-versions.ts';
 import { firstTermOf, isReachableTerm, termFloorAt } from '#data-directory/epoch.ts';
 import { nodeNameFrom } from '#identity/names.ts';

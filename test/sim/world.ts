@@ -1,6 +1,6 @@
 // State shared by the simulation: time, randomness, network, checkers and counters.
 import type { Message } from '#raft/message.ts';
-import type { RaftOptions } from '#raft/raft.ts';
+import type { RaftOptions } from '#raft/raft-state.ts';
 import type { NodeId } from '#raft/types.ts';
 import type { Random } from '../raft/random.ts';
 import type { Checks } from './checks.ts';

@@ -2,8 +2,13 @@
 
 import { isIP } from 'node:net';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { type Address, addressText } from '#config/config.ts';
-import { isWildcardAddress, nextPort, requireDistinctAddresses } from '#config/own-addresses.ts';
+import { addressText } from '#config/config.ts';
+import {
+  type Address,
+  isWildcardAddress,
+  nextPort,
+  requireDistinctAddresses,
+} from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';

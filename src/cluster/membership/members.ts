@@ -1,6 +1,5 @@
 // This node's view of the members: the replicated records and the addresses that peers advertise.
 // Decides whether a peer with a valid certificate may connect.
-import type { PeerRole } from '#cluster/peers/peer-permissions.ts';
 import { epochOf, isRecoveryTerm } from '#data-directory/epoch.ts';
 import { isNodeName, type NodeName, nodeNameFrom } from '#identity/names.ts';
 import type {
@@ -14,6 +13,13 @@ import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type PlacedRecord } from '#replication/cluster-records.ts';
 import { type CertificateId, denialOf } from '#tls/deny-list.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
+
+/**
+ * The role of a peer that has a valid certificate, from the cluster record and the peer's key.
+ * `removed` includes a wrong key under a member's name. `voter` includes a joining node that is
+ * still catching up, because the leader promotes it without asking the operator again.
+ */
+export type PeerRole = 'removed' | 'non-member' | 'read-replica' | 'voter';
 
 /** The start of the refusal sent to a removed node. removal-notice.ts matches it. */
 export const removedMessage = (name: NodeName): string =>

@@ -1,7 +1,7 @@
 // Enforces peer-permissions.ts. The transport asks this gate about everything that a peer sends,
 // before any other part of the node sees it.
 
-import type { Members } from '#cluster/membership/members.ts';
+import type { Members, PeerRole } from '#cluster/membership/members.ts';
 import { isReachableTerm } from '#data-directory/epoch.ts';
 import type { NodeName } from '#identity/names.ts';
 import type { Message } from '#raft/message.ts';
@@ -19,7 +19,7 @@ import type {
 } from '#transport/transport.ts';
 import type { Introductions } from './introductions.ts';
 import { peerCalls } from './peer-calls.ts';
-import { framesWhileIsolated, type PeerRole, peerPermissions } from './peer-permissions.ts';
+import { framesWhileIsolated, peerPermissions } from './peer-permissions.ts';
 import { RemovalNotices } from './removal-notice.ts';
 import type { Engines } from './sqlite-versions.ts';
 

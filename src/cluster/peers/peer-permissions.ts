@@ -1,15 +1,9 @@
 // What a peer may send, by its role. PeerGate enforces this table, and anything that is not listed
 // is dropped. The types require a row for every frame, call and handshake field.
+import type { PeerRole } from '#cluster/membership/members.ts';
 import type { FrameName } from '#transport/frame-kind.ts';
 import type { Hello } from '#transport/hello.ts';
 import type { peerCalls } from './peer-calls.ts';
-
-/**
- * The role of a peer that has a valid certificate, from the cluster record and the peer's key.
- * `removed` includes a wrong key under a member's name. `voter` includes a joining node that is
- * still catching up, because the leader promotes it without asking the operator again.
- */
-export type PeerRole = 'removed' | 'non-member' | 'read-replica' | 'voter';
 
 type Rows<Name extends string> = Readonly<Record<Name, readonly PeerRole[]>>;
 

@@ -2,7 +2,8 @@
 // one is replaced. If another program takes the port between bind and listen, startup fails.
 import net from 'node:net';
 import { getSystemErrorName } from 'node:util';
-import { type Address, addressText } from '#config/config.ts';
+import { addressText } from '#config/config.ts';
+import type { Address } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
 
 interface BoundHandle {

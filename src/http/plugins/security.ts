@@ -1,7 +1,9 @@
 // Protections that do not depend on the user: security headers, unambiguous requests, the Host
 // check, CORS and the defence against cross-site request forgery.
+import { IncomingMessage, type OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { Socket } from 'node:net';
 import helmet, { type FastifyHelmetOptions } from '@fastify/helmet';
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 
 /** Whether a name belongs to this server. It is given in lower case, without port or brackets. */
@@ -10,7 +12,7 @@ export type KnownHosts = (host: string) => boolean;
 const twoYearsSeconds = 63_072_000;
 
 /** An API response is not a page: it may not load anything or be framed. */
-const helmetOptions: FastifyHelmetOptions = {
+export const helmetOptions: FastifyHelmetOptions = {
   contentSecurityPolicy: {
     useDefaults: false,
     directives: { 'default-src': ["'none'"], 'frame-ancestors': ["'none'"] },
@@ -26,14 +28,29 @@ const helmetOptions: FastifyHelmetOptions = {
   xssFilter: false,
 };
 
+/**
+ * The headers that helmet gives a response. They are the same for every request, but the plugin
+ * rebuilds its middleware for each one, so the API asks it once.
+ */
+const helmetHeaders = async (): Promise<OutgoingHttpHeaders> => {
+  const { promise, resolve } = Promise.withResolvers<OutgoingHttpHeaders>();
+  const app = fastify({ pluginTimeout: 0 });
+  await app.register(helmet, helmetOptions);
+  await app.get('/', (_request, reply) => resolve(reply.raw.getHeaders())).ready();
+  // `app.inject` would load a test library into every API server.
+  const request = Object.assign(new IncomingMessage(new Socket()), { method: 'GET', url: '/' });
+  app.routing(request, new ServerResponse(request));
+  return promise;
+};
+
 /** Adds the checks that precede authentication. Without `hosts`, any Host header is accepted. */
 export const registerSecurity = async (
   app: FastifyInstance,
   hosts: KnownHosts | undefined,
 ): Promise<void> => {
-  await app.register(helmet, helmetOptions);
+  const headers = { ...(await helmetHeaders()), 'cache-control': 'no-store' };
   app.addHook('onRequest', (request, reply, done) => {
-    reply.header('cache-control', 'no-store');
+    reply.headers(headers);
     const crossOrigin = isAllowedOrigin(request);
     if (crossOrigin) addCorsHeaders(reply);
     checkUnambiguous(request);

@@ -1,16 +1,19 @@
 // Bundles each program into one script, with a copy of load-program.cjs as its entry point. One
 // large file starts faster than hundreds of modules. Dependencies stay external, so that users can
 // update a vulnerable one.
+//
+//   node tools/bundle.mjs DIRECTORY    builds the programs there, unless they are up to date
+import { createHash } from 'node:crypto';
 import {
   existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
   renameSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { build } from 'esbuild';
 import { root } from './find-node.mjs';
 
 /** `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-thread.ts`. */
@@ -18,12 +21,11 @@ const isProgram = (path) => /(^|\/)(?!start-)([a-z-]+-)?(main|thread)\.ts$/.test
 
 const directories = ['src', 'certs-tool'];
 
-/** Paths of all programs, from the project's root. */
-const programs = directories.flatMap((directory) =>
-  readdirSync(join(root, directory), { recursive: true })
-    .map((name) => join(directory, name))
-    .filter(isProgram),
+/** Paths from the project's root. */
+const sources = directories.flatMap((directory) =>
+  readdirSync(join(root, directory), { recursive: true }).map((name) => join(directory, name)),
 );
+const programs = sources.filter(isProgram);
 
 /** The console's files are served unmodified. */
 const pages = join('src', 'http', 'console');
@@ -78,9 +80,11 @@ const leanBuiltins = {
   },
 };
 
+const isWritten = ({ path, contents }) => existsSync(path) && readFileSync(path).equals(contents);
+
 /** Leaves an identical file untouched, because another process may be reading it. */
 const write = ({ path, contents }) => {
-  if (existsSync(path) && readFileSync(path).equals(contents)) return;
+  if (isWritten({ path, contents })) return;
   mkdirSync(dirname(path), { recursive: true });
   const unfinished = `${path}.${process.pid}.tmp`;
   writeFileSync(unfinished, contents);
@@ -97,6 +101,7 @@ const programDirectory = require('node:path').dirname(programFile);`;
 
 const bundle = async (program, target) => {
   const path = join(target, program.replace(/\.ts$/, '.js'));
+  const { build } = await import('esbuild');
   const { outputFiles } = await build({
     entryPoints: [join(root, program)],
     outfile: path.replace(/\.js$/, '.bundle.js'),
@@ -132,3 +137,24 @@ export const bundlePrograms = async (target) => {
     write({ path: join(target, pages, name), contents });
   }
 };
+
+/** Changes whenever a file that affects the bundles is added, removed or modified. */
+const sourcesStamp = () => {
+  const hash = createHash('sha256').update(process.version);
+  const build = ['package.json', 'package-lock.json', 'tools/bundle.mjs', 'tools/load-program.cjs'];
+  for (const path of [...sources, ...build]) {
+    const status = statSync(join(root, path), { throwIfNoEntry: false });
+    hash.update(`${path} ${status?.size} ${status?.ctimeMs}\n`);
+  }
+  return Buffer.from(hash.digest('hex'));
+};
+
+/** Like `bundlePrograms`, but does nothing if `target` was built from the current sources. */
+export const updatePrograms = async (target) => {
+  const stamp = { path: join(target, 'sources.stamp'), contents: sourcesStamp() };
+  if (isWritten(stamp)) return;
+  await bundlePrograms(target);
+  write(stamp);
+};
+
+if (process.argv[1] === import.meta.filename) await updatePrograms(process.argv[2]);

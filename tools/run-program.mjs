@@ -1,6 +1,7 @@
 // Runs a program as a child process with the same terminal, signals and exit code. This file must
 // run on Node.js 20.
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { constants } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { findNode, nodeMajorMin, root } from './find-node.mjs';
@@ -39,8 +40,25 @@ export const runInPlace = (node, command, parameters) => {
   });
 };
 
-/** Runs a source file of the project with the arguments of the present process. */
-export const runProgram = (file) => {
+/**
+ * The file to run for a program. In a repository that is its bundle, which is rebuilt if a source
+ * has changed. The sources work too, but start more slowly and need more memory.
+ */
+const entryPointOf = (node, file) => {
+  const bundler = join(root, 'tools', 'bundle.mjs');
+  if (!existsSync(bundler)) return join(root, file);
+  const programs = join(root, 'build', 'programs');
+  if (spawnSync(node, [bundler, programs], { stdio: 'ignore' }).status === 0) {
+    return join(programs, file.replace(/\.ts$/, '.js'));
+  }
+  process.stderr.write(
+    'stockade: `node tools/bundle.mjs build/programs` failed; using the sources\n',
+  );
+  return join(root, file);
+};
+
+/** Runs `stockade` or `stockade-certs`, given the path of its main file from the project's root. */
+export const runProgram = (file, parameters = process.argv.slice(2)) => {
   const node = requireNode();
-  runInPlace(node, node, [...runtimeOptions, join(root, file), ...process.argv.slice(2)]);
+  runInPlace(node, node, [...runtimeOptions, entryPointOf(node, file), ...parameters]);
 };

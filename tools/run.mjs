@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from './find-node.mjs';
-import { requireNode, runInPlace, runtimeOptions } from './run-program.mjs';
+import { requireNode, runInPlace, runProgram, runtimeOptions } from './run-program.mjs';
 
 const packagesIn = (lockFile) => JSON.parse(readFileSync(lockFile, 'utf8')).packages;
 
@@ -52,6 +52,8 @@ const node = requireNode();
 if (first === '--bin') {
   const [name = '', ...parameters] = rest;
   runInPlace(node, binOf(name), parameters);
+} else if (['src/cli/main.ts', 'certs-tool/main.ts'].includes(first)) {
+  runProgram(first, rest);
 } else {
   runInPlace(node, node, [...runtimeOptions, join(root, first), ...rest]);
 }

@@ -9,7 +9,7 @@
 import { spawn } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import { bundlePrograms } from './bundle.mjs';
+import { updatePrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
 
 const filesIn = (path) =>
@@ -57,7 +57,7 @@ const files = (wanted.length === 0 ? suite() : wanted.flatMap(filesIn))
 
 const programs = join(root, 'build', 'programs');
 const fromSources = process.env.STOCKADE_TEST_SOURCES === '1';
-if (!fromSources) await bundlePrograms(programs);
+if (!fromSources) await updatePrograms(programs);
 
 // The cache saves every test process from stripping types again. It must be the programs' own
 // cache directory, because a node refuses to start with any other.

@@ -68,7 +68,7 @@ test('three nodes start, the printed commands work, and the data survives a rest
   assert.deepEqual(await again.query(1, 'SELECT text FROM greeting', 'linearizable'), [['hello']]);
 });
 
-test('`npm start` runs a cluster from the sources and stops on a signal', async (t) => {
+test('`npm start` runs a cluster from the bundles and stops on a signal', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-npm-start-'));
   t.after(() => removeDirectory(directory));
   const root = join(import.meta.dirname, '..', '..', '..');
@@ -91,6 +91,13 @@ test('`npm start` runs a cluster from the sources and stops on a signal', async 
     assert.equal(started.exitCode, null, output);
     return Promise.resolve(output.includes('Ctrl-C stops everything'));
   });
+  const { nodes } = JSON.parse(readFileSync(join(directory, 'c', 'cluster.json'), 'utf8'));
+  if (process.platform === 'linux') {
+    assert.match(
+      readFileSync(`/proc/${nodes[0].pid}/cmdline`, 'utf8'),
+      /programs.src.cli.main\.js/,
+    );
+  }
   started.kill('SIGTERM');
   assert.deepEqual(await ended, [0, null], output);
 });

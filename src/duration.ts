@@ -15,7 +15,8 @@ const unitsMs: ReadonlyMap<string, number> = new Map([
 /** Go counts nanoseconds in 63 bits. */
 const durationMsMax = 2 ** 63 / 1e6;
 const textLengthMax = 64;
-const part = /(\d+\.?\d*|\.\d+)([a-zµμ]+)/y;
+// Both micro signs are escaped: one character beyond Latin-1 doubles the memory of a bundle.
+const part = /(\d+\.?\d*|\.\d+)([a-z\u00b5\u03bc]+)/y;
 
 const parse = (text: string): number | undefined => {
   if (text.length > textLengthMax) return undefined;

@@ -1,10 +1,11 @@
 // The node's side of the audit log. It passes events to the writer thread without blocking and
 // reports when they are durable. A failure is logged once and raises an alarm.
 import type { Worker } from 'node:worker_threads';
-import { startThread } from '#io/start-thread.ts';
+import { OnDemandThread, startThread } from '#io/start-thread.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { AuditEvent } from './audit-event.ts';
+import type { AuditPosition } from './audit-writer.ts';
 import { type ChainHead, emptyHead } from './chain.ts';
 
 /** The `workerData` of the thread. */
@@ -13,6 +14,8 @@ export interface AuditThreadStart {
   readonly node: string;
   readonly fileBytes: number;
   readonly filesMax: number;
+  /** What the previous thread left, if there was one. */
+  readonly previous?: { readonly position: AuditPosition | undefined; readonly lost: number };
 }
 
 /** A batch of events for the thread. */
@@ -26,6 +29,8 @@ export interface AuditWritten {
   readonly upTo: number;
   readonly fault: string;
   readonly head: ChainHead;
+  /** Absent after a fault. */
+  readonly position?: AuditPosition;
   /** Events dropped since startup. */
   readonly lost: number;
   /** How often another program has removed or changed the file. */
@@ -56,19 +61,24 @@ const changedByOthers =
 
 interface Waiting {
   readonly batch: number;
+  readonly events: number;
   readonly done: (durable: boolean) => void;
 }
 
 export class AuditLog {
   readonly #start: AuditThreadStart;
-  /** Undefined before {@link begin}. Events are held in `#early` until then. */
-  #worker: Worker | undefined;
-  #early: AuditBatch[] = [];
+  readonly #thread = new OnDemandThread<AuditBatch>(
+    () => this.#startThread(),
+    // After a fault, the thread holds the events that it will retry.
+    () => this.#waiting.length > 0 || this.#fault !== '',
+  );
+  /** Events recorded before {@link begin}. Undefined afterwards. */
+  #early: AuditBatch[] | undefined = [];
+  #position: AuditPosition | undefined;
   readonly #log: Logger;
   readonly #timer: NodeJS.Timeout;
   #waiting: Waiting[] = [];
   #batches = 0;
-  #dead = false;
   #fault = '';
   #head: ChainHead | undefined;
   #lost = 0;
@@ -82,18 +92,10 @@ export class AuditLog {
     this.#timer.unref();
   }
 
-  /** Starts the thread and writes the events recorded so far. */
+  /** Starts writing, beginning with the events recorded so far. */
   begin(): void {
-    if (this.#worker !== undefined) return;
-    const program = new URL('./audit-thread.ts', import.meta.url);
-    const worker = startThread(program, { name: 'audit', workerData: this.#start });
-    this.#worker = worker;
-    worker.unref();
-    worker.on('message', (written: AuditWritten) => this.#written(written));
-    worker.on('error', (error) => this.#failed(error.message));
-    worker.on('exit', () => this.#ended());
-    for (const batch of this.#early) worker.postMessage(batch);
-    this.#early = [];
+    for (const batch of this.#early ?? []) this.#thread.post(batch);
+    this.#early = undefined;
   }
 
   /** Raises alarms for failures from now on. */
@@ -109,16 +111,16 @@ export class AuditLog {
 
   /** Records events. Calls `done` once, with whether they are durable. */
   record(events: readonly AuditEvent[], done: (durable: boolean) => void = () => {}): void {
-    if (this.#dead || this.#waiting.length >= batchesMax) {
+    if (this.#waiting.length >= batchesMax) {
       this.#failed('its thread does not respond');
       done(false);
       return;
     }
     this.#batches += 1;
     const batch: AuditBatch = { batch: this.#batches, events };
-    this.#waiting.push({ batch: batch.batch, done });
-    if (this.#worker === undefined) this.#early.push(batch);
-    else this.#worker.postMessage(batch);
+    this.#waiting.push({ batch: batch.batch, events: events.length, done });
+    if (this.#early === undefined) this.#thread.post(batch);
+    else this.#early.push(batch);
   }
 
   /** Resolves when the remaining events have been written or have failed. */
@@ -127,11 +129,24 @@ export class AuditLog {
     this.begin();
     await new Promise<boolean>((resolve) => this.record([last], resolve));
     this.#logHead();
-    this.#worker?.removeAllListeners('exit');
-    await this.#worker?.terminate();
+    await this.#thread.stop();
   }
 
-  #written({ upTo, fault, head, lost, disturbances }: AuditWritten): void {
+  #startThread(): Worker {
+    const previous = { position: this.#position, lost: this.#lost };
+    const worker = startThread(new URL('./audit-thread.ts', import.meta.url), {
+      name: 'audit',
+      workerData: { ...this.#start, previous } satisfies AuditThreadStart,
+    });
+    worker.unref();
+    worker.on('message', (written: AuditWritten) => this.#written(written));
+    worker.on('error', (error) => this.#failed(error.message));
+    worker.on('exit', () => this.#ended());
+    return worker;
+  }
+
+  #written({ upTo, fault, head, position, lost, disturbances }: AuditWritten): void {
+    this.#position = position;
     if (disturbances > this.#disturbances) this.#alarms?.raise('audit_changed', changedByOthers);
     this.#disturbances = disturbances;
     this.#head = head;
@@ -148,9 +163,9 @@ export class AuditLog {
   }
 
   #ended(): void {
-    this.#dead = true;
     this.#failed('its thread has ended');
     const unanswered = this.#waiting.splice(0);
+    for (const { events } of unanswered) this.#lost += events;
     for (const { done } of unanswered) done(false);
   }
 

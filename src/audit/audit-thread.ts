@@ -11,13 +11,16 @@ import { AuditWriter, auditFaultOf } from './audit-writer.ts';
 const backlogMax = 10_000;
 const retryMs = 1000;
 
-const start = workerData as AuditThreadStart;
-const writer = new AuditWriter({ ...start, files: systemFiles, clock: systemClock });
+const { previous, ...start } = workerData as AuditThreadStart;
+const writer = new AuditWriter(
+  { ...start, files: systemFiles, clock: systemClock },
+  previous?.position,
+);
 /** Unwritten events with their batch numbers, oldest first. */
 let waiting: AuditEvent[] = [];
 let newest = 0;
 let lost = 0;
-let lostInAll = 0;
+let lostInAll = previous?.lost ?? 0;
 let timer: NodeJS.Timeout | undefined;
 let planned = false;
 
@@ -36,7 +39,7 @@ const write = (): void => {
     writer.append(lost > 0 ? [...waiting, note] : waiting);
     waiting = [];
     lost = 0;
-    report({ fault: '', head: writer.head });
+    report({ fault: '', head: writer.head, position: writer.position });
   } catch (error) {
     // The file stays open, so that the next attempt overwrites the partial write.
     const tooMany = Math.max(0, waiting.length - backlogMax);

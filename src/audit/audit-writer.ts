@@ -19,6 +19,22 @@ export interface AuditWriterOptions {
   readonly clock: Clock;
 }
 
+/** The end of a chain in its current file. */
+interface ChainPosition {
+  readonly head: ChainHead;
+  readonly first: number;
+  readonly bytes: number;
+  /** Undefined if there is no current file yet. */
+  readonly inode: number | undefined;
+  readonly disturbances: number;
+}
+
+/** Lets another writer continue, and detect what was done to the files in between. */
+export interface AuditPosition {
+  readonly main: ChainPosition;
+  readonly overflow: ChainPosition;
+}
+
 /** How much of a file's end is searched for its last line. */
 const tailBytes = 64 * 1024;
 
@@ -36,15 +52,22 @@ export class AuditWriter {
   /** Events already in the overflow log, in case the rest of their batch fails and is retried. */
   readonly #overflowed = new WeakSet<AuditEvent>();
 
-  constructor(options: AuditWriterOptions) {
-    this.#main = new ChainWriter(options);
-    this.#overflow = new ChainWriter({ ...options, path: overflowPath(options.path), filesMax: 2 });
+  constructor(options: AuditWriterOptions, position?: AuditPosition) {
+    this.#main = new ChainWriter(options, position?.main);
+    this.#overflow = new ChainWriter(
+      { ...options, path: overflowPath(options.path), filesMax: 2 },
+      position?.overflow,
+    );
     this.#overflowFromBytes = options.fileBytes / 2;
   }
 
   /** The last durable line of the main log. */
   get head(): ChainHead {
     return this.#main.head;
+  }
+
+  get position(): AuditPosition {
+    return { main: this.#main.position, overflow: this.#overflow.position };
   }
 
   /** How often another program was found to have removed or changed a file. */
@@ -73,6 +96,8 @@ export class AuditWriter {
 class ChainWriter {
   readonly #options: AuditWriterOptions;
   #file: OpenFile | undefined;
+  /** The inode of the previous writer's file, until this one has opened it. */
+  #inheritedInode: number | undefined;
   #bytes = 0;
   /** Number of the first line in the open file. */
   #first = 1;
@@ -81,8 +106,24 @@ class ChainWriter {
   #pendingNote = '';
   disturbances = 0;
 
-  constructor(options: AuditWriterOptions) {
+  constructor(options: AuditWriterOptions, position: ChainPosition | undefined) {
     this.#options = options;
+    if (position === undefined) return;
+    this.#head = position.head;
+    this.#first = position.first;
+    this.#bytes = position.bytes;
+    this.#inheritedInode = position.inode;
+    this.disturbances = position.disturbances;
+  }
+
+  get position(): ChainPosition {
+    return {
+      head: this.#head,
+      first: this.#first,
+      bytes: this.#bytes,
+      inode: this.#file?.status().inode ?? this.#inheritedInode,
+      disturbances: this.disturbances,
+    };
   }
 
   /** The last line that is durable. */
@@ -92,7 +133,7 @@ class ChainWriter {
 
   /** Bytes in the current file. */
   size(): number {
-    this.#file ??= this.#open();
+    if (this.#inheritedInode === undefined) this.#file ??= this.#open();
     return this.#bytes;
   }
 
@@ -133,6 +174,7 @@ class ChainWriter {
   close(): void {
     this.#file?.close();
     this.#file = undefined;
+    this.#inheritedInode = undefined;
   }
 
   #annotated(event: AuditEvent): AuditEvent {
@@ -142,15 +184,19 @@ class ChainWriter {
     return { ...event, detail };
   }
 
-  /** Stops using a file that was removed, replaced or truncated while open. */
+  /** Stops using a file that was removed, replaced or truncated since the last write. */
   #requireOwnFile(): void {
-    if (this.#file === undefined) return;
+    const { inode, bytes } = this.position;
+    if (inode === undefined) return;
     const { path, files } = this.#options;
     const status = files.status(path);
-    const longEnough = (status?.bytes ?? -1) >= this.#bytes;
-    const { bytes, inode } = this.#file.status();
-    if (status?.kind === 'file' && longEnough && bytes === status.bytes && inode === status.inode)
-      return;
+    if (status?.kind === 'file' && status.inode === inode && status.bytes >= bytes) {
+      if (this.#file !== undefined) return;
+      // The inode of a closed file can be reused, so its content must match too.
+      this.#file = files.open(path, 'write');
+      const last = lastLineOf(this.#file, status.bytes);
+      if (status.bytes === 0 || last?.head.hash === this.#head.hash) return;
+    }
     this.close();
     this.#pendingNote = status === undefined ? 'the file was removed' : 'the file was changed';
     this.disturbances += 1;

@@ -1,7 +1,7 @@
-// Runs bcrypt comparisons in a worker thread, which starts with the first job. The queue is bounded
+// Runs bcrypt comparisons in a worker thread, which runs only while needed. The queue is bounded
 // and serves sources round-robin, preferring those without failed logins.
 import type { Worker } from 'node:worker_threads';
-import { startThread } from '#io/start-thread.ts';
+import { OnDemandThread, startThread } from '#io/start-thread.ts';
 
 /** `busy`: the queue is full. `failed`: the thread died. */
 export type HashResult = 'match' | 'mismatch' | 'busy' | 'failed';
@@ -20,7 +20,10 @@ interface Job {
 
 /** Compares passwords with hashes in a thread of its own, one at a time. */
 export class Hasher {
-  #worker: Worker | undefined;
+  readonly #thread = new OnDemandThread<Omit<Job, 'done'>>(
+    () => this.#startThread(),
+    () => this.#running !== undefined,
+  );
   /** Jobs by address, in round-robin order. */
   readonly #waiting = new Map<string, Job[]>();
   #waitingCount = 0;
@@ -62,10 +65,8 @@ export class Hasher {
 
   /** Stops the thread. Waiting jobs end with `failed`. */
   async close(): Promise<void> {
-    const worker = this.#worker;
-    this.#worker = undefined;
     this.#failAll();
-    await worker?.terminate();
+    await this.#thread.stop();
   }
 
   #next(): void {
@@ -79,7 +80,7 @@ export class Hasher {
     if (job === undefined) return;
     this.#waitingCount -= 1;
     this.#running = job;
-    this.#thread().postMessage({ password: job.password, hash: job.hash });
+    this.#thread.post({ password: job.password, hash: job.hash });
   }
 
   /** Selects the next source to serve. */
@@ -104,27 +105,19 @@ export class Hasher {
     return true;
   }
 
-  #thread(): Worker {
-    if (this.#worker !== undefined) return this.#worker;
+  #startThread(): Worker {
     const worker = startThread(new URL('./hasher-thread.ts', import.meta.url), { name: 'hasher' });
     worker.unref();
     worker.on('message', (matches: boolean) => {
-      if (worker !== this.#worker) return;
       const job = this.#running;
       this.#running = undefined;
       this.#next();
       job?.done(matches ? 'match' : 'mismatch');
     });
-    worker.on('error', () => this.#lost(worker));
-    worker.on('exit', () => this.#lost(worker));
-    this.#worker = worker;
+    // 'exit' follows every error.
+    worker.on('error', () => undefined);
+    worker.on('exit', () => this.#failAll());
     return worker;
-  }
-
-  #lost(worker: Worker): void {
-    if (worker !== this.#worker) return;
-    this.#worker = undefined;
-    this.#failAll();
   }
 
   #failAll(): void {

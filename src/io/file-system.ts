@@ -181,7 +181,10 @@ const readAll = (descriptor: number, into: Uint8Array, position: number): number
   return filled;
 };
 
-const openFileOf = (descriptor: number): OpenFile => ({
+/** Opens a file for writing. Unlike an `OpenFile`, a descriptor can be shared between threads. */
+export const openDescriptor = (path: string): number => openSync(path, constants.O_RDWR | noFollow);
+
+export const openFileOf = (descriptor: number): OpenFile => ({
   status: () => statusFrom(fstatSync(descriptor)),
   read: (into, position) => readAll(descriptor, into, position),
   write: (parts, position) => writeAll(descriptor, parts, position),

@@ -8,7 +8,7 @@ import { codeCacheEnvironment } from './code-cache.ts';
  */
 export const startThread = (
   program: URL,
-  options: Pick<WorkerOptions, 'name' | 'workerData' | 'transferList'>,
+  options: Pick<WorkerOptions, 'name' | 'workerData' | 'transferList' | 'trackUnmanagedFds'>,
 ): Worker => {
   // A bundle has its own code cache.
   if (program.pathname.endsWith('.js')) return new Worker(program, { ...options, env: {} });
@@ -18,3 +18,37 @@ enableCompileCache(${cache});
 import(${JSON.stringify(program.href)}).then(() => flushCompileCache());`;
   return new Worker(text, { ...options, eval: true, env: {} });
 };
+
+/** A thread holds about 9 MiB, and starts in 20 ms. */
+export const threadIdleMs = 3000;
+
+/** A thread that starts with its first message, and ends when it has had no work for a while. */
+export class OnDemandThread<Message> {
+  readonly #start: () => Worker;
+  readonly #isBusy: () => boolean;
+  #worker: Worker | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  /** @param start starts a thread and adds its listeners; 'exit' fires only if it is unexpected */
+  constructor(start: () => Worker, isBusy: () => boolean) {
+    this.#start = start;
+    this.#isBusy = isBusy;
+  }
+
+  post(message: Message): void {
+    this.#worker ??= this.#start().prependListener('exit', () => void this.stop());
+    this.#worker.postMessage(message);
+    clearInterval(this.#timer);
+    this.#timer = setInterval(() => {
+      if (!this.#isBusy()) void this.stop();
+    }, threadIdleMs).unref();
+  }
+
+  /** Ends the thread, if one runs. The next message starts another. */
+  async stop(): Promise<void> {
+    const worker = this.#worker;
+    this.#worker = undefined;
+    clearInterval(this.#timer);
+    await worker?.removeAllListeners('exit').terminate();
+  }
+}

@@ -1,7 +1,6 @@
 // Process termination: reliable exit, exit with the parent, and disabling core dumps.
 
-import { spawnSync } from 'node:child_process';
-import { startThread } from '#io/start-thread.ts';
+import { spawn, spawnSync } from 'node:child_process';
 
 /**
  * Like `process.exit`, which can deadlock with V8's compiler threads (nodejs/node#54918) while
@@ -14,14 +13,24 @@ export const exitNow: (code: number) => never = (code) => {
 };
 
 /**
- * Kills this process when its parent exits. A separate thread checks, because a main thread stuck
- * in SQLite would not see the pipe close and would hold the data directory lock forever.
+ * Kills a child shortly after this process has ended. A child that is stuck in SQLite would not see
+ * its pipe close, and would hold the data directory lock forever. A shell waits for the end of its
+ * input, because it needs a hundredth of the memory of a thread.
  */
-export const exitWithParent = (): void => {
-  startThread(new URL('./orphan-guard-thread.ts', import.meta.url), {
-    workerData: process.ppid,
-    name: 'orphan-guard',
-  }).unref();
+export const killIfOrphaned = (child: {
+  readonly pid: number;
+  readonly ended: Promise<unknown>;
+}): void => {
+  if (child.pid === 0) return;
+  const script = `read _; sleep 0.25; kill -KILL ${child.pid}`;
+  const guard = spawn('/bin/sh', ['-c', script, 'stockade-orphan-guard'], {
+    stdio: ['pipe', 'ignore', 'ignore'],
+    env: {},
+    detached: true,
+  });
+  // Without a guard, the child still exits unless it is stuck.
+  guard.on('error', () => undefined);
+  if (guard.pid !== undefined) void child.ended.then(() => guard.kill('SIGKILL'));
 };
 
 /** From util-linux; Node cannot set resource limits. The absolute path avoids a PATH search. */

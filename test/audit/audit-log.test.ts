@@ -1,5 +1,6 @@
 // The audit log with its thread on a real disk, including write failures and recovery.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -8,6 +9,7 @@ import { AuditLog } from '#audit/audit-log.ts';
 import { auditFiles } from '#audit/audit-writer.ts';
 import { verifyAudit } from '#audit/chain.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { threadIdleMs } from '#io/start-thread.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
@@ -102,5 +104,28 @@ test('a failing or removed log raises an alarm, and delayed events keep their ti
   assert.equal(await recorded(audit, 'later'), true);
   assert.deepEqual(active(), ['audit_changed']);
   assert.ok(Date.parse((JSON.parse(lines()[0] ?? '') as { time: string }).time) <= failedMs);
+  await audit.close({ event: 'stop' });
+});
+
+test('an idle thread exits; the next one continues the chain and notices changes', async (context) => {
+  context.mock.timers.enable({ apis: ['setInterval'] });
+  const { path, open, lines, log } = opened(context);
+  const alarms = new Alarms(log, () => 0);
+  const audit = open();
+  audit.alarmBy(alarms);
+  const recordInNewThread = async (user: string): Promise<void> => {
+    const [[thread], durable] = await Promise.all([once(process, 'worker'), recorded(audit, user)]);
+    assert.ok(durable);
+    context.mock.timers.tick(threadIdleMs);
+    await once(thread, 'exit');
+  };
+  await recordInNewThread('first');
+  await recordInNewThread('second');
+  assert.deepEqual([lines().length, alarms.active.length], [2, 0]);
+  assert.equal(verifyAudit(auditFiles(path, systemFiles), systemFiles).fault, undefined);
+  writeFileSync(path, `${lines()[0]}\n`);
+  await recordInNewThread('third');
+  assert.match(lines().join(), /the file was changed/);
+  assert.deepEqual([audit.state.lines, alarms.active[0]?.name], [3, 'audit_changed']);
   await audit.close({ event: 'stop' });
 });

@@ -100,3 +100,16 @@ test('running out of descriptors is reported as an exited child', () => {
   ]);
   assert.equal(status, 0, String(stderr));
 });
+
+test('a stuck child is killed when its parent dies', () => {
+  const program = `import { spawn } from 'node:child_process';
+    import { killIfOrphaned } from '${import.meta.resolve('#ipc/lifecycle.ts')}';
+    const { pid } = spawn('sleep', ['120'], { stdio: 'inherit' });
+    killIfOrphaned({ pid, ended: new Promise(() => {}) });
+    process.kill(process.pid, 'SIGKILL');`;
+  // Returns once the child has closed the output that it inherited.
+  const { error, signal } = spawnSync(process.execPath, ['--input-type=module', '-e', program], {
+    timeout: 60_000,
+  });
+  assert.deepEqual([error, signal], [undefined, 'SIGKILL']);
+});

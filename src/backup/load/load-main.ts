@@ -7,7 +7,6 @@ import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import type { Method } from '#ipc/channel.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
-import { exitWithParent } from '#ipc/lifecycle.ts';
 import { buildLoad, type LoadReply, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
 
 let cleanUp = (): void => undefined;
@@ -36,10 +35,7 @@ serve(startLoad, (dataDirectory) => {
     if (plan.kind === 'replace') lowerPriority();
     return plan;
   });
-  serve(buildLoad, () => {
-    exitWithParent();
-    return upload.build(Date.now());
-  });
+  serve(buildLoad, () => upload.build(Date.now()));
   channel.serve(readLoad, ({ position, bytes }, reply) => {
     const chunk = Buffer.allocUnsafe(bytes);
     reply(chunk.subarray(0, upload.read(chunk, position)));

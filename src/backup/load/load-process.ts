@@ -6,6 +6,7 @@ import { CodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
 import type { Method } from '#ipc/channel.ts';
 import { startJob } from '#ipc/job.ts';
+import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import { loadBytesPerMsMin } from '#limits.ts';
 import type { LoadJob } from '#protocol/backend.ts';
 import { buildLoad, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
@@ -51,6 +52,7 @@ export const openLoad = async (
       return plan;
     },
     build: async () => {
+      killIfOrphaned(job);
       const { value: built } = await call(buildLoad, undefined, workBytes);
       return {
         ...built,

@@ -36,7 +36,7 @@ export interface BackgroundCheckpointer {
   /** Starts a round. None may be running. */
   begin(): void;
   isRunning(): boolean;
-  /** The error of the finished round, returned once. */
+  /** The error of the first round that failed. */
   failure(): SqlError | undefined;
   /** Waits for the running round. Call this before closing the writer's connection. */
   settle(): void;

@@ -35,7 +35,6 @@ import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import { spawnReader } from '#workers/reader/reader-process.ts';
 import { WalWatch, walBytesIn, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 import { ApiServerBackend } from './node-client.ts';
 import {
@@ -68,9 +67,6 @@ const crowdedCoresMax = 2;
  */
 const connectionsPerCollection = 128;
 
-// Spawned early, so that its startup overlaps with this server's.
-const firstReader = spawnReader();
-
 interface OpenApiServer {
   readonly apiServer: ApiServer;
   readonly readers: ReaderPool;
@@ -100,11 +96,11 @@ const openApiServer = async (
     residentBytesMax: start.readMemoryBytes,
     tempBytesMax: start.readTempBytes,
     readersMax: start.readers,
+    cores: availableParallelism(),
     now: nowMs,
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log,
   });
-  readers.warm(firstReader);
   const walBytes = withoutLargestCommit(() => walBytesIn(start.dataDirectory, systemEffects.files));
   new WalWatch(walBytes, readers, nowMs).start();
   const backend = new ApiServerBackend(start, channel, readers, nowMs);

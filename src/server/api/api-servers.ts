@@ -1,7 +1,7 @@
 // Supervises a node's API server processes: starts them, broadcasts state, and restarts any that
 // exit.
 
-import { cpus } from 'node:os';
+import { availableParallelism } from 'node:os';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
@@ -58,7 +58,7 @@ export class ApiServers {
 
   private constructor(options: ApiServersOptions) {
     this.#options = options;
-    this.#running = Array.from({ length: apiServerCount(cpus().length) }, () => undefined);
+    this.#running = Array.from({ length: apiServerCount(availableParallelism()) }, () => undefined);
   }
 
   /** @throws CodedError when an API server cannot start: its settings, certificates or address */

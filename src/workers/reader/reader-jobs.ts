@@ -90,7 +90,7 @@ export interface PooledReader {
   readonly flights: Flight[];
   /** Estimated total duration of `flights`. */
   aheadMs: number;
-  /** When the first of `flights` started to run. */
+  /** When the first of `flights` started to run or, without any, when the reader became idle. */
   headSince: number;
   ready: boolean;
 }

@@ -1,13 +1,12 @@
-// The reader processes of an API server: started on demand, killed when a read exceeds its
-// deadline, and replaced. Jobs wait in one FIFO queue per user, served round robin. One user never
-// occupies the whole pool.
+// The reader processes of an API server: started on demand, ended when idle, and replaced when a
+// read exceeds its deadline. Jobs wait in one FIFO queue per user, served round robin. One user
+// never occupies the whole pool.
 //
 // Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
 // also sent to another reader and the later reply is dropped, so a read can run twice. To bound
 // that duplicate work, a pipeline is limited by the expected duration of its jobs.
 import type { ChangesFound, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
-import type { Child } from '#ipc/child.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -35,7 +34,14 @@ import {
   readChanges,
   runRead,
 } from './reader-rpc.ts';
-import { endOf, isSlow, longestBusy, ReaderScheduler, slowMs } from './reader-scheduler.ts';
+import {
+  endOf,
+  isSlow,
+  longestBusy,
+  ReaderScheduler,
+  slowMs,
+  unusedReader,
+} from './reader-scheduler.ts';
 
 /** Resolution of deadlines. */
 const turnMs = 10;
@@ -45,6 +51,8 @@ export interface ReaderPoolOptions {
   /** `compat.doubleQuotedStrings`; off unless given. */
   readonly doubleQuotedStrings?: boolean;
   readonly readersMax: number;
+  /** The cores that this process may use; enough for all readers unless given. */
+  readonly cores?: number;
   /** `db.readMemoryBytes` and `db.readTempBytes`; their defaults unless given. */
   readonly residentBytesMax?: number;
   readonly tempBytesMax?: number;
@@ -61,7 +69,10 @@ export class ReaderPool {
   readonly #queues = new Map<string, Job[]>();
   readonly #scheduler: ReaderScheduler;
   readonly #held = new HeldReads();
-  readonly #timer: NodeJS.Timeout;
+  /** Runs while there are readers or waiting jobs. */
+  #timer: NodeJS.Timeout | undefined;
+  /** The first reader has yet to start. That time does not count against deadlines. */
+  #isCold = true;
   #waiting = 0;
   #closed = false;
   /** Process ids of the readers. */
@@ -72,14 +83,6 @@ export class ReaderPool {
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
     this.#scheduler = new ReaderScheduler(this.#readers, options.readersMax);
-    // setImmediate lets pending replies be read first, which matters after a machine pause.
-    this.#timer = setInterval(() => setImmediate(this.#turn), turnMs);
-    this.#timer.unref();
-  }
-
-  /** Starts the first reader ahead of any request, in `spawned` if given. */
-  warm(spawned?: Child): void {
-    if (this.#readers.size === 0) this.#start(spawned);
   }
 
   /** Authorizes SQL texts; `done` is called once. */
@@ -123,7 +126,6 @@ export class ReaderPool {
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
   renew(): void {
     for (const reader of [...this.#readers]) this.#replace(reader);
-    this.warm();
   }
 
   /** Whether any reader has work that is slow or expected to be. */
@@ -225,6 +227,8 @@ export class ReaderPool {
     if (queue === undefined) this.#queues.set(job.user, [job]);
     else queue.push(job);
     this.#waiting += 1;
+    // setImmediate lets pending replies be read first, which matters after a machine pause.
+    this.#timer ??= setInterval(() => setImmediate(this.#turn), turnMs).unref();
   }
 
   /** Assigns waiting jobs round robin. With `late`, may start another reader. */
@@ -252,7 +256,16 @@ export class ReaderPool {
     }
     if (!starved || this.#readers.size >= this.#options.readersMax) return;
     const allReady = [...this.#readers].every((reader) => reader.ready);
-    if (allReady && (late || this.#readers.size === 0)) this.#start();
+    if (this.#readers.size === 0 || (allReady && late && this.#needsAnotherReader(now)))
+      this.#start();
+  }
+
+  /** Beyond the cores that the API server leaves free, a reader only helps to pass slow jobs. */
+  #needsAnotherReader(now: number): boolean {
+    const { readersMax, cores = readersMax + 1 } = this.#options;
+    if (this.#readers.size < cores - 1) return true;
+    if ([...this.#queues.keys()].some((user) => this.#scheduler.isOffender(user, now))) return true;
+    return ![...this.#readers].every((reader) => this.#scheduler.isBusyWithFastJobs(reader, now));
   }
 
   #send(reader: PooledReader, job: Job, sentMs: number): void {
@@ -302,12 +315,33 @@ export class ReaderPool {
       this.#options.log.warn({ pid: reader.process.pid, reason: end.message }, 'killing a reader');
       this.#replace(reader, head.user);
     }
-    if (this.#waiting === 0) return;
+    if (this.#waiting === 0) {
+      this.#shrink(now);
+      return;
+    }
     // A failed job's callback may submit again, which changes #waiting.
-    const gone = failOverdue(this.#queues, now);
+    const gone = this.#isCold ? 0 : failOverdue(this.#queues, now);
     this.#waiting -= gone;
     this.#dispatch(true);
   };
+
+  #shrink(now: number): void {
+    const unused = unusedReader(this.#readers, now);
+    if (unused !== undefined) {
+      this.#readers.delete(unused);
+      unused.process.kill();
+    }
+    if (this.#readers.size > 0) return;
+    clearInterval(this.#timer);
+    this.#timer = undefined;
+    this.#isCold = true;
+  }
+
+  #startDeadlines(): void {
+    if (!this.#isCold) return;
+    this.#isCold = false;
+    for (const job of [...this.#queues.values()].flat()) job.since = this.#options.now();
+  }
 
   #moveThoseBehind(reader: PooledReader): void {
     for (const flight of reader.flights.slice(1)) {
@@ -335,7 +369,7 @@ export class ReaderPool {
     }
   }
 
-  #start(spawned?: Child): PooledReader | undefined {
+  #start(): PooledReader | undefined {
     if (this.#closed) return undefined;
     const { directory, log, tempBytesMax, doubleQuotedStrings = false } = this.#options;
     const process = startReaderProcess(
@@ -343,6 +377,8 @@ export class ReaderPool {
       {
         onReady: () => {
           reader.ready = true;
+          reader.headSince = this.#options.now();
+          this.#startDeadlines();
           this.#dispatch();
         },
         onFailed: (reason) => {
@@ -353,6 +389,7 @@ export class ReaderPool {
         onEnded: (reason) => {
           if (this.#closed || !this.#readers.has(reader)) return;
           log.warn({ pid: process.pid, reason }, 'a reader exited unexpectedly');
+          this.#startDeadlines();
           // Do not retry the running job: it might crash the next reader too.
           const ended = `the reader of this request ended${reason === '' ? '' : `: ${reason}`}`;
           const job = reader.flights.shift()?.job;
@@ -360,7 +397,6 @@ export class ReaderPool {
           job?.fail(refusal('storage_failed', ended));
         },
       },
-      spawned,
     );
     const reader = pooled(process);
     this.#readers.add(reader);

@@ -38,7 +38,7 @@ export interface ReaderProcess {
 }
 
 /** The process is idle until it receives `startReader`. */
-export const spawnReader = (tempBytesMax = readerTempBytesMax): Child =>
+const spawnReader = (tempBytesMax: number): Child =>
   spawnChild({
     file: program,
     execArguments: ['--max-semi-space-size=4'],
@@ -48,23 +48,15 @@ export const spawnReader = (tempBytesMax = readerTempBytesMax): Child =>
     inGroup: true,
   });
 
-const runs = ({ process }: Child): boolean =>
-  process.exitCode === null && process.signalCode === null;
-
-/** Starts a reader, reusing `spawned` if that process is still alive. */
+/** Starts a reader and has it open the database. */
 export const startReaderProcess = (
   {
     tempBytesMax = readerTempBytesMax,
     ...start
   }: ReaderStart & { readonly tempBytesMax?: number | undefined },
   events: ReaderProcessEvents,
-  spawned?: Child,
 ): ReaderProcess => {
-  // `spawned` was started before the settings were known, so it has the default limits.
-  const fits = tempBytesMax === readerTempBytesMax;
-  if (!fits) spawned?.kill();
-  const child =
-    fits && spawned !== undefined && runs(spawned) ? spawned : spawnReader(tempBytesMax);
+  const child = spawnReader(tempBytesMax);
   let over = false;
   let reason = '';
   const end = (report: () => void): void => {

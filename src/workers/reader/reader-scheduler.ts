@@ -17,6 +17,10 @@ const batchMs = 1;
 /** An abandoned job may run this long, because starting another reader costs as much. */
 const unwantedMs = 250;
 
+/** An idle reader exits after this long. The last one stays longer, since a start takes 80 ms. */
+const idleMs = 10_000;
+const lastIdleMs = 60_000;
+
 /** The moving average of a user's jobs: its initial value, the cap and the weight of a sample. */
 const firstExpectedMs = 1;
 const sampleMsMax = 50;
@@ -88,7 +92,7 @@ export class ReaderScheduler {
    */
   readerFor(user: string, now: number): PooledReader | undefined {
     if (this.isSuspended(user, now)) return undefined;
-    const mustLeaveSpare = this.#readersMax > 1 && this.#isOffender(user, now);
+    const mustLeaveSpare = this.#readersMax > 1 && this.isOffender(user, now);
     let held = 0;
     for (const reader of this.#readers) if (isHeldBy(reader, user)) held += 1;
     const atShare = held >= Math.max(1, this.#readersMax - 1);
@@ -102,7 +106,17 @@ export class ReaderScheduler {
     return best;
   }
 
-  #isOffender(user: string, now: number): boolean {
+  /** Whether a reader has work, and will soon take more from anyone. */
+  isBusyWithFastJobs({ flights, headSince }: PooledReader, now: number): boolean {
+    return (
+      flights.length > 0 &&
+      now - headSince <= slowMs &&
+      flights.every(({ job }) => this.expectedMs(job.user) <= aheadMsMax)
+    );
+  }
+
+  /** Such a user's jobs run only while another reader is left for everyone else. */
+  isOffender(user: string, now: number): boolean {
     const { replacement, debtUntilMs } = this.#stateOf(user);
     if (debtUntilMs - now > toleratedDebtMs) return true;
     return replacement !== undefined && !replacement.ready && this.#readers.has(replacement);
@@ -114,7 +128,7 @@ export class ReaderScheduler {
       (other) =>
         other !== reader &&
         other.ready &&
-        !other.flights.some(({ job }) => this.#isOffender(job.user, now)),
+        !other.flights.some(({ job }) => this.isOffender(job.user, now)),
     );
   }
 
@@ -143,6 +157,18 @@ export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | 
   [...readers]
     .filter(({ flights }) => flights.length > 0)
     .sort((left, right) => left.headSince - right.headSince)[0];
+
+/** A reader that can exit. While others are busy, one stays free for the next user. */
+export const unusedReader = (
+  readers: ReadonlySet<PooledReader>,
+  now: number,
+): PooledReader | undefined => {
+  const idle = [...readers].filter(({ ready, flights }) => ready && flights.length === 0);
+  if (readers.size > 1 && idle.length === 1) return undefined;
+  return idle.findLast(
+    ({ headSince }) => now - headSince > (readers.size > 1 ? idleMs : lastIdleMs),
+  );
+};
 
 /** The running job occupies its reader even if it was moved or cancelled. */
 const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>

@@ -1,5 +1,5 @@
 // Runs large WAL checkpoints in a thread of the writer process, so that writes do not wait. The
-// thread starts on first use; most nodes never need it.
+// thread runs only while it has work; most nodes never need it.
 import {
   MessageChannel,
   type MessagePort,
@@ -9,7 +9,8 @@ import {
 import type { SqlError } from '#db/sqlite/connection.ts';
 import type { DatabasePaths } from '#db/storage/database-files.ts';
 import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
-import { startThread } from '#io/start-thread.ts';
+import { openFileOf } from '#io/file-system.ts';
+import { OnDemandThread, startThread } from '#io/start-thread.ts';
 
 export interface CheckpointThreadStart {
   readonly paths: DatabasePaths;
@@ -17,45 +18,64 @@ export interface CheckpointThreadStart {
   readonly failurePort: MessagePort;
   /** A counter in shared memory. */
   readonly roundsDone: Int32Array;
+  /**
+   * The descriptor of the database in shared memory, 0 before the first round. It outlives the
+   * threads, because closing any descriptor of the database drops SQLite's POSIX locks on it.
+   */
+  readonly descriptor: Int32Array;
 }
+
+const sharedInteger = (): Int32Array =>
+  new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
 
 /** Bounds the wait for a round when the database closes, in case the thread has died. */
 const settleMsMax = 60_000;
 
 /** For one generation of the database. */
 export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpointer => {
-  const roundsDone = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  const { port1: failures, port2: failurePort } = new MessageChannel();
-  let thread: Worker | undefined;
+  const roundsDone = sharedInteger();
+  const descriptor = sharedInteger();
+  let failures: MessagePort | undefined;
+  let failure: SqlError | undefined;
+  const readFailure = (): SqlError | undefined => {
+    failure ??= failures && (receiveMessageOnPort(failures)?.message as SqlError | undefined);
+    return failure;
+  };
   let begun = 0;
   const isRunning = (): boolean => Atomics.load(roundsDone, 0) !== begun;
   const start = (): Worker => {
-    const workerData: CheckpointThreadStart = { paths, failurePort, roundsDone };
+    const { port1, port2: failurePort } = new MessageChannel();
+    failures = port1;
+    const workerData: CheckpointThreadStart = { paths, failurePort, roundsDone, descriptor };
     const program = new URL('./checkpoint-thread.ts', import.meta.url);
     const started = startThread(program, {
       name: 'checkpoint',
       workerData,
       transferList: [failurePort],
+      trackUnmanagedFds: false,
     });
-    // No error handler, on purpose: the writer must exit, as closing the thread's file drops its
-    // locks.
+    // No error handler, on purpose: the writer must exit, because the round would never end.
     started.unref();
     return started;
   };
+  const thread = new OnDemandThread<undefined>(
+    start,
+    () => isRunning() || readFailure() !== undefined,
+  );
   return {
     begin: () => {
-      thread ??= start();
       begun = (begun + 1) | 0;
-      thread.postMessage(undefined);
+      thread.post(undefined);
     },
     isRunning,
-    failure: () => receiveMessageOnPort(failures)?.message as SqlError | undefined,
+    failure: readFailure,
     settle: () => {
       if (isRunning()) Atomics.wait(roundsDone, 0, (begun - 1) | 0, settleMsMax);
     },
     close: () => {
-      failures.close();
-      void thread?.terminate();
+      void thread.stop();
+      const open = Atomics.exchange(descriptor, 0, 0);
+      if (open !== 0) openFileOf(open).close();
     },
   };
 };

@@ -4,18 +4,22 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { type SqlError, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { checkpointRound } from '#db/storage/checkpoint.ts';
-import { isDiskFull, type OpenFile, systemErrorText, systemFiles } from '#io/file-system.ts';
+import {
+  isDiskFull,
+  openDescriptor,
+  openFileOf,
+  systemErrorText,
+  systemFiles,
+} from '#io/file-system.ts';
 import type { CheckpointThreadStart } from './background-checkpoint.ts';
 
-const { paths, failurePort, roundsDone } = workerData as CheckpointThreadStart;
-
-/** Stays open: closing any descriptor of the database drops SQLite's POSIX locks on it. */
-let database: OpenFile | undefined;
+const { paths, failurePort, roundsDone, descriptor } = workerData as CheckpointThreadStart;
 
 const round = (): SqlError | undefined => {
   try {
-    database ??= systemFiles.open(paths.database, 'write');
-    checkpointRound(paths, database, systemFiles);
+    if (Atomics.load(descriptor, 0) === 0)
+      Atomics.store(descriptor, 0, openDescriptor(paths.database));
+    checkpointRound(paths, openFileOf(Atomics.load(descriptor, 0)), systemFiles);
     return undefined;
   } catch (thrown) {
     if (!(thrown instanceof Error)) throw thrown;

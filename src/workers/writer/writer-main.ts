@@ -13,7 +13,7 @@ import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
-import { exitNow, exitWithParent } from '#ipc/lifecycle.ts';
+import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import { backgroundCheckpointer } from './background-checkpoint.ts';
@@ -42,9 +42,6 @@ import {
   writerFailed,
   writerSamples,
 } from './writer-rpc.ts';
-
-/** Delay between opening the database and starting the thread that detects a dead parent. */
-const orphanCheckAfterMs = 1000;
 
 let writer: Writer | undefined;
 let appliedIndex = 0;
@@ -116,12 +113,6 @@ const withFaultHandling = (work: () => void): void => {
   }
 };
 
-let hasOrphanCheck = false;
-const startOrphanCheck = (): void => {
-  if (!hasOrphanCheck) exitWithParent();
-  hasOrphanCheck = true;
-};
-
 const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
   if (changeBytes === 0) return {};
   const onProblem = (error: unknown): void => {
@@ -160,8 +151,6 @@ channel.serve(startWriter, (start, reply) => {
     });
   }
   channel.flush();
-  // Deferred to keep startup fast. It starts earlier if a statement could block this thread.
-  if (writer !== undefined) setTimeout(startOrphanCheck, orphanCheckAfterMs).unref();
 });
 
 /** Serves a method on the open database. `then` runs after the reply. */
@@ -186,28 +175,15 @@ const commit = (work: () => AppliedBatch): AppliedBatch => {
   return batch;
 };
 
-serve(
-  applyEntries,
-  (open, entries) => {
-    if (entries.some(({ kind }) => kind === 'command')) startOrphanCheck();
-    return commit(() => open.apply(entries));
-  },
-  maintain,
-);
+serve(applyEntries, (open, entries) => commit(() => open.apply(entries)), maintain);
 
-serve(executeBatch, (open, batch) => {
-  startOrphanCheck();
-  return metrics.execute(() => open.execute(batch));
-});
+serve(executeBatch, (open, batch) => metrics.execute(() => open.execute(batch)));
 
 // On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
 serve(commitBatch, (open) => commit(() => open.commit()), maintain);
 channel.on(rollbackBatch, () => withFaultHandling(() => writer?.rollback()));
 
-channel.on(beginHeld, (begin) => {
-  startOrphanCheck();
-  withFaultHandling(() => writer?.beginHeld(begin));
-});
+channel.on(beginHeld, (begin) => withFaultHandling(() => writer?.beginHeld(begin)));
 serve(stepHeld, (open, step) => open.stepHeld(step));
 serve(finishHeld, (open, finish) => open.finishHeld(finish));
 

@@ -17,6 +17,7 @@ import type {
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
+import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -223,11 +224,14 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
 }
 
 /** Starts a writer process. It opens no file until it receives `startWriter`. */
-export const spawnWriter = (): Child =>
-  spawnChild({
+export const spawnWriter = (): Child => {
+  const child = spawnChild({
     file: fileURLToPath(new URL('./writer-main.ts', import.meta.url)),
     execArguments: [],
     title: 'stockade-writer',
     takesHandle: false,
     shellLimits: 'ulimit -c 0',
   });
+  killIfOrphaned(child);
+  return child;
+};

@@ -22,6 +22,9 @@ const samplesWaitMs = 250;
 /** Running for this long resets the backoff. */
 const healthyMs = 10_000;
 
+/** A spare writer exits when no request has been slow for this long. */
+const spareIdleMs = 5000;
+
 const ofDisk: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
 
 export interface WriterSupervisorEvents {
@@ -43,6 +46,7 @@ export class WriterSupervisor {
   #writer: WriterProcess | undefined;
   /** A process with the writer's code loaded and no file open. */
   #spare: Child | undefined;
+  #spareTimer: NodeJS.Timeout | undefined;
   #marker: Marker | undefined;
   /** The writer that is being started; never rejects. */
   #starting: Promise<WriterProcess | undefined> = Promise.resolve(undefined);
@@ -98,7 +102,10 @@ export class WriterSupervisor {
 
   /** Starts the next writer's process ahead of time, because this one may have to be killed. */
   prepareSpare(): void {
-    if (!this.#stopped) this.#spare ??= spawnWriter();
+    if (this.#stopped) return;
+    this.#spare ??= spawnWriter();
+    clearTimeout(this.#spareTimer);
+    this.#spareTimer = setTimeout(() => this.dropSpare(), spareIdleMs).unref();
   }
 
   dropSpare(): void {

@@ -53,6 +53,7 @@ const refusedAt = (port: number): Promise<unknown> =>
 test('a node reports every metric family, except those for events that have not occurred', async () => {
   const { at: leader } = await cluster.leading();
   await cluster.request(leader, '/nowhere');
+  await cluster.query(leader, 'SELECT 1', 'none');
   const refused = 'stockade_connections_refused_total';
   const handshakes = (text: string): number =>
     numberOf(text, `${refused}{port="api",reason="handshake"}`) || 0;

@@ -23,13 +23,17 @@ const timeoutMs = 600_000;
 /** The total number of reads sent to readers. */
 let sent = 0;
 
-const openPool = (t: TestContext, readersMax: number): ReaderPool => {
+const openPool = (
+  t: TestContext,
+  readersMax: number,
+  now = () => performance.now(),
+): ReaderPool => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-pool-'));
   openWriter({ dataDirectory: directory, ...systemEffects }).close();
   const pool = new ReaderPool({
     directory,
     readersMax,
-    now: () => performance.now(),
+    now,
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log: createLogger('error', 'json', { node: 'test', part: 'api' }),
   });
@@ -327,7 +331,6 @@ test('users are served round robin, each in request order', async (t) => {
   const pending = ['a1', 'a2', 'a3', 'b1', 'c1', 'c2'].map((name) =>
     ask(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => responded.push(name)),
   );
-  pool.warm();
   await Promise.all(pending);
   assert.deepEqual(responded, ['a1', 'b1', 'c1', 'a2', 'c2', 'a3']);
 });
@@ -350,4 +353,21 @@ test('a closed pool refuses waiting and new reads', async (t) => {
   pool.close();
   assert.equal(rowsOf(await waiting), 'shutting_down');
   assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), 'queue_full');
+});
+
+test('idle readers exit, and the next start does not count against a deadline', async (t) => {
+  let skippedMs = 0;
+  const pool = openPool(t, 2, () => performance.now() + skippedMs);
+  const slow = ask(pool, 'eve', endless, patienceMs, 'slow');
+  assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
+  pool.cancel('slow');
+  await slow;
+  assert.equal(pool.pids().length, 2);
+  while (pool.pids().length > 0) {
+    skippedMs += 10_000;
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
+  const next = ask(pool, 'carol', 'SELECT 1');
+  skippedMs += 2 * patienceMs;
+  assert.equal(rowsOf(await next), one);
 });

@@ -1,12 +1,14 @@
 // Large WAL checkpoints run in a background thread while the writer continues.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
 import { renameSync, statSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
+import { threadIdleMs } from '#io/start-thread.ts';
 import {
   capturing,
   effects,
@@ -119,11 +121,17 @@ test('a failed round stops the writer', (t) => {
   assert.throws(() => writer.durableIndex(), { code: 'storage_failed', message: /checkpointed/ });
 });
 
-test("rounds preserve the writer's locks, and closing waits for a running round", (t) => {
+test("rounds preserve the writer's locks, and closing waits for a running round", async (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  // Threads of earlier tests are announced asynchronously.
+  await new Promise(setImmediate);
   const { paths, writer, maintain, seen } = opened(t);
   executed(writer, [large]);
   maintain();
   seen.settle();
+  const [thread] = await once(process, 'worker');
+  t.mock.timers.tick(threadIdleMs);
+  await once(thread, 'exit');
   // Without the writer's lock, this connection would be the last and would delete the WAL.
   const visit = `const d = new (require('node:sqlite').DatabaseSync)(process.argv[1]);
     d.exec('SELECT 1 FROM t'); d.close()`;

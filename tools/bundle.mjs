@@ -27,6 +27,11 @@ const sources = directories.flatMap((directory) =>
 );
 const programs = sources.filter(isProgram);
 
+const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+
+/** The protobuf runtime goes with our generated code. Whole, it costs each process 3 MiB. */
+const external = Object.keys(dependencies).filter((name) => name !== '@bufbuild/protobuf');
+
 /** The console's files are served unmodified. */
 const pages = join('src', 'http', 'console');
 
@@ -106,7 +111,7 @@ const bundle = async (program, target) => {
     entryPoints: [join(root, program)],
     outfile: path.replace(/\.js$/, '.bundle.js'),
     bundle: true,
-    packages: 'external',
+    external,
     platform: 'node',
     target: 'node24',
     format: 'cjs',
@@ -126,7 +131,6 @@ const bundle = async (program, target) => {
 /** Writes all programs and their assets below `target`. */
 export const bundlePrograms = async (target) => {
   await Promise.all(programs.map((program) => bundle(program, target)));
-  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   // Force CommonJS regardless of the enclosing package, to avoid the cost of the ESM loader.
   const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
   for (const name of directories)

@@ -7,7 +7,7 @@ import { hranaRoutes } from './hrana/routes.ts';
 import { collectRoutes } from './openapi/route-schema.ts';
 import { type AuthOptions, registerAuth } from './plugins/auth.ts';
 import { registerBodyParser } from './plugins/bodies.ts';
-import { registerContext, type Services } from './plugins/context.ts';
+import { fastifyOptions, registerContext, type Services } from './plugins/context.ts';
 import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { type KnownHosts, registerCsrfProtection, registerSecurity } from './plugins/security.ts';
@@ -71,6 +71,7 @@ const unparsedQuery = Object.freeze({});
 const createFastify = ({ listener, connections }: Services, idPrefix: string): FastifyInstance => {
   let requests = 0;
   const app: FastifyInstance = fastify({
+    ...fastifyOptions,
     serverFactory: (handler) => {
       const queue = new RequestQueue(handler, connections);
       return listener.server.on('request', (request, response) => queue.add(request, response));
@@ -85,8 +86,6 @@ const createFastify = ({ listener, connections }: Services, idPrefix: string): F
     },
     // HEAD would run a query or make a backup only to discard it.
     exposeHeadRoutes: false,
-    // A slow machine must not fail the start.
-    pluginTimeout: 0,
     routerOptions: { querystringParser: () => unparsedQuery },
   });
   return app;

@@ -18,6 +18,12 @@ export const runtimeOptions = [
   '--disable-sigusr1',
 ] as const;
 
+/** By default glibc keeps freed memory in an arena per thread, about 4 MiB for each process. */
+export const runtimeEnvironment = { ...codeCacheEnvironment, MALLOC_ARENA_MAX: '1' } as const;
+
+/** For a node and its writer. Under load, V8 would grow each young generation to over 100 MiB. */
+export const smallYoungGeneration = '--max-semi-space-size=4';
+
 /** Options for {@link spawnChild}. */
 export interface ChildOptions {
   /** The file with the child's main program. */
@@ -78,7 +84,7 @@ export const spawnChild = (options: ChildOptions): Child => {
     stdio: options.takesHandle
       ? ['ignore', 'inherit', 'inherit', 'pipe', 'ipc']
       : ['ignore', 'inherit', 'inherit', 'pipe'],
-    env: { TZ: 'UTC', LC_ALL: 'C', ...codeCacheEnvironment, ...options.environment },
+    env: { TZ: 'UTC', LC_ALL: 'C', ...runtimeEnvironment, ...options.environment },
     // A terminal's Ctrl-C goes to the whole group; only the node decides when children stop.
     detached: options.inGroup !== true,
   });

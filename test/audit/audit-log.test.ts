@@ -112,7 +112,7 @@ test('an idle thread exits; the next one continues the chain and notices changes
   const { path, open, lines, log } = opened(context);
   const alarms = new Alarms(log, () => 0);
   const audit = open();
-  audit.alarmBy(alarms);
+  audit.attachAlarms(alarms);
   const recordInNewThread = async (user: string): Promise<void> => {
     const [[thread], durable] = await Promise.all([once(process, 'worker'), recorded(audit, user)]);
     assert.ok(durable);

@@ -43,7 +43,7 @@ test('a child gets only the specified environment variables', async (t) => {
   const names = JSON.parse(await firstChunk(child.stream)) as string[];
   // The shell that sets the limits adds PWD, SHLVL and _ of its own, depending on which one it is.
   const ours = names.filter((name) => !['PWD', 'SHLVL', '_', 'OLDPWD'].includes(name));
-  assert.deepEqual(ours, ['LC_ALL', 'NODE_COMPILE_CACHE', 'TZ']);
+  assert.deepEqual(ours, ['LC_ALL', 'MALLOC_ARENA_MAX', 'NODE_COMPILE_CACHE', 'TZ']);
 });
 
 test("a child's code cache is next to the program, regardless of the working directory", async (t) => {

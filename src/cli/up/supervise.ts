@@ -2,8 +2,7 @@
 // input closes, so it cannot outlive the supervisor.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { codeCacheEnvironment } from '#io/code-cache.ts';
-import { runtimeOptions } from '#ipc/child.ts';
+import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 
 const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 
@@ -54,10 +53,10 @@ export const superviseNode = <Watched extends WatchedNode>(
     const since = performance.now();
     const started = spawn(
       process.execPath,
-      [...runtimeOptions, program, 'run', '--config', layout.config, '--supervised'],
+      [...runtimeOptions, smallYoungGeneration, program, 'run', '--config', layout.config, '--supervised'],
       {
         stdio: ['pipe', log, log],
-        env: { PATH: '/usr/bin:/bin', ...codeCacheEnvironment },
+        env: { PATH: '/usr/bin:/bin', ...runtimeEnvironment },
         // Ctrl-C must reach only the supervisor, which then stops the nodes cleanly.
         detached: true,
       },

@@ -1,7 +1,7 @@
 // What Stockade adds to fastify's objects: the services that routes use, the configuration that a
 // route declares, and the state of one request.
 
-import type { FastifyContextConfig, FastifyInstance } from 'fastify';
+import type { FastifyContextConfig, FastifyInstance, FastifyServerOptions } from 'fastify';
 import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
@@ -13,7 +13,7 @@ import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ConsoleFiles } from '#http/routes/console.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
-import { invariant } from '#invariant.ts';
+import { InvariantError, invariant } from '#invariant.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';
@@ -91,6 +91,17 @@ export interface RequestState {
   errorCode: ErrorCode | undefined;
   responded: boolean;
 }
+
+const noCompiler = () => (): never => {
+  throw new InvariantError('routes must validate and serialize by themselves');
+};
+
+export const fastifyOptions = {
+  // A slow machine must not fail the start.
+  pluginTimeout: 0,
+  // Route schemas only describe the API, so fastify need not load Ajv and its serializer.
+  schemaController: { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } },
+} satisfies FastifyServerOptions;
 
 /** Provides `app.services` and `request.state`. Must precede the other plugins. */
 export const registerContext = (app: FastifyInstance, services: Services): void => {

@@ -5,6 +5,7 @@ import { Socket } from 'node:net';
 import helmet, { type FastifyHelmetOptions } from '@fastify/helmet';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import { fastifyOptions } from './context.ts';
 
 /** Whether a name belongs to this server. It is given in lower case, without port or brackets. */
 export type KnownHosts = (host: string) => boolean;
@@ -34,7 +35,7 @@ export const helmetOptions: FastifyHelmetOptions = {
  */
 const helmetHeaders = async (): Promise<OutgoingHttpHeaders> => {
   const { promise, resolve } = Promise.withResolvers<OutgoingHttpHeaders>();
-  const app = fastify({ pluginTimeout: 0 });
+  const app = fastify(fastifyOptions);
   await app.register(helmet, helmetOptions);
   await app.get('/', (_request, reply) => resolve(reply.raw.getHeaders())).ready();
   // `app.inject` would load a test library into every API server.

@@ -16,7 +16,7 @@ import type {
 } from '#db/writer/writer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
-import { type Child, spawnChild } from '#ipc/child.ts';
+import { type Child, smallYoungGeneration, spawnChild } from '#ipc/child.ts';
 import { killIfOrphaned } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -227,7 +227,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
 export const spawnWriter = (): Child => {
   const child = spawnChild({
     file: fileURLToPath(new URL('./writer-main.ts', import.meta.url)),
-    execArguments: [],
+    execArguments: [smallYoungGeneration],
     title: 'stockade-writer',
     takesHandle: false,
     shellLimits: 'ulimit -c 0',

@@ -358,7 +358,7 @@ test('a closed pool refuses waiting and new reads', async (t) => {
 test('idle readers exit, and the next start does not count against a deadline', async (t) => {
   let skippedMs = 0;
   const pool = openPool(t, 2, () => performance.now() + skippedMs);
-  const slow = ask(pool, 'eve', endless, patienceMs, 'slow');
+  const slow = ask(pool, 'eve', endless, timeoutMs, 'slow');
   assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
   pool.cancel('slow');
   await slow;
@@ -368,6 +368,6 @@ test('idle readers exit, and the next start does not count against a deadline', 
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
   const next = ask(pool, 'carol', 'SELECT 1');
-  skippedMs += 2 * patienceMs;
+  skippedMs += 2 * timeoutMs;
   assert.equal(rowsOf(await next), one);
 });

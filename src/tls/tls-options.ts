@@ -137,7 +137,8 @@ export const httpsServerOptions = (material: HttpsMaterial, verifyClient = false
   ...base,
   minVersion: 'TLSv1.2',
   // TLS 1.2 requires the certificate's curve in this list, and public CAs also issue P-384.
-  ecdhCurve: `${groups}:P-384`,
+  // Its key exchange costs several times a whole handshake, so the slash makes it a last resort.
+  ecdhCurve: `${groups}/P-384`,
   ciphers: [...suites13, ...suites12].join(':'),
   ALPNProtocols: [httpAlpn],
   cert: material.certificate,

@@ -159,3 +159,15 @@ test('the API handshake succeeds with a missing, valid or untrusted client certi
     server.close();
   }
 });
+
+test('the API uses P-384 only with clients that support no faster group', async (t) => {
+  const { server, port } = await listen(httpsServerOptions(httpsMaterial));
+  t.after(() => server.close());
+  for (const [ecdhCurve, group] of [
+    ['P-384:X25519', 'X25519'],
+    ['P-384', 'secp384r1'],
+  ] as const) {
+    const result = await handshake(port, { ca: clientCa.certificate, ecdhCurve });
+    assert.equal(result.kind === 'accepted' && result.group, group);
+  }
+});

@@ -53,7 +53,15 @@ export const superviseNode = <Watched extends WatchedNode>(
     const since = performance.now();
     const started = spawn(
       process.execPath,
-      [...runtimeOptions, smallYoungGeneration, program, 'run', '--config', layout.config, '--supervised'],
+      [
+        ...runtimeOptions,
+        smallYoungGeneration,
+        program,
+        'run',
+        '--config',
+        layout.config,
+        '--supervised',
+      ],
       {
         stdio: ['pipe', log, log],
         env: { PATH: '/usr/bin:/bin', ...runtimeEnvironment },

@@ -100,7 +100,9 @@ export const fastifyOptions = {
   // A slow machine must not fail the start.
   pluginTimeout: 0,
   // Route schemas only describe the API, so fastify need not load Ajv and its serializer.
-  schemaController: { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } },
+  schemaController: {
+    compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler },
+  },
 } satisfies FastifyServerOptions;
 
 /** Provides `app.services` and `request.state`. Must precede the other plugins. */

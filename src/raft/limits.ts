@@ -21,8 +21,5 @@ export const loadedRunsMax = 4;
 /** Alarms per Ready. Further ones are dropped. */
 export const alarmsMax = 16;
 
-/**
- * Caps cached entries by count: 32 MiB of small ones caused GC pauses of 70 to 110 ms. It exceeds
- * the number that may wait to be applied.
- */
-export const cachedEntriesMax = 16_384;
+/** Caps cached entries by count, because many small ones lengthen GC pauses. */
+export const cachedEntriesMax = 4096;

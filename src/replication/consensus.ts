@@ -31,8 +31,8 @@ const appendBytesMax = 1024 * 1024;
 /** Limits per follower. */
 const inFlightMessagesMax = 256;
 const inFlightBytesMax = 8 * 1024 * 1024;
-/** Recent entries kept in memory for followers and for apply. */
-const cachedBytesMax = 32 * 1024 * 1024;
+/** Recent entries kept in memory for followers and for apply. Older ones are read from disk. */
+const cachedBytesMax = 4 * 1024 * 1024;
 /**
  * How much of the cache is filled at startup, at about 1 µs per small entry. Older entries are read
  * on demand.

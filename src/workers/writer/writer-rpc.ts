@@ -24,6 +24,7 @@ import {
   jsonCodec,
   type Method,
 } from '#ipc/channel.ts';
+import { slabAllocator } from '#protocol/slab-allocator.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { EntryKind } from '#raft/types.ts';
@@ -190,6 +191,15 @@ const batchCodec: ChannelCodec<WriteBatch> = {
   },
 };
 
+/** Entries stay in the node's cache, and must not retain the message that they came in. */
+const allocateEntry = slabAllocator();
+
+const copyOfEntry = (data: Buffer): Buffer => {
+  const copy = allocateEntry(data.length);
+  data.copy(copy);
+  return copy;
+};
+
 const resultsCodec: ChannelCodec<readonly RequestResult[]> = {
   encode: (results) => {
     for (const result of results) {
@@ -210,7 +220,7 @@ const resultsCodec: ChannelCodec<readonly RequestResult[]> = {
         number(input, 1) === 1
           ? {
               kind: 'executed',
-              data: buffer(input, 2),
+              data: copyOfEntry(buffer(input, 2)),
               outcome: buffer(input, 3),
               wallMs: number(input, 5),
             }

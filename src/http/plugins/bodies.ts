@@ -3,7 +3,7 @@
 // curl and many libraries label JSON as a form by default.
 import { isAscii } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyContentTypeParser, FastifyInstance, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import {
   bodyBytesPerSecondMin,
@@ -36,10 +36,13 @@ export const registerBodyParser = (app: FastifyInstance): void => {
     done();
   });
   app.removeAllContentTypeParsers();
-  app.addContentTypeParser('*', (request, _payload, done) => {
+  const parser: FastifyContentTypeParser = (request, _payload, done) => {
     if (isBodyless(request.method)) done(null);
     else bodies.read(request, done);
-  });
+  };
+  app.addContentTypeParser('*', parser);
+  // fastify caches the lookup only for types that are registered by name.
+  app.addContentTypeParser('application/json', parser);
 };
 
 type BodyDone = (error: Error | null, body?: Buffer) => void;

@@ -234,7 +234,7 @@ let denied: readonly DeniedRecord[] = [];
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
   // The fixed cost of a batch in the node, log and writer equals that of about thirty writes.
-  gathers: availableParallelism() <= crowdedCoresMax,
+  flushAfter: availableParallelism() <= crowdedCoresMax ? 'quiet' : 'turn',
   onClose: () => exitNow(0),
 });
 

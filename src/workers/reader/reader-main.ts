@@ -55,6 +55,7 @@ const together = (work: () => void): void => {
 
 const channel: Channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
+  flushAfter: 'callback',
   onBatchEnd: () => turns.begin(),
   onClose: () => exitNow(0),
 });

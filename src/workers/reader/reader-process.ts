@@ -71,6 +71,7 @@ export const startReaderProcess = (
   }, startDeadlineMs);
   const channel = new Channel(child.stream, {
     frameBytesMax: resultFrameBytesMax,
+    flushAfter: 'callback',
     onClose: () => end(() => events.onEnded(reason)),
   });
   channel.on(readerFailed, (failure) => {

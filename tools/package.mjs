@@ -32,7 +32,7 @@ const make = async (directory) => {
   await bundlePrograms(directory);
   mkdirSync(join(directory, 'tools'));
   for (const name of tools) {
-    const text = readFileSync(join(root, 'tools', name), 'utf8').replaceAll(".ts'", ".js'");
+    const text = readFileSync(join(root, 'tools', name), 'utf8');
     writeFileSync(join(directory, 'tools', name), text, { mode: 0o755 });
   }
   // An example may have been installed in place.

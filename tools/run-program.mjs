@@ -46,10 +46,11 @@ export const runInPlace = (node, command, parameters) => {
  */
 const entryPointOf = (node, file) => {
   const bundler = join(root, 'tools', 'bundle.mjs');
-  if (!existsSync(bundler)) return join(root, file);
+  const bundled = file.replace(/\.ts$/, '.js');
+  if (!existsSync(bundler)) return join(root, bundled);
   const programs = join(root, 'build', 'programs');
   if (spawnSync(node, [bundler, programs], { stdio: 'ignore' }).status === 0) {
-    return join(programs, file.replace(/\.ts$/, '.js'));
+    return join(programs, bundled);
   }
   process.stderr.write(
     'stockade: `node tools/bundle.mjs build/programs` failed; using the sources\n',
@@ -60,5 +61,8 @@ const entryPointOf = (node, file) => {
 /** Runs `stockade` or `stockade-certs`, given the path of its main file from the project's root. */
 export const runProgram = (file, parameters = process.argv.slice(2)) => {
   const node = requireNode();
-  runInPlace(node, node, [...runtimeOptions, entryPointOf(node, file), ...parameters]);
+  // As in src/ipc/child.ts: these two keep a node small.
+  process.env.MALLOC_ARENA_MAX ??= '1';
+  const heap = parameters[0] === 'run' ? ['--max-semi-space-size=4'] : [];
+  runInPlace(node, node, [...runtimeOptions, ...heap, entryPointOf(node, file), ...parameters]);
 };

@@ -3,7 +3,7 @@ import { invariant } from '#invariant.ts';
 import { appendOwn, followMembers } from './append.ts';
 import { isVoter } from './configuration.ts';
 import { forgetLoadRequests } from './entry-loads.ts';
-import { messageNumberMax } from './limits.ts';
+import { announcementBurst, messageNumberMax } from './limits.ts';
 import { quorumVote } from './quorum.ts';
 import {
   type Campaigning,
@@ -113,6 +113,7 @@ export const tickElection = (state: RaftState): void => {
 export const tickLeader = (state: RaftState, role: Leading): void => {
   state.electionElapsedTicks += 1;
   role.heartbeatElapsedTicks += 1;
+  role.announcementsLeft = Math.min(role.announcementsLeft + 1, announcementBurst);
   tickTransfer(state, role);
   if (state.electionElapsedTicks >= state.options.electionTicks) {
     state.electionElapsedTicks = 0;

@@ -12,6 +12,9 @@ export const messageNumberMax = 2 ** 52;
 /** Concurrent read-index rounds. Several, so that a new one need not wait for a round trip. */
 export const readRoundsInFlightMax = 8;
 
+/** Commits that a leader announces without delay. After that, it announces one per tick. */
+export const announcementBurst = 32;
+
 /** Pending reads. Far above the number of requests that a driver admits. */
 export const readsWaitingMax = 100_000;
 

@@ -117,6 +117,9 @@ export interface Leading {
   uncommittedBytes: number;
   transfer: Transfer | undefined;
   heartbeatElapsedTicks: number;
+  /** The commit index that appends carry, and how often it may advance before the next tick. */
+  announcedIndex: LogIndex;
+  announcementsLeft: number;
 }
 
 /** The complete state of one node. */

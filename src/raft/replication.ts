@@ -18,11 +18,24 @@ import { type Entry, earlierOf, indexAfter, type LogIndex, type NodeId } from '.
 
 /** Sends pending entries to each follower, subject to flow control. */
 export const replicate = (state: RaftState, role: Leading): void => {
+  maybeAnnounceCommit(state, role);
   for (const [node, progress] of role.progress) sendWhatIsDue(state, role, node, progress);
   if (!role.membersDue) return;
   // Removed members have now been sent the commit of their removal, if flow control allowed.
   role.membersDue = false;
   followMembers(state, role);
+};
+
+/**
+ * Advances the commit index that appends carry. Under a stream of writes this happens once a tick,
+ * so that followers apply many entries in one transaction and get no extra message for each commit.
+ * A configuration is announced at once, because a removed member is sent nothing later.
+ */
+const maybeAnnounceCommit = (state: RaftState, role: Leading): void => {
+  if (role.announcedIndex === state.commitIndex) return;
+  if (role.announcementsLeft > 0) role.announcementsLeft -= 1;
+  else if (role.announcedIndex >= state.history.latest.index) return;
+  role.announcedIndex = state.commitIndex;
 };
 
 const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
@@ -35,17 +48,17 @@ const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: 
     }
     const entries = entriesFor(state, role, progress.next);
     if (progress.state === 'probe') {
-      sendAppend(state, node, progress, entries);
+      sendAppend(state, role, node, progress, entries);
       probeSent(progress, indexAfter(progress.next, entries.length - 1));
       return;
     }
     if (entries.length === 0) break;
-    sendAppend(state, node, progress, entries);
+    sendAppend(state, role, node, progress, entries);
   }
-  const isBehindInCommit = progress.commitSent < state.commitIndex;
+  const isBehindInCommit = progress.commitSent < role.announcedIndex;
   const maySendCommit = progress.state === 'replicate' && !isPaused(progress, state.options);
   if (progress.emptyAppendDue || (isBehindInCommit && maySendCommit))
-    sendAppend(state, node, progress, []);
+    sendAppend(state, role, node, progress, []);
 };
 
 /** Whether the term of the entry before `next` was lost to compaction. */
@@ -66,6 +79,7 @@ const entriesFor = (state: RaftState, role: Leading, next: LogIndex): readonly E
 
 const sendAppend = (
   state: RaftState,
+  role: Leading,
   node: NodeId,
   progress: Progress,
   entries: readonly Entry[],
@@ -79,7 +93,7 @@ const sendAppend = (
     for (const entry of entries) bytes += entryBytes(entry);
     entriesSent(progress, last.index, bytes);
   }
-  progress.commitSent = state.commitIndex;
+  progress.commitSent = role.announcedIndex;
   progress.emptyAppendDue = false;
   send(state, {
     kind: 'append',
@@ -89,7 +103,7 @@ const sendAppend = (
     prevIndex,
     prevTerm,
     entries,
-    commitIndex: state.commitIndex,
+    commitIndex: role.announcedIndex,
   });
 };
 

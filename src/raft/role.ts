@@ -1,6 +1,8 @@
 // Role transitions (dissertation 3.3, figure 3.3).
+
 import { invariant } from '#invariant.ts';
 import { createEntryLoads } from './entry-loads.ts';
+import { announcementBurst } from './limits.ts';
 import { drawElectionTimeout, type Leading, type RaftState } from './raft-state.ts';
 import { createReads, refuseReads } from './read-index.ts';
 import { indexAfter, type LogIndex, type NodeId, type Term, term as termOf } from './types.ts';
@@ -65,6 +67,8 @@ export const becomeLeader = (state: RaftState): Leading => {
     uncommittedBytes: 0,
     transfer: undefined,
     heartbeatElapsedTicks: 0,
+    announcedIndex: state.commitIndex,
+    announcementsLeft: announcementBurst,
   };
   state.role = role;
   return role;

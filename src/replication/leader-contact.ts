@@ -61,7 +61,10 @@ export class LeaderContact {
     for (const message of messages) {
       if (message.from !== leader || message.term !== term) continue;
       if (this.#reachedMs === never) this.#returnTerm = term;
-      if (message.kind === 'append') this.#mark(message.commitIndex);
+      if (message.kind === 'append') {
+        // A busy leader repeats an old commit index until its next tick.
+        this.#mark(message.commitIndex > this.#newest.index ? message.commitIndex : undefined);
+      }
       if (message.kind === 'heartbeat') this.#mark(message.leaderCommitIndex);
     }
   }

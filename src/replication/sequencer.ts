@@ -140,6 +140,8 @@ type State = Following | Executing | Holding | Replicating;
 const following: Following = { kind: 'following' };
 const noOutcome = new Uint8Array(0);
 const expireEveryMs = 100;
+/** Sampling the writer costs more than a small write, and most batches end within this time. */
+const unwatchedMs = 5;
 const barriersMax = 16_384;
 const barrierDeadlineMs = 30_000;
 /** A deposed leader lets a request finish within this time, which is cheaper than a new writer. */
@@ -485,6 +487,7 @@ export class Sequencer {
   }
 
   #watchBatch(state: Executing, nowMs: number): void {
+    if (nowMs - state.sinceMs < unwatchedMs) return;
     const usage = this.#writer.usage();
     const running = this.#runningIn(state, usage);
     if (running !== state.running) {

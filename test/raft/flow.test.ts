@@ -1,6 +1,8 @@
 // Flow control: windows, probes, entry loads and backpressure.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { announcementBurst } from '#raft/limits.ts';
+import type { Message } from '#raft/message.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { appliedBy, command, createClusterWithLeader } from './cluster.ts';
 import {
@@ -16,6 +18,23 @@ import {
   leaderOfThree,
   propose,
 } from './lone-node.ts';
+
+test('commits are announced at once, and after a burst of them with the next tick', () => {
+  const node = leaderOfThree();
+  const announced = (messages: readonly Message[]): readonly number[] =>
+    appendsTo('b', messages).map(({ commitIndex }) => commitIndex);
+  const commitOne = (): readonly number[] => {
+    propose(node, 'x');
+    return announced(node.receive(acceptedBy(b, 2, node.raft.lastIndex)));
+  };
+  assert.deepEqual([commitOne(), commitOne()], [[3], [4]]);
+  for (let count = 0; count < announcementBurst; count++) commitOne();
+  assert.deepEqual(commitOne(), []);
+  assert.equal(node.raft.commitIndex, node.raft.lastIndex);
+  node.raft.tick();
+  node.cluster.settle('a');
+  assert.deepEqual(announced(node.sent()), [node.raft.lastIndex]);
+});
 
 test('appends to an unresponsive follower are limited by count', () => {
   const node = leaderOfThree({ inFlightMessagesMax: 3, appendBytesMax: 1 });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { enterJoint, membershipProblem } from '#raft/configuration.ts';
 import { describeMembership } from '#raft/describe.ts';
+import { announcementBurst } from '#raft/limits.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
 import type { Proposed } from '#raft/ready.ts';
 import { nodeId, term } from '#raft/types.ts';
@@ -157,6 +158,20 @@ test('a removed follower receives the commit of its removal before it is dropped
   assert.equal(cluster.member('c').node.raft.softState.role, 'follower', 'it does not campaign');
   cluster.tick('a', 2);
   assert.ok(cluster.wire.every((message) => message.to !== 'c'));
+});
+
+test('a removal is announced at once, even after a burst of commits', () => {
+  const cluster = createClusterWithLeader(['a', 'b', 'c']);
+  const { raft } = cluster.member('a').node;
+  for (let count = 0; count <= announcementBurst; count++) {
+    raft.proposeBarrier();
+    cluster.settle('a');
+    cluster.deliverAll();
+  }
+  assert.ok(cluster.member('c').node.raft.commitIndex < raft.commitIndex);
+  proposeIn(cluster, change('remove', 'c'));
+  cluster.deliverAll();
+  assert.equal(cluster.member('c').node.raft.commitIndex, raft.lastIndex);
 });
 
 test('4.3 changing two voters uses a joint configuration that ends automatically', () => {

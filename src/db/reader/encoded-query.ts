@@ -53,14 +53,17 @@ const areStored = (engine: Engine, statement: EngineStatement): boolean => {
 
 const wrapped = ({ text, statement }: QueryToEncode): string => {
   const names = statement.columns().map((_column, at) => `_stockade_${at}`);
-  // Detects BLOBs, which sort after all other values and might be read as JSONB.
-  const unfit = names.map((name) => `${name} >= x''`);
-  const bytes = names.map((name) => `iif(${name} >= '', octet_length(${name}), 0)`);
-  unfit.push(`${bytes.join(' + ')} > ${rowBytesMax}`);
+  // Numbers sort before text, and BLOBs after it. The unary plus avoids conversions by affinity.
+  // A BLOB might be read as JSONB, so it counts as too long.
+  const bytes = names.map(
+    (name) =>
+      `iif(+${name} >= '', iif(+${name} >= x'', ${rowBytesMax + 1}, octet_length(${name})), 0)`,
+  );
+  const unfit = `${bytes.join(' + ')} > ${rowBytesMax}`;
   // With a literal LIMIT, SQLite might choose another index and reorder ties.
   const rows = `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax} + 1) AS ${bounded}`;
   // Under an aggregate other than count, min and max a subquery keeps its ORDER BY.
-  const json = `group_concat(iif(${unfit.join(' OR ')}, ${giveUp}, json_array(${names.join()})))`;
+  const json = `group_concat(iif(${unfit}, ${giveUp}, json_array(${names.join()})))`;
   return `WITH ${sent}(${names.join()}) AS (${text}\n) SELECT count(*),
     iif(octet_length(${json}) > ${plainCharactersMax}, ${giveUp}, ${json}) FROM ${rows}`;
 };

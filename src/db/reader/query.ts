@@ -15,7 +15,12 @@ import {
   RowsText,
   withinBytes,
 } from '#db/sqlite/results.ts';
-import { type CachedStatement, type CachedText, TextCache } from '#db/sqlite/text-cache.ts';
+import {
+  type CachedStatement,
+  type CachedText,
+  type StatementGarbage,
+  TextCache,
+} from '#db/sqlite/text-cache.ts';
 import type { QueryConnection } from '#db/storage/query-connection.ts';
 import { CodedError } from '#errors.ts';
 import type { Statement } from '#protocol/command.ts';
@@ -88,6 +93,10 @@ export class QueryRunner {
   /** Statements prepared so far. */
   get preparations(): number {
     return this.#texts.preparations;
+  }
+
+  get garbage(): StatementGarbage {
+    return this.#texts.garbage;
   }
 
   /** Call after a schema change. */

@@ -41,7 +41,6 @@ class SqliteReader implements Reader {
   readonly #options: ReaderOptions;
   readonly #store: PositionStore;
   readonly #queries: QueryRunner;
-  readonly #garbage: StatementGarbage;
   #checkedPreparations = -1;
   #isTogether = false;
   /** Left open by a read for the next one. */
@@ -54,12 +53,11 @@ class SqliteReader implements Reader {
     this.#connection = connection;
     this.#options = options;
     this.#store = new PositionStore(engine);
-    this.#garbage = new StatementGarbage(options.collect ?? (() => undefined));
     this.#queries = new QueryRunner(connection, () => options.clock.monotonicMs());
   }
 
   authorize(request: AuthorizeRequest): AuthorizeReply {
-    this.#garbage.count(request.texts);
+    this.#queries.garbage.count(request.texts);
     return this.#inSnapshot(({ schemaIndex }) => {
       const authorizer = this.#currentAuthorizer();
       const { indexLiterals } = authorizer;
@@ -75,7 +73,6 @@ class SqliteReader implements Reader {
       const { json, error } = this.#queries.run(request);
       const endedMs = this.#options.clock.monotonicMs();
       const isNew = this.#queries.preparations !== preparations;
-      if (isNew) this.#garbage.count(request.texts);
       const stays = this.#isTogether && !isNew && endedMs - snapshot.sinceMs < sharedMsMax;
       // Some errors end the transaction.
       if (stays && this.#connection.engine.inTransaction) this.#shared = snapshot;
@@ -131,7 +128,7 @@ class SqliteReader implements Reader {
   }
 
   tidy(): void {
-    this.#garbage.maybeCollect();
+    this.#queries.garbage.maybeCollect(this.#options.collect);
   }
 
   close(): void {
@@ -195,35 +192,3 @@ export const openReader = (options: ReaderOptions): Reader => {
     throw thrown;
   }
 };
-
-/**
- * Characters prepared between collections, about 50 MB of memory. A collection takes about 20 ms,
- * 3% of the time spent preparing.
- */
-const charactersMax = 1024 * 1024;
-
-/** The fixed cost of a statement, in characters. */
-const statementCharacters = 60;
-
-/**
- * Triggers garbage collection by the amount of SQL prepared. A statement is freed with its
- * JavaScript object, but V8 does not see SQLite's memory and would let hundreds of MB accumulate.
- */
-class StatementGarbage {
-  readonly #collect: () => void;
-  #characters = 0;
-
-  constructor(collect: () => void) {
-    this.#collect = collect;
-  }
-
-  count(texts: readonly string[]): void {
-    for (const text of texts) this.#characters += text.length + statementCharacters;
-  }
-
-  maybeCollect(): void {
-    if (this.#characters < charactersMax) return;
-    this.#characters = 0;
-    this.#collect();
-  }
-}

@@ -54,6 +54,7 @@ const refuseUnreadable = ({ access, text, tokens }: ParsedStatement): void => {
 
 /** The texts of one connection. */
 export class TextCache {
+  readonly garbage = new StatementGarbage();
   readonly #engine: Engine;
   readonly #textOf: (parsed: ParsedStatement) => string;
   #preparations = 0;
@@ -107,6 +108,7 @@ export class TextCache {
     invariant(parsed !== undefined, 'the statement index is within the text');
     refuseUnreadable(parsed);
     this.#preparations += 1;
+    this.garbage.count([parsed.text]);
     const statement = this.#engine.prepare(this.#textOf(parsed));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
     const created: CachedStatement = {
@@ -126,5 +128,32 @@ export class TextCache {
   forgetPrepared(): void {
     this.#generation += 1;
     for (const text of this.#texts.values()) text.prepared.length = 0;
+  }
+}
+
+/**
+ * Characters prepared between collections, about 50 MB of memory. A collection takes about 20 ms,
+ * 3% of the time spent preparing.
+ */
+const garbageCharactersMax = 1024 * 1024;
+
+/** The fixed cost of a statement, in characters. */
+const statementCharacters = 60;
+
+/**
+ * Triggers garbage collection by the amount of SQL prepared. A statement is freed with its
+ * JavaScript object, but V8 does not see SQLite's memory and would let hundreds of MB accumulate.
+ */
+export class StatementGarbage {
+  #characters = 0;
+
+  count(texts: readonly string[]): void {
+    for (const text of texts) this.#characters += text.length + statementCharacters;
+  }
+
+  maybeCollect(collect: (() => void) | undefined): void {
+    if (this.#characters < garbageCharactersMax) return;
+    this.#characters = 0;
+    collect?.();
   }
 }

@@ -78,6 +78,8 @@ export interface WriterOptions {
   readonly random: Random;
   /** For durations only; the log's time comes with the entries. */
   readonly clock: Clock;
+  /** Runs a full garbage collection. Does nothing by default. */
+  readonly collect?: () => void;
 }
 
 const requireCluster = (store: PositionStore, cluster: string | undefined): void => {
@@ -308,6 +310,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     },
     maintain: () => {
       retired.step();
+      open.machine.runner.texts.garbage.maybeCollect(options.collect);
       return open.leader.isIdle && open.writeAheadLog.maintain(beforeCheckpoint, beginLog);
     },
     durableIndex: () => {

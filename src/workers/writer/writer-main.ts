@@ -11,6 +11,7 @@ import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
+import { collectGarbage } from '#io/garbage-collector.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
@@ -131,6 +132,7 @@ channel.serve(startWriter, (start, reply) => {
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
       checkpointer: backgroundCheckpointer,
+      collect: collectGarbage,
       ...changesOf(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,

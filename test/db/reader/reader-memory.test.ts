@@ -1,4 +1,4 @@
-// A reader's memory use is bounded by the size of its text cache and by forced garbage collection.
+// Memory use is bounded by the size of the text cache and by forced garbage collection.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
@@ -52,4 +52,15 @@ test('garbage collection runs only after enough SQL has been authorized or prepa
     reader.tidy();
   }
   assert.equal(collected, 2);
+});
+
+test('the writer also collects the statements of distinct texts', (t) => {
+  const collect = t.mock.fn();
+  const writer = writerIn(t, temporaryDirectory(t), { collect });
+  executed(writer, ['CREATE TABLE t(a)']);
+  for (let turn = 0; turn < 80; turn += 1) {
+    executed(writer, [`DELETE FROM t WHERE a = '${turn}${'x'.repeat(15_000)}'`]);
+    writer.maintain();
+  }
+  assert.equal(collect.mock.callCount(), 1);
 });

@@ -16,7 +16,7 @@ const rowsMin = 8;
 const rowsMax = 32;
 /** Cached texts, of up to about 130 kB each. */
 const textsMax = 256;
-const textLengthMax = 4096;
+const textLengthMax = 1024;
 
 interface Plan extends PlainInsert {
   /** By number of rows. */
@@ -128,10 +128,9 @@ export class MergedInserts {
     });
   }
 
-  #statementOf({ statements, text, width }: Plan, rows: number): EngineStatement {
+  #statementOf({ statements, text, row }: Plan, rows: number): EngineStatement {
     const statement =
-      statements.get(rows) ??
-      this.#engine.prepare(text + `,(?${',?'.repeat(width - 1)})`.repeat(rows - 1));
+      statements.get(rows) ?? this.#engine.prepare(text + `,${row}`.repeat(rows - 1));
     statements.set(rows, statement);
     return statement;
   }

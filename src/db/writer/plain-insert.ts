@@ -1,21 +1,23 @@
-// Recognizes an INSERT that only stores one row of parameters or fails. The text matching is
+// Recognizes an INSERT that only stores one row of values or fails. The text matching is
 // conservative: a rejected statement merely runs unmerged.
 import type { Engine, SqlValue } from '#db/sqlite/connection.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf, type Token } from '#sql/tokenizer.ts';
 
-/** `INSERT INTO t [(a, b)] VALUES (?, ?)`. */
+/** `INSERT INTO t [(a, b)] VALUES (?, 'literal')`. */
 export interface PlainInsert {
   /** Ends with the row's closing parenthesis. */
   readonly text: string;
+  /** The values with their parentheses. */
+  readonly row: string;
   /** The number of parameters. */
   readonly width: number;
   /** The zero-based parameter that is the rowid, if any. */
   readonly keyAt: number | undefined;
 }
 
-/** The token sequence, with `n` for each name and at most 32 values. */
-const plainForm = /^insert into n (?:\( n (?:, n )*\) )?values \( \? (?:, \? ){0,31}\)$/;
+/** The token sequence, with `n` for each name, `v` for each literal and at most 32 values. */
+const plainForm = /^insert into n (?:\( n (?:, n )*\) )?values \( [?v] (?:, [?v] ){0,31}\)$/;
 
 /** Beyond ASCII, SQLite and JavaScript do not agree on which names are equal. */
 const notAscii = /\P{ASCII}/u;
@@ -40,6 +42,7 @@ const isComputed = ([, , hidden, standard]: readonly SqlValue[]): boolean =>
 
 const formOf = (text: string, { kind, start, end }: Token): string => {
   const raw = text.slice(start, end).toLowerCase();
+  if (kind === 'string' || kind === 'number' || raw === 'null') return 'v';
   const isName = kind === 'name' || (kind === 'word' && !/^(?:insert|into|values)$/.test(raw));
   return isName ? 'n' : raw;
 };
@@ -63,6 +66,10 @@ export const plainInsertOf = (engine: Engine, parsed: ParsedStatement): PlainIns
     return undefined;
   }
   const key = hasOtherKey === 1 ? undefined : columns.find(([, place]) => place === 1)?.[0];
-  const keyAt = key === undefined ? -1 : (listed.length > 0 ? listed : names).indexOf(String(key));
-  return { text, width: parsed.parameters.length, keyAt: keyAt < 0 ? undefined : keyAt };
+  const place = key === undefined ? -1 : (listed.length > 0 ? listed : names).indexOf(String(key));
+  const keyToken = tokens.filter((_token, at) => form[at] === '?' || form[at] === 'v')[place];
+  if (keyToken?.kind === 'string' || keyToken?.kind === 'number') return undefined;
+  const keyAt = keyToken ? tokens.filter(({ kind }) => kind === 'parameter').indexOf(keyToken) : -1;
+  const row = text.slice(tokens[form.lastIndexOf('(')]?.start);
+  return { text, row, width: parsed.parameters.length, keyAt: keyAt < 0 ? undefined : keyAt };
 };

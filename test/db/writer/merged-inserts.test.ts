@@ -40,6 +40,10 @@ const texts = [
   'insert into "T" ([b], `Id`, a) values (?,?,?); -- three',
   'INSERT INTO t(a, b) VALUES(?, ?)',
   'INSERT INTO t(a) VALUES(?)',
+  "INSERT INTO t VALUES(NULL, ?, '(12')",
+  "INSERT INTO t(b, id, a) VALUES('12', ?, 1.0)",
+  'INSERT INTO t(id, a, b) VALUES(7, ?, ?)',
+  'INSERT INTO t(a, b) VALUES(null, 2)',
   'INSERT INTO t(oid, a, b) VALUES(?, ?, ?)',
   'INSERT INTO t(id, id, b) VALUES(?, ?, ?)',
   'INSERT OR IGNORE INTO t VALUES(?, ?, ?)',
@@ -98,6 +102,17 @@ for (const [at, table] of [...plain, ...others].entries()) {
     });
   }
 }
+
+test('a row may hold literals beside its parameters', (t) => {
+  const writer = writerIn(t, temporaryDirectory(t));
+  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)']);
+  const { mock } = t.mock.method(Database.prototype, 'prepare');
+  executed(
+    writer,
+    Array.from({ length: 20 }, (): Written => ["INSERT INTO t VALUES(NULL, ?, 'b')", 1n]),
+  );
+  assert.ok(mock.calls.some((call) => call.arguments[0].includes("'b'),(NULL")));
+});
 
 test('a trigger that comes later ends the merging', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));

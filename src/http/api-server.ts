@@ -191,6 +191,7 @@ const createServices = async (
   });
   return {
     backend,
+    auth: options.auth,
     data,
     queue,
     changes: new ChangeStreams(backend, nowMs),

@@ -220,8 +220,15 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     const expected = [...new Set(statuses.map(String))].sort();
     assert.deepEqual(Object.keys(operation.responses).sort(), expected);
   }
+  const hrana = ['get /v2', 'get /v3', 'post /v2/pipeline', 'post /v3/pipeline', 'post /v3/cursor'];
+  for (const [method = '', path = ''] of hrana.map((name) => name.split(' '))) {
+    const operation = paths[path]?.[method] ?? assert.fail(path);
+    ids.add(operation.operationId);
+    assert.deepEqual(Object.keys(operation.responses), ['200', 'default']);
+  }
+  const total = operations.length + hrana.length;
   const there = Object.values(paths).flatMap((methods) => Object.keys(methods)).length;
-  assert.deepEqual([ids.size, there], [operations.length, operations.length]);
+  assert.deepEqual([ids.size, there], [total, total]);
 });
 
 test('every reference in /openapi.json resolves', async (context) => {

@@ -7,7 +7,7 @@ registerRoutes(app);
 await app.ready();
 
 /** Without the routes of Hrana, which have their own error format and their own tests. */
-export const routes = app.routeList.filter(({ hidden }) => !hidden);
+export const routes = app.routeList.filter(({ hrana }) => !hrana);
 
 /** The methods of each path, as an Allow header lists them. */
 export const methodsByPath: ReadonlyMap<string, string> = new Map(

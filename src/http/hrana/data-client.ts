@@ -1,7 +1,7 @@
 // Sends the statements of one Hrana request to the data service, under its user's name. From there
 // on they take the same path as those of /db/request, including forwarding to the leader.
 import type { FastifyRequest } from 'fastify';
-import type { Permission } from '#auth/principal.ts';
+import type { Permission, Principal } from '#auth/principal.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import type { MemoryBudget } from '#http/memory-budget.ts';
 import { principalOf } from '#http/plugins/auth.ts';
@@ -66,16 +66,22 @@ export class DataClient {
     return this.#request.socket.destroyed;
   }
 
+  /** The client has closed its side, as the kernel does when a process exits. */
+  get isHalfClosed(): boolean {
+    return !this.#request.socket.readable;
+  }
+
   /** Returns the error if the user, or its token, lacks one of the permissions. */
   check(...permissions: readonly Permission[]): Failure | undefined {
-    const missing = permissions.find((name) => !principalOf(this.#request).may(name));
+    const login = principalOf(this.#request);
+    const missing = permissions.find((name) => !login.may(name) || !this.#user.may(name));
     if (missing === undefined) return undefined;
     return this.#deny(`This user lacks the permission ${missing}; an administrator can grant it`);
   }
 
   /** Without foreign keys, a write could break the constraints of tables that the rules protect. */
   checkKeysOff(): Failure | undefined {
-    if (principalOf(this.#request).tables === undefined) return undefined;
+    if (this.#user.tables === undefined) return undefined;
     return this.#deny('A user with table rules may not turn foreign keys off');
   }
 
@@ -115,7 +121,7 @@ export class DataClient {
           texts: [...texts.keys()],
           statements,
           idempotencyKey: '',
-          tables: principalOf(this.#request).tables,
+          tables: this.#user.tables,
           transaction: call.atomic ?? false,
           render,
           level: 'weak',
@@ -139,6 +145,12 @@ export class DataClient {
         },
       );
     });
+  }
+
+  /** A pipeline can run for hours, so each statement gets the user's current rules. */
+  get #user(): Principal {
+    const { server, state } = this.#request;
+    return server.services.auth.principal(state.user) ?? principalOf(this.#request);
   }
 
   #deny(message: string): Failure {

@@ -14,7 +14,7 @@ import {
   type SqlSource,
   type StreamRequest,
 } from './messages.ts';
-import { noOperation, parameterNames, type Sql, statementsIn } from './sql-text.ts';
+import { joined, noOperation, parameterNames, type Sql, statementsIn } from './sql-text.ts';
 import type { BoundSql, Stream } from './stream.ts';
 
 /** One result per step of a batch. Skipped steps have none. */
@@ -175,7 +175,9 @@ export class Interpreter {
     const statements = this.#parse(source);
     if (statements instanceof Failure) return statements;
     if (closesNext && turnsKeysOff(statements.at(-1))) return foreignKeysOffIneffective;
-    for (const sql of withWritesJoined(statements)) {
+    const isSelfContained = closesNext && this.#stream.isAutocommit;
+    const whole = isSelfContained ? withScriptJoined(statements) : undefined;
+    for (const sql of whole ?? withWritesJoined(statements)) {
       const result = await this.#stream.execute({ sql, args: [] });
       if (result instanceof Failure) return result;
     }
@@ -237,14 +239,34 @@ const sqlOf = (step: BoundStep | undefined): Sql | undefined =>
 
 /** A write and the ordinary statements after it become one text, and so one log entry. */
 const withWritesJoined = (statements: readonly Sql[]): readonly Sql[] => {
-  const joined: Sql[] = [];
+  const groups: Sql[][] = [];
   for (const sql of statements) {
-    const last = joined.at(-1);
-    if (last?.kind === 'write' && (sql.kind === 'write' || sql.kind === 'read')) {
-      joined[joined.length - 1] = { kind: 'write', text: `${last.text};\n${sql.text}` };
-    } else joined.push(sql);
+    const last = groups.at(-1);
+    if (last?.[0]?.kind === 'write' && (sql.kind === 'write' || sql.kind === 'read'))
+      last.push(sql);
+    else groups.push([sql]);
   }
-  return joined;
+  return groups.flatMap((group) => (group.length > 1 ? joined(group) : group));
+};
+
+/**
+ * A script that ends its stream becomes one write, including its transactions. It keeps its TEMP
+ * tables, and does not hold the writer. An entry has one foreign key setting, so that pragma may
+ * only precede or follow the writes. Undefined if the script has another shape.
+ */
+const withScriptJoined = (statements: readonly Sql[]): readonly Sql[] | undefined => {
+  const hasEffect = ({ kind }: Sql): boolean => kind !== 'read' && kind !== 'setting';
+  const needsStream = (sql: Sql): boolean =>
+    sql.kind === 'malformed' ||
+    (sql.kind === 'begin' && sql.readOnly) ||
+    (sql.kind === 'setting' && sql.name === 'foreign_keys');
+  const start = statements.findIndex(hasEffect);
+  const found = statements.findIndex((sql, at) => at >= start && needsStream(sql));
+  const end = found < 0 ? statements.length : found;
+  const body = statements.slice(start, end);
+  const rest = statements.slice(end);
+  if (!body.some(({ kind }) => kind === 'write') || rest.some(hasEffect)) return undefined;
+  return [...statements.slice(0, start), joined(body), ...rest];
 };
 
 interface WholeTransaction {

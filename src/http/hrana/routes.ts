@@ -1,6 +1,6 @@
 // The fastify plugin for Hrana over HTTP, in JSON: the protocol of libSQL's clients and of the
 // ORMs that use them. See docs/guides/orms.md.
-import type { FastifyInstance, FastifyReply } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifySchema } from 'fastify';
 import { MemoryBudget } from '#http/memory-budget.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
 import { prepareError } from '#http/plugins/errors.ts';
@@ -12,7 +12,24 @@ import { Stream } from './stream.ts';
 
 /** Writes and transactions need further permissions, which the stream checks per statement. */
 const config = { permissions: ['query'], mutates: true } as const;
-const schema = { hide: true };
+
+const probeSchema: FastifySchema = {
+  summary: 'Tells a libSQL client that this version of Hrana is served.',
+  hrana: true,
+  responses: { 200: 'none' },
+};
+const pipelineSchema: FastifySchema = {
+  summary: 'Runs the requests of a libSQL client on a stream.',
+  hrana: true,
+  accepts: 'pipeline',
+  responses: { 200: 'pipeline' },
+};
+const cursorSchema: FastifySchema = {
+  summary: 'Runs a batch of a libSQL client, and returns one line of JSON per entry.',
+  hrana: true,
+  accepts: 'cursor',
+  responses: { 200: 'cursor' },
+};
 
 const streamExpired = new Failure(
   'STREAM_EXPIRED',
@@ -28,16 +45,20 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
       code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(),
       message,
     );
-    sendJson(reply, JSON.stringify(failure));
+    sendFailure(reply, failure);
   });
 
   for (const version of ['/v2', '/v3']) {
     // Clients may probe which versions are served.
-    app.get(version, { config: { permissions: ['query'] }, schema }, (_request, reply) => {
-      reply.send();
-    });
+    app.get(
+      version,
+      { config: { permissions: ['query'] }, schema: probeSchema },
+      (_request, reply) => {
+        reply.send();
+      },
+    );
 
-    app.post(`${version}/pipeline`, { config, schema }, (request, reply) => {
+    app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, (request, reply) => {
       const { baton, requests } = pipelineFrom(bodyOf(request));
       return serve(reply, budget, baton, async (interpreter) => {
         return `,"results":[${await interpreter.runPipeline(requests)}]}`;
@@ -45,7 +66,7 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
     });
   }
 
-  app.post('/v3/cursor', { config, schema }, (request, reply) => {
+  app.post('/v3/cursor', { config, schema: cursorSchema }, (request, reply) => {
     const { baton, steps } = cursorFrom(bodyOf(request));
     return serve(reply, budget, baton, async (interpreter) => {
       return `}\n${await interpreter.runCursor(steps)}`;
@@ -62,7 +83,7 @@ const serve = async (
 ): Promise<FastifyReply> => {
   const client = new DataClient(reply.request, budget);
   const stream = await Stream.open(client, baton);
-  if (stream === undefined) return sendJson(reply.code(400), JSON.stringify(streamExpired));
+  if (stream === undefined) return sendFailure(reply.code(400), streamExpired);
   try {
     const rest = await run(new Interpreter(stream, client));
     const next = await stream.suspend();
@@ -75,6 +96,10 @@ const serve = async (
     client.close();
   }
 };
+
+/** The Go client shows only `error`, and the others read `message` and `code`. */
+const sendFailure = (reply: FastifyReply, { message, code }: Failure): FastifyReply =>
+  sendJson(reply, JSON.stringify({ message, code, error: `${code}: ${message}` }));
 
 /** fastify adds a charset for a string, and `@libsql/client` then ignores the body of an error. */
 const sendJson = (reply: FastifyReply, json: string): FastifyReply =>

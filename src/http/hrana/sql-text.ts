@@ -7,7 +7,11 @@ import { endsStatement } from '#sql/statement-text.ts';
 import { keywordOf, type Token, tokenFrom } from '#sql/tokenizer.ts';
 
 /** One statement, by what a stream does with it. */
-export type Sql = { readonly text: string } & (
+export type Sql = {
+  readonly text: string;
+  /** The statements of a text that was `joined`. */
+  readonly parts?: readonly Sql[];
+} & (
   | { readonly kind: 'read' | 'write' | 'savepoint' | 'commit' | 'rollback' | 'malformed' }
   | { readonly kind: 'begin'; readonly readOnly: boolean }
   /** A pragma whose value the stream keeps. `isOn` is undefined if the statement only reads it. */
@@ -41,6 +45,13 @@ export const statementsIn = (text: string): readonly Sql[] => {
   return statements;
 };
 
+/** Makes one write of several statements, which then share a log entry and a connection. */
+export const joined = (parts: readonly Sql[]): Sql => ({
+  kind: 'write',
+  text: parts.map(({ text }) => text).join(';\n'),
+  parts,
+});
+
 /** The first keyword of a statement, in upper case. */
 export const firstKeyword = ({ text }: Sql): string => keywordOf(text, tokenFrom(text, 0));
 
@@ -65,7 +76,8 @@ export const parameterNames = ({ text, kind: statementKind }: Sql): readonly (st
   return names;
 };
 
-function* tokensIn(text: string): Generator<Token> {
+/** The tokens of a text, one at a time. */
+export function* tokensIn(text: string): Generator<Token> {
   for (let token = tokenFrom(text, 0); token !== undefined; token = tokenFrom(text, token.end)) {
     // As in SQLite, a comment that is not closed runs to the end of the text.
     if (token.kind !== 'illegal' || !text.startsWith('/*', token.start)) yield token;

@@ -6,6 +6,13 @@ import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import type { Value } from '#protocol/command.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
+import {
+  type Counters,
+  countersAfter,
+  initialCounters,
+  withCounters,
+  withOriginalColumnNames,
+} from './counters.ts';
 import { type Call, type CallReply, type DataClient, failureOf } from './data-client.ts';
 import { emptyResult, Failure, type Result } from './messages.ts';
 import { firstKeyword, noOperation, type Sql } from './sql-text.ts';
@@ -25,15 +32,25 @@ interface Transaction {
 interface SavedStream {
   readonly stored: readonly (readonly [number, string])[];
   readonly pragmas: readonly string[];
+  readonly counters: Counters;
   readonly transaction?: Transaction | undefined;
   readonly aborted?: { readonly code: string; readonly message: string } | undefined;
 }
 
-/** The baton of every stream in its initial state. Such streams cost nothing and never expire. */
-const initialBaton = 'initial';
+/**
+ * The baton of a stream that has no state but its counters. Such streams cost nothing and never
+ * expire. A client that forges one only chooses two integers in its own SQL.
+ */
+const statelessBaton = /^initial(?::(-?\d{1,19}):(\d{1,19}))?$/;
+const statelessBatonOf = ({ rowid, changes }: Counters): string =>
+  rowid === '0' && changes === '0' ? 'initial' : `initial:${rowid}:${changes}`;
 const batonLength = 36;
 /** libSQL enforces foreign keys by default, and ORMs rely on cascades. */
-const initialState: SavedStream = { stored: [], pragmas: ['foreign_keys'] };
+const initialState: SavedStream = {
+  stored: [],
+  pragmas: ['foreign_keys'],
+  counters: initialCounters,
+};
 
 /** `@libsql/client` stores at most 30 texts of 5,000 characters. */
 const storedTextsMax = 150;
@@ -62,12 +79,15 @@ export class Stream {
    * Otherwise those that the client meant for the transaction would commit one by one.
    */
   #aborted: Failure | undefined;
+  #counters: Counters;
   #isClosed = false;
 
-  private constructor(client: DataClient, { stored, pragmas, transaction, aborted }: SavedStream) {
+  private constructor(client: DataClient, saved: SavedStream) {
+    const { stored, pragmas, counters, transaction, aborted } = saved;
     this.#client = client;
     this.#stored = new Map(stored);
     this.#pragmas = new Set(pragmas);
+    this.#counters = counters;
     this.#transaction = transaction;
     this.#aborted = aborted && new Failure(aborted.code, aborted.message);
   }
@@ -78,7 +98,12 @@ export class Stream {
    * @throws CodedError if the leader cannot be asked
    */
   static async open(client: DataClient, baton: string | null): Promise<Stream | undefined> {
-    if (baton === null || baton === initialBaton) return new Stream(client, initialState);
+    if (baton === null) return new Stream(client, initialState);
+    const stateless = statelessBaton.exec(baton);
+    if (stateless !== null) {
+      const [, rowid = '0', changes = '0'] = stateless;
+      return new Stream(client, { ...initialState, counters: { rowid, changes } });
+    }
     if (baton.length !== batonLength) return undefined;
     const reply = await client.send({
       kind: 'stream-resume',
@@ -90,22 +115,27 @@ export class Stream {
         `The stream could not be resumed, so nothing of this request ran (${reply.message})`,
       );
     }
-    return reply.json === ''
-      ? undefined
-      : new Stream(client, JSON.parse(reply.json) as SavedStream);
+    if (reply.json === '') return undefined;
+    const stream = new Stream(client, JSON.parse(reply.json) as SavedStream);
+    // The user may have been given table rules since it turned foreign keys off.
+    return stream.#foreignKeys || client.checkKeysOff() === undefined ? stream : undefined;
   }
 
   /** Ends the HTTP request. Returns the next baton, or null if the stream is closed. */
   async suspend(): Promise<string | null> {
-    if (this.closedError !== undefined) {
+    // Otherwise each BEGIN that a crashed application left waiting would block writes in turn.
+    const isAbandoned = !this.isAutocommit && this.#client.isHalfClosed;
+    if (isAbandoned || this.closedError !== undefined) {
       await this.close();
       return null;
     }
     const hasInitialPragmas = this.#foreignKeys && this.#pragmas.size === 1;
-    if (this.isAutocommit && this.#stored.size === 0 && hasInitialPragmas) return initialBaton;
+    if (this.isAutocommit && this.#stored.size === 0 && hasInitialPragmas)
+      return statelessBatonOf(this.#counters);
     const saved: SavedStream = {
       stored: [...this.#stored],
       pragmas: [...this.#pragmas],
+      counters: this.#counters,
       transaction: this.#transaction,
       // By its next request the client knows that BEGIN failed.
       aborted: this.isAutocommit ? undefined : this.#aborted,
@@ -256,8 +286,8 @@ export class Stream {
   }
 
   /** Returns the text to send, and records a pragma that is set inside a transaction. */
-  #translate(sql: Sql): string {
-    if (sql.kind !== 'setting') return sql.text;
+  #translate(sql: Sql, isAlone: boolean): string {
+    if (sql.kind !== 'setting') return withCounters(sql, this.#counters, isAlone);
     const { name, isOn } = sql;
     if (isOn === undefined) return `SELECT ${Number(this.#pragmas.has(name))} AS ${name}`;
     // As in SQLite, this one does nothing inside a transaction.
@@ -278,26 +308,46 @@ export class Stream {
     atomic: boolean,
   ): Promise<readonly Result[] | Failure> {
     const writes = statements.some(({ sql }) => sql.kind === 'write');
-    const denial = writes ? this.#client.check('execute') : undefined;
+    const denial = writes ? this.#client.check('query', 'execute') : this.#client.check('query');
     if (denial !== undefined) return denial;
     const pragmas = writes ? this.#pragmaStatements() : [];
-    const own = statements.map(({ sql, args }) => ({ text: this.#translate(sql), args }));
+    // A batch can name one large stored text many times.
+    const texts = new Map<Sql, string>();
+    const own = statements.map(({ sql, args }) => {
+      const text = texts.get(sql) ?? this.#translate(sql, statements.length === 1);
+      if (sql.kind !== 'setting') texts.set(sql, text);
+      return { text, args };
+    });
     const reply = await this.#send(writes ? 'request' : 'query', pragmas.concat(own), atomic);
     if (writes || atomic) this.#endTransaction();
     if (reply.kind === 'refused') {
       return writes && reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : failureOf(reply);
     }
     if (reply.error === keyViolated.message) return keyViolated;
-    if (reply.error !== '') return sqlError(reply.error);
-    return this.#resultsFrom(reply.json, writes).slice(pragmas.length);
+    const results = this.#resultsFrom(reply.json, writes).slice(pragmas.length);
+    this.#updateCounters(statements, results);
+    if (reply.error === '') return results;
+    // A script that fails inside its transaction also leaves that unfinished.
+    return results.find((result) => result instanceof Failure) ?? sqlError(reply.error);
   }
 
   async #runStep({ sql, args }: BoundSql): Promise<readonly Result[] | Failure> {
     const denial = this.#checkTransaction();
     if (denial !== undefined) return denial;
-    const reply = await this.#send('transaction-run', [{ text: this.#translate(sql), args }]);
+    const reply = await this.#send('transaction-run', [
+      { text: this.#translate(sql, false), args },
+    ]);
     if (reply.kind === 'refused') return this.#stepRefused(reply);
-    return this.#resultsFrom(reply.json, sql.kind === 'write');
+    const results = this.#resultsFrom(reply.json, sql.kind === 'write');
+    this.#updateCounters([{ sql, args }], results);
+    return results;
+  }
+
+  #updateCounters(statements: readonly BoundSql[], results: readonly Result[]): void {
+    for (const [at, { sql }] of statements.entries()) {
+      const result = results[at];
+      if (result !== undefined) this.#counters = countersAfter(this.#counters, sql, result);
+    }
   }
 
   /** See db/sqlite/hrana-results.ts for the format. */
@@ -310,7 +360,9 @@ export class Stream {
       .map((text) => {
         const fits = this.#client.reserve(text);
         if (text.startsWith('{"cols"'))
-          return fits ? text : new Failure(tooLarge.code, tooLarge.message + note);
+          return fits
+            ? withOriginalColumnNames(text)
+            : new Failure(tooLarge.code, tooLarge.message + note);
         const { code, message } = JSON.parse(text) as Failure;
         if (code === tooLarge.code) return new Failure(code, message + note);
         return new Failure(code, fits ? message : 'The error message is too large');
@@ -319,7 +371,7 @@ export class Stream {
 
   /** Each step is checked, because the user may resume the stream with a narrower token. */
   #checkTransaction(): Failure | undefined {
-    return this.#client.check('transaction', 'execute');
+    return this.#client.check('transaction', 'query', 'execute');
   }
 
   async #begin(isReadOnly: boolean): Promise<Result> {

@@ -70,6 +70,10 @@ const responsesOf = (route: RouteInfo): Json => {
       body === 'none' && Number(status) === 301 ? 'The leader is elsewhere.' : route.summary;
     responses[status] = { description, ...(content === undefined ? {} : { content }) };
   }
+  if (route.hrana) {
+    const description = 'The request failed as a whole.';
+    return { ...responses, default: { description, content: json(reference('HranaError')) } };
+  }
   for (const [status, codes] of errorsByStatus(route)) {
     const error = {
       allOf: [reference('error'), { properties: { code: { enum: codes } } }],
@@ -89,6 +93,8 @@ const responsesOf = (route: RouteInfo): Json => {
 const requestContent: Readonly<Record<RequestBody, Json>> = {
   statements: json(reference('Request')),
   statementsOrText: { ...json(reference('Request')), 'text/plain': { schema: { type: 'string' } } },
+  pipeline: json(reference('PipelineRequest')),
+  cursor: json(reference('CursorRequest')),
   member: json({ type: 'object', properties: { id: { type: ['string', 'null'] } } }),
   file: { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } },
 };
@@ -110,7 +116,11 @@ const pathParameter: Json = {
 };
 
 const securityOf = (route: RouteInfo): readonly Json[] => {
-  const known = [{ basic: route.permissions }, { certificate: route.permissions }];
+  const known = [
+    { basic: route.permissions },
+    { token: route.permissions },
+    { certificate: route.permissions },
+  ];
   return route.anonymous ? [...known, {}] : known;
 };
 
@@ -134,7 +144,6 @@ const operationOf = (route: RouteInfo, method: string): Json => ({
 export const apiDocument = (routes: readonly RouteInfo[], version: string): Json => {
   const paths: Record<string, Json> = {};
   for (const route of routes) {
-    if (route.hidden) continue;
     const operations = route.methods.map((method) => [
       method.toLowerCase(),
       operationOf(route, method),
@@ -155,6 +164,7 @@ export const apiDocument = (routes: readonly RouteInfo[], version: string): Json
       schemas,
       securitySchemes: {
         basic: { type: 'http', scheme: 'basic' },
+        token: { type: 'http', scheme: 'bearer' },
         certificate: { type: 'mutualTLS' },
       },
     },

@@ -18,8 +18,8 @@ declare module 'fastify' {
 
   interface FastifySchema {
     summary?: string;
-    /** The route follows another specification, and is left out of the OpenAPI document. */
-    hide?: boolean;
+    /** The route belongs to libSQL's protocol, which has its own error format. */
+    hrana?: boolean;
     /** The query parameters that have an effect. */
     parameters?: readonly ParameterName[];
     accepts?: RequestBody;
@@ -32,7 +32,13 @@ declare module 'fastify' {
   }
 }
 
-export type RequestBody = 'statements' | 'statementsOrText' | 'member' | 'file';
+export type RequestBody =
+  | 'statements'
+  | 'statementsOrText'
+  | 'member'
+  | 'file'
+  | 'pipeline'
+  | 'cursor';
 
 /** A name in schemas.ts, or a kind of body that is not JSON. */
 export type ResponseBody =
@@ -40,6 +46,8 @@ export type ResponseBody =
   | 'statements'
   | 'transaction'
   | 'transactionEnd'
+  | 'pipeline'
+  | 'cursor'
   | 'node'
   | 'nodes'
   | 'queries'
@@ -65,7 +73,7 @@ export interface RouteInfo {
   readonly anonymous: boolean;
   readonly mutates: boolean;
   readonly summary: string;
-  readonly hidden: boolean;
+  readonly hrana: boolean;
   readonly parameters: readonly ParameterName[];
   readonly accepts: RequestBody | undefined;
   readonly idempotent: boolean;
@@ -86,7 +94,7 @@ export const collectRoutes = (app: FastifyInstance): void => {
       anonymous: config.anonymous ?? false,
       mutates: config.mutates ?? false,
       summary: schema.summary ?? '',
-      hidden: schema.hide ?? false,
+      hrana: schema.hrana ?? false,
       parameters: schema.parameters ?? [],
       accepts: schema.accepts,
       idempotent: schema.idempotent ?? false,

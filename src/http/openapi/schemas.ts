@@ -24,6 +24,17 @@ const exactly = (required: readonly string[], properties: Json): Json => ({
   additionalProperties: false,
 });
 
+const baton = {
+  type: ['string', 'null'],
+  description: 'Continues a stream; null if there is none.',
+};
+/** The parts of a Hrana message are left to its specification. */
+const hranaObjects = {
+  type: 'array',
+  items: { type: 'object' },
+  externalDocs: { url: 'https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md' },
+};
+
 /** Request and response bodies, by their names in the document. */
 export const schemas: Json = {
   error: exactly(['error', 'code', 'requestId'], {
@@ -136,5 +147,29 @@ export const schemas: Json = {
   status: {
     description: 'An object or, with the parameter key, the value at that path.',
   },
+  PipelineRequest: {
+    type: 'object',
+    required: ['requests'],
+    properties: { baton, requests: hranaObjects },
+  },
+  pipeline: exactly(['baton', 'base_url', 'results'], {
+    baton,
+    base_url: { type: 'null' },
+    results: hranaObjects,
+  }),
+  CursorRequest: {
+    type: 'object',
+    required: ['batch'],
+    properties: {
+      baton,
+      batch: { type: 'object', required: ['steps'], properties: { steps: hranaObjects } },
+    },
+  },
+  cursor: { description: 'Lines of JSON: the baton, then the entries of the cursor.' },
+  HranaError: exactly(['message', 'code', 'error'], {
+    message: string,
+    code: { ...string, description: 'See docs/guides/orms.md.' },
+    error: string,
+  }),
   document: { type: 'object', required: ['openapi', 'info', 'paths', 'components'] },
 };

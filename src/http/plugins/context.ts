@@ -2,6 +2,7 @@
 // route declares, and the state of one request.
 
 import type { FastifyContextConfig, FastifyInstance, FastifyServerOptions } from 'fastify';
+import type { Auth } from '#auth/open-auth.ts';
 import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
@@ -43,6 +44,7 @@ declare module 'fastify' {
 /** The long-lived parts of one API server. */
 export interface Services {
   readonly backend: Backend;
+  readonly auth: Pick<Auth, 'principal'>;
   readonly data: DataService;
   readonly queue: WriteQueue;
   readonly changes: ChangeStreams;

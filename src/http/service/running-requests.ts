@@ -118,8 +118,9 @@ export class RunningRequests {
   endAbandoned(): void {
     for (const running of this.#all()) {
       const { request, state, startedMs } = running;
-      // Restarts the idle timer: a user's write limit may be longer than that.
-      if (request.kind !== 'query') request.client?.setTimeout?.(request.client.timeout ?? 0);
+      // Restarts the idle timer: a write, or a pipeline of reads, may take longer than that.
+      if (request.kind !== 'query' || request.client?.readable === true)
+        request.client?.setTimeout?.(request.client.timeout ?? 0);
       const isAtLeader = state === 'forwarded' && request.kind === 'query';
       if (!(state === 'reading' || isAtLeader) || request.client?.readable !== false) continue;
       if (this.#options.nowMs() - startedMs < halfClosedMs) continue;

@@ -189,6 +189,12 @@ test('PEER-05 forwarded writes are audited with their node, and refused if repli
     /replicaWrites is off.*"permission_denied"/,
   );
   assert.equal((await cluster.request(1, '/db/request', '["DELETE FROM t"]')).status, 403);
+  const texts = ['DELETE FROM t', 'BEGIN', 'ROLLBACK', 'SELECT count(*) FROM t'];
+  const requests = texts.map((sql) => ({ type: 'execute', stmt: { sql } }));
+  assert.match(
+    (await cluster.request(1, '/v2/pipeline', JSON.stringify({ requests }))).text,
+    /(?:replicaWrites is off.*"SQLITE_AUTH".*){2}"value":"3"/,
+  );
   assert.match(await cluster.query(1, 'SELECT count(*) FROM t', 'weak'), /\[\[3\]\]/);
 });
 

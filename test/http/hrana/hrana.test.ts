@@ -1,10 +1,14 @@
 // Hrana on the wire, through a follower and a leader in turn. test/orms runs the published clients.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import Database from 'better-sqlite3';
 import { newToken } from '#auth/credentials.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { refused } from '#protocol/write-request.ts';
 import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
+import { credentialsOf, openTls } from '../raw-client.ts';
 import { openTestApiServer, type TestApiServer, testUsers } from '../test-api-server.ts';
 import { batch, codesOf, execute, HranaClient } from './client.ts';
 
@@ -44,8 +48,9 @@ const errorOf = async (
   const body = typeof sent === 'string' ? sent : JSON.stringify(sent);
   const { status, headers, text } = await server.send('POST', path, { user, body });
   assert.equal(headers['content-type'], 'application/json');
-  const error = JSON.parse(text) as { readonly code: string };
-  assert.deepEqual(Object.keys(error), ['message', 'code'], body);
+  const error = JSON.parse(text) as { code: string; message: string; error: string };
+  assert.deepEqual(Object.keys(error), ['message', 'code', 'error'], body);
+  assert.equal(error.error, `${error.code}: ${error.message}`);
   return `${status} ${error.code}`;
 };
 
@@ -185,6 +190,44 @@ test('a lost response aborts a step, is looked up for COMMIT, and is reported fo
   assert.equal(await db.value(ids), '1,3,4');
 });
 
+test('a transaction whose client exited while BEGIN waited is rolled back at once', async (context) => {
+  const { db, leader } = await open(context);
+  const accepted = once(leader.apiServer.server, 'secureConnection');
+  const { socket, closed } = await openTls(context, leader);
+  const [serverSide] = (await accepted) as [Socket];
+  await db.run('BEGIN');
+  const body = JSON.stringify({ requests: [execute('BEGIN'), execute(insert(2))] });
+  const headers = `Host: a\r\n${credentialsOf('admin')}Content-Length: ${body.length}`;
+  socket.end(`POST /v2/pipeline HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
+  await once(serverSide, 'end');
+  await db.run('ROLLBACK');
+  assert.match(await closed, /"baton":null.*"affected_row_count":1/);
+  assert.equal(await db.run(insert(2)), 'ok');
+});
+
+test('a user who is restricted during a pipeline or a stream is restricted for the rest of it', async (context) => {
+  const { leader } = await open(context);
+  const db = new HranaClient([leader]);
+  await db.run('PRAGMA foreign_keys=OFF');
+  const restricted = { perms: ['query'], tables: { read: ['child'] } };
+  const users = testUsers.map((user) =>
+    user.username === 'admin' ? { ...user, ...restricted } : user,
+  );
+  const { transact } = leader.backend;
+  leader.backend.transact = (step, done) => {
+    leader.writeAuthFile(JSON.stringify(users));
+    leader.auth.reload();
+    transact.call(leader.backend, step, done);
+  };
+  const texts = ['BEGIN', 'ROLLBACK', 'DELETE FROM child', ids, 'SELECT * FROM child'];
+  const results = await new HranaClient([leader]).send(...texts.map((sql) => execute(sql)));
+  assert.deepEqual(codesOf(results), ['ok', 'ok', 'SQLITE_AUTH', 'SQLITE_AUTH', 'ok']);
+  assert.equal(
+    await errorOf(leader, 'admin', { baton: db.baton, requests: [] }),
+    '400 STREAM_EXPIRED',
+  );
+});
+
 test('pragmas belong to their stream, and foreign_keys does nothing in a transaction', async (context) => {
   const { db, connect } = await open(context);
   const orphan = 'INSERT INTO child VALUES (9)';
@@ -213,6 +256,60 @@ test('a sequence keeps a trigger whole, and stops at its first error', async (co
     ${insert(1)}; ${insert(3)}`;
   assert.deepEqual(codesOf(await db.send({ type: 'sequence', sql })), ['SQLITE_CONSTRAINT']);
   assert.equal(await db.value(ids), '1,2');
+});
+
+test('a script that ends its stream runs on one connection, without the transaction permission', async (context) => {
+  const { connect } = await open(context);
+  const db = connect('reader-writer');
+  const run = async (sql: string) => (await db.send({ type: 'sequence', sql }, close))[0]?.error;
+  const rebuild = `PRAGMA foreign_keys=OFF; CREATE TEMP TABLE copy AS SELECT * FROM parent;
+    BEGIN; DELETE FROM parent; INSERT INTO parent SELECT * FROM copy; COMMIT;
+    SAVEPOINT a; ${insert(2)}; UPDATE parent SET v = v; RELEASE a;
+    INSERT INTO child VALUES (last_insert_rowid()); PRAGMA foreign_keys=ON`;
+  assert.equal(await run(rebuild), undefined);
+  assert.equal(await db.value('SELECT group_concat(id) FROM child'), '1,2');
+  const orphan = 'INSERT INTO child VALUES (9)';
+  for (const [sql, message] of [
+    [`${insert(3)}; BEGIN; ${insert(4)}; ${insert(1)}; COMMIT; ${insert(5)}`, /UNIQUE/],
+    [`BEGIN; ${insert(6)}; SELEC; COMMIT`, /syntax/],
+    [`BEGIN; ${insert(6)}; SELECT json('x'); COMMIT`, /JSON/],
+    [`BEGIN; ${insert(6)}; INSERT OR ROLLBACK INTO parent VALUES (1, 1); ${insert(5)}`, /UNIQUE/],
+    [`BEGIN; ${insert(6)}`, /rolled back/],
+    [`BEGIN; PRAGMA defer_foreign_keys=ON; ${orphan}; ${insert(6)}; COMMIT`, /FOREIGN KEY/],
+    [`PRAGMA foreign_keys=OFF; ${insert(7)}; PRAGMA foreign_keys=ON; ${orphan}`, /FOREIGN KEY/],
+  ] as const) {
+    assert.match((await run(sql))?.message ?? '', message, sql);
+  }
+  assert.equal(await db.value(ids), '1,2,3,7');
+});
+
+test('last_insert_rowid() and changes() follow a stream as they follow a SQLite connection', async (context) => {
+  const { db, connect } = await open(context);
+  const local = new Database(':memory:').exec(schema);
+  context.after(() => local.close());
+  const counters = "SELECT Last_Insert_Rowid ( ) || ' changes() ' || changes()";
+  for (const texts of [
+    [insert(-5)],
+    ['CREATE TABLE log(id INTEGER PRIMARY KEY, seen DEFAULT (last_insert_rowid()))'],
+    ['INSERT INTO log(seen) VALUES (last_insert_rowid()), (changes())'],
+    ['UPDATE parent SET v = v'],
+    ['BEGIN', 'INSERT INTO log VALUES (20, last_insert_rowid())', 'COMMIT'],
+    ['PRAGMA foreign_keys=OFF', 'DELETE FROM parent WHERE 0'],
+  ]) {
+    await db.run(...texts);
+    local.exec(texts.join(';'));
+    const [result] = await db.send(execute(counters));
+    assert.partialDeepStrictEqual(result?.response?.result, {
+      cols: [{ name: counters.slice('SELECT '.length) }],
+      rows: [[{ value: local.prepare(counters).pluck().get() }]],
+    });
+  }
+  const record = 'INSERT INTO log(seen) VALUES (last_insert_rowid())';
+  await db.send(batch([record, record]), { type: 'sequence', sql: `${record}; ${record}` });
+  local.exec(`${record};`.repeat(4));
+  const log = "SELECT group_concat(seen) || sql FROM log, sqlite_schema WHERE name = 'log'";
+  assert.equal(await db.value(log), local.prepare(log).pluck().get());
+  assert.equal(await connect().value(counters), '0 changes() 0');
 });
 
 test("describe sees a transaction's tables and runs nothing", async (context) => {
@@ -273,6 +370,7 @@ test("a baton that is replayed, invented or another user's runs nothing", async 
   for (const [user, baton] of [
     ['admin', used],
     ['admin', ''],
+    ['admin', 'initial:1:(SELECT 1)'],
     ['admin', 'x'.repeat(36)],
     ['reader-writer', db.baton],
   ] as const) {

@@ -1,0 +1,74 @@
+// Carries last_insert_rowid() and changes() from one statement of a stream to the next. Outside a
+// transaction each statement runs on a fresh connection, where a script would silently store 0 as a
+// row's parent. The stream's values are therefore written into the SQL before it is authorized.
+import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
+import { Failure, type Result } from './messages.ts';
+import { firstKeyword, joined, type Sql, tokensIn } from './sql-text.ts';
+
+/** Decimal integers. */
+export interface Counters {
+  readonly rowid: string;
+  readonly changes: string;
+}
+
+export const initialCounters: Counters = { rowid: '0', changes: '0' };
+
+/** Excludes DDL: a call in a trigger, view or default is evaluated later. */
+const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+const mentionsCounter = /last_insert_rowid|changes/i;
+const replacedCall = /iif\(\/\*stream\*\/(?:0|last_insert_rowid\(\)),([^,]{1,64}),-?\d+\)/g;
+const counts = /"affected_row_count":(\d+),"last_insert_rowid":(?:null|"(-?\d+)")\}$/;
+const countsLengthMax = 100;
+
+/**
+ * Returns the text to send. The rowid applies until the connection inserts a row itself.
+ *
+ * @param isAlone no other statement shares the connection, so changes() is replaced too
+ */
+export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): string => {
+  const { text, parts } = sql;
+  if (!mentionsCounter.test(text)) return text;
+  if (parts !== undefined) {
+    const replaced = parts.map((part) => ({ ...part, text: withCounters(part, counters, false) }));
+    return joined(replaced).text;
+  }
+  if (!dataVerbs.has(firstKeyword(sql))) return text;
+  let result = '';
+  let copied = 0;
+  for (const token of tokensIn(text)) {
+    const name = keywordOf(text, token);
+    const isRowid = name === 'LAST_INSERT_ROWID' && counters.rowid !== '0';
+    if (!isRowid && !(name === 'CHANGES' && isAlone)) continue;
+    const open = tokenFrom(text, token.end);
+    const close = open?.kind === 'open' ? tokenFrom(text, open.end) : undefined;
+    if (close?.kind !== 'close') continue;
+    const call = text.slice(token.start, close.end);
+    result += text.slice(copied, token.start);
+    result += isRowid
+      ? `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`
+      : `iif(/*stream*/0,${call},${counters.changes})`;
+    copied = close.end;
+  }
+  return result + text.slice(copied);
+};
+
+/** SQLite names a column after its expression, which `withCounters` may have changed. */
+export const withOriginalColumnNames = (result: string): string => {
+  const columns = result.slice(0, result.indexOf(',"rows":['));
+  if (!columns.includes('/*stream*/')) return result;
+  return columns.replace(replacedCall, '$1') + result.slice(columns.length);
+};
+
+/** The counters after a statement has run. */
+export const countersAfter = (before: Counters, sql: Sql, result: Result): Counters => {
+  const isScript = sql.parts !== undefined;
+  if (sql.kind !== 'write' || !(isScript || dataVerbs.has(firstKeyword(sql)))) return before;
+  const isFailure = result instanceof Failure;
+  // These may have inserted rows without reporting it, and an older rowid would name the wrong row.
+  const isUnknown = isScript || (isFailure && result.code === 'RESPONSE_TOO_LARGE');
+  const reported = isFailure ? null : counts.exec(result.slice(-countsLengthMax));
+  return {
+    rowid: reported?.[2] ?? (isUnknown ? '0' : before.rowid),
+    changes: reported?.[1] ?? '0',
+  };
+};

@@ -58,7 +58,8 @@ export class Interpreter {
     const lastBeforeClose = lastSqlBeforeClose(requests);
     for (const [at, request] of requests.entries()) {
       const closed = request.type === 'close' ? undefined : this.#stream.closedError;
-      const fields = closed ?? (await this.#run(request, at === lastBeforeClose));
+      const closesNext = at === lastBeforeClose || requests[at + 1]?.type === 'close';
+      const fields = closed ?? (await this.#run(request, closesNext));
       results.push(
         fields instanceof Failure
           ? `{"type":"error","error":${JSON.stringify(fields)}}`
@@ -102,7 +103,9 @@ export class Interpreter {
         stream.closeSql(request.id);
         return '';
       case 'get_autocommit':
-        return `,"is_autocommit":${stream.isAutocommit}`;
+        // Python's client keeps this value after a failed COMMIT has closed its stream. If it were
+        // false, the client would omit its next BEGIN, and each write would commit by itself.
+        return `,"is_autocommit":${stream.isAutocommit || (closesNext && stream.isAborted)}`;
       case 'close':
         await stream.close();
         return '';
@@ -222,6 +225,18 @@ export class Interpreter {
     return { sql, args: values };
   }
 }
+
+/**
+ * Recognizes `rollback()` of Python's client. That client keeps its baton after an HTTP error, so
+ * this must succeed on an expired stream, or a leader change would break the connection for good.
+ */
+export const isFinalRollback = ([first, ...others]: readonly StreamRequest[]): boolean => {
+  if (first?.type !== 'batch' || first.steps.length !== 1) return false;
+  return (
+    /^ROLLBACK;?$/.test(String(first.steps[0]?.statement.sql)) &&
+    others.map(({ type }) => type).join() === 'get_autocommit,close'
+  );
+};
 
 /** The index of the last request that runs SQL before `close`, or -1 if there is none. */
 const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {

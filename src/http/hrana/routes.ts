@@ -6,7 +6,7 @@ import { bodyOf } from '#http/plugins/bodies.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { resultBytesInFlightMax } from '#limits.ts';
 import { DataClient } from './data-client.ts';
-import { Interpreter } from './interpreter.ts';
+import { Interpreter, isFinalRollback } from './interpreter.ts';
 import { cursorFrom, Failure, pipelineFrom } from './messages.ts';
 import { Stream } from './stream.ts';
 
@@ -60,15 +60,20 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
 
     app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, (request, reply) => {
       const { baton, requests } = pipelineFrom(bodyOf(request));
-      return serve(reply, budget, baton, async (interpreter) => {
-        return `,"results":[${await interpreter.runPipeline(requests)}]}`;
-      });
+      return serve(
+        reply,
+        budget,
+        { baton, mayBeExpired: isFinalRollback(requests) },
+        async (interpreter) => {
+          return `,"results":[${await interpreter.runPipeline(requests)}]}`;
+        },
+      );
     });
   }
 
   app.post('/v3/cursor', { config, schema: cursorSchema }, (request, reply) => {
     const { baton, steps } = cursorFrom(bodyOf(request));
-    return serve(reply, budget, baton, async (interpreter) => {
+    return serve(reply, budget, { baton, mayBeExpired: false }, async (interpreter) => {
       return `}\n${await interpreter.runCursor(steps)}`;
     });
   });
@@ -78,11 +83,12 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
 const serve = async (
   reply: FastifyReply,
   budget: MemoryBudget,
-  baton: string | null,
+  { baton, mayBeExpired }: { readonly baton: string | null; readonly mayBeExpired: boolean },
   run: (interpreter: Interpreter) => Promise<string>,
 ): Promise<FastifyReply> => {
   const client = new DataClient(reply.request, budget);
-  const stream = await Stream.open(client, baton);
+  let stream = await Stream.open(client, baton);
+  if (mayBeExpired) stream ??= Stream.expired(client, streamExpired);
   if (stream === undefined) return sendFailure(reply.code(400), streamExpired);
   try {
     const rest = await run(new Interpreter(stream, client));

@@ -121,6 +121,11 @@ export class Stream {
     return stream.#foreignKeys || client.checkKeysOff() === undefined ? stream : undefined;
   }
 
+  /** Stands in for a stream that has expired. Nothing succeeds on it before ROLLBACK. */
+  static expired(client: DataClient, reason: Failure): Stream {
+    return new Stream(client, { ...initialState, aborted: reason });
+  }
+
   /** Ends the HTTP request. Returns the next baton, or null if the stream is closed. */
   async suspend(): Promise<string | null> {
     // Otherwise each BEGIN that a crashed application left waiting would block writes in turn.
@@ -163,6 +168,10 @@ export class Stream {
 
   get isAutocommit(): boolean {
     return this.#transaction === undefined;
+  }
+
+  get isAborted(): boolean {
+    return this.#aborted !== undefined;
   }
 
   storedSql(id: number): string | Failure {

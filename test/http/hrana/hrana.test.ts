@@ -228,6 +228,20 @@ test('a user who is restricted during a pipeline or a stream is restricted for t
   );
 });
 
+test("Python's client leaves a lost transaction after commit(), and an expired stream after rollback()", async (context) => {
+  const { db } = await open(context);
+  const end = async (sql: string) => {
+    const request = { type: 'batch', batch: { steps: [{ stmt: { sql } }] } };
+    const results = await db.send(request, { type: 'get_autocommit' }, close);
+    return [codesOf(results)[0], results[1]?.response?.is_autocommit, db.baton];
+  };
+  await db.run('BEGIN', 'INSERT OR ROLLBACK INTO parent VALUES (1, 1)');
+  assert.deepEqual(await end('COMMIT;'), ['TRANSACTION_CLOSED', true, null]);
+  db.baton = 'x'.repeat(36);
+  await assert.rejects(end('COMMIT;'), /STREAM_EXPIRED/);
+  assert.deepEqual(await end('ROLLBACK;'), ['ok', true, null]);
+});
+
 test('pragmas belong to their stream, and foreign_keys does nothing in a transaction', async (context) => {
   const { db, connect } = await open(context);
   const orphan = 'INSERT INTO child VALUES (9)';

@@ -189,7 +189,7 @@ const gone = new Error('the snapshot is gone');
 class SnapshotMaker {
   /** Never rejects. */
   readonly made: Promise<SnapshotCreated>;
-  /** Resolves when its process is gone, and its files with it. */
+  /** Resolves when the process has exited and its files are removed. */
   readonly ended: Promise<unknown>;
   #process: Job | undefined;
   #released = false;
@@ -209,7 +209,7 @@ class SnapshotMaker {
     );
   }
 
-  /** A chunk of the snapshot; rejects when the process is gone. */
+  /** A chunk of the snapshot; rejects if the process has exited. */
   read(position: number, bytes: number): Promise<Uint8Array> {
     return (
       this.#process?.channel.request(readSnapshot, { position, bytes }) ?? Promise.reject(gone)

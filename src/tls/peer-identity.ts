@@ -154,7 +154,7 @@ const stockadeUri = /URI:"?spiffe:\/\/[0-9a-f]{32}\//i;
 
 const fieldOf = (certificate: X509Certificate, field: UserField): string => {
   if (field === 'cn') {
-    // Several common names arrive as an array, and name nobody.
+    // Several common names arrive as an array, and identify no user.
     const name: unknown = certificate.toLegacyObject().subject?.CN;
     return typeof name === 'string' ? name : '';
   }

@@ -8,7 +8,7 @@ import type { Logger } from '#telemetry/logger.ts';
 export type Reload =
   | { readonly kind: 'unchanged' }
   | { readonly kind: 'reloaded' }
-  /** The old material stays; `error` says why. */
+  /** The reload failed with `error`, and the previous material remains in use. */
   | { readonly kind: 'kept'; readonly error: CodedError };
 
 /** Holds the material in use. */

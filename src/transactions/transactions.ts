@@ -268,7 +268,7 @@ export class Transactions {
         const message = `${noSuch.message}; it is too old to tell whether it was committed`;
         done({ ...noSuch, message, applied: 'unknown' });
       } else if (reply.kind === 'refused' && !leadershipCodes.has(reply.code)) {
-        // The fate of the question says nothing about the transaction.
+        // A failed lookup does not reveal the outcome of the transaction.
         done({ ...reply, applied: 'unknown' });
       } else done(result);
     });

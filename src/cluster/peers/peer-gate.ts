@@ -57,7 +57,7 @@ export class PeerGate implements PeerPolicy {
   #impossibleTerm: { readonly peer: PeerKey; readonly atMs: number } | undefined;
   /**
    * Raises the term limit by one for each term of a voter that it rejected. Otherwise a forged term
-   * exactly at the limit would put the next real election out of this node's reach for good.
+   * exactly at the limit would put the next real election out of this node's reach permanently.
    */
   #extraTerms = 0;
 

@@ -285,7 +285,7 @@ const decisionOf = (
     }
     const lacked = request.tables?.deniedAction(authorization);
     if (lacked !== undefined) {
-      return refusal('permission_denied', `The rules of this user do not let it ${lacked}`);
+      return refusal('permission_denied', `The table rules of this user do not let it ${lacked}`);
     }
     if (access === 'read' || authorization.access === 'schema') access = authorization.access;
     frees &&= authorization.frees;

@@ -72,10 +72,10 @@ export class OutcomeMarks {
     let last: Compared = { kind: 'unknown' };
     let lastIndex = -1;
     for (const { index, chain } of [...this.#strides, ...this.#ends]) {
-      const there = other.at(index);
-      if (there === undefined || index <= lastIndex) continue;
+      const otherChain = other.at(index);
+      if (otherChain === undefined || index <= lastIndex) continue;
       lastIndex = index;
-      last = { kind: there === chain ? 'same' : 'different', index };
+      last = { kind: otherChain === chain ? 'same' : 'different', index };
     }
     return last;
   }

@@ -70,7 +70,7 @@ test('an unset NOTIFY_SOCKET sends nothing, and a missing socket is not fatal', 
 });
 
 test('READY=1 is delivered even if systemd is temporarily busy', async (t) => {
-  if (missing) return t.skip('systemd-notify or python3 is not here');
+  if (missing) return t.skip('systemd-notify or python3 is not installed');
   const { path, received } = await listen(t, 6);
   const failures: string[] = [];
   await notifySystemd('READY=1', { NOTIFY_SOCKET: path }, (reason) => failures.push(reason));
@@ -107,7 +107,7 @@ test('the watchdog is fed at half its timeout, by the right process, while the m
 });
 
 test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shutdown', async (t) => {
-  if (missing) return t.skip('systemd-notify or python3 is not here');
+  if (missing) return t.skip('systemd-notify or python3 is not installed');
   const { path, received } = await listen(t);
   const nodes = await BootstrapNodes.prepare(1);
   t.after(() => nodes.remove());
@@ -133,7 +133,7 @@ test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shu
 
 test('the unit file is valid and has an exposure score of at most 1.5', (t) => {
   const analyze = '/usr/bin/systemd-analyze';
-  if (!existsSync(analyze)) return t.skip('systemd-analyze is not here');
+  if (!existsSync(analyze)) return t.skip('systemd-analyze is not installed');
   const unit = join(import.meta.dirname, '..', '..', 'config', 'stockade.service');
   const { stdout, stderr } = spawnSync(analyze, ['verify', '--man=no', unit], { encoding: 'utf8' });
   // The program itself is not installed here.

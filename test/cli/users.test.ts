@@ -381,7 +381,7 @@ import { stockadeProgram } from '../programs.ts';
 test('a terminal prompts for the password twice and never echoes it', async (context) => {
   const { file, userOf, text } = setUp(context);
   if (spawnSync('python3', ['-c', 'import pty']).status !== 0) {
-    context.skip('no python3 to make a terminal with');
+    context.skip('needs python3 for a pseudo-terminal');
     return;
   }
   const typing = (...lines: readonly string[]): Promise<string> =>

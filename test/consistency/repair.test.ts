@@ -89,12 +89,12 @@ test('after a repair snapshot, findings about the old data are ignored', async (
     async () => {
       const range = { from: repairedIndex, through: repairedIndex + 1 };
       await second.write('INSERT INTO t VALUES (1)');
-      const [inSnapshot, behind] =
+      const [inSnapshot, afterSnapshot] =
         (await callNode(first, second, requestDigests, range))?.entries ?? [];
-      assert.deepEqual([inSnapshot?.digest.length, behind?.digest.length], [64, 64]);
+      assert.deepEqual([inSnapshot?.digest.length, afterSnapshot?.digest.length], [64, 64]);
       await makeLeader(first, second);
       const response = await callNode(second, first, requestDigests, range);
-      assert.deepEqual(response?.entries, [{ index: repairedIndex, digest: '' }, behind]);
+      assert.deepEqual(response?.entries, [{ index: repairedIndex, digest: '' }, afterSnapshot]);
     },
   );
 

@@ -98,7 +98,7 @@ test('the dashboard rows are in troubleshooting order', () => {
 const promtool = '/usr/bin/promtool';
 
 test('the alert rules pass their promtool tests', (t) => {
-  if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not here');
+  if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not installed');
   const ran = spawnSync(
     promtool,
     ['test', 'rules', join(config, 'prometheus', 'alerts.test.yaml')],

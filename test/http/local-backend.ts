@@ -66,7 +66,7 @@ export class LocalBackend implements Backend {
   /** Called when `refusal` was used. */
   onRefusal: (() => void) | undefined;
   /** Changes the schema just before every proposal. */
-  schemaMovesOn = false;
+  changesSchemaBeforeWrites = false;
   #moves = 0;
   #snapshotIndex = 0;
   readonly #transactions: Transactions;
@@ -128,7 +128,7 @@ export class LocalBackend implements Backend {
       setImmediate(() => done(refuseProposals));
       return;
     }
-    if (this.schemaMovesOn) {
+    if (this.changesSchemaBeforeWrites) {
       this.#moves += 1;
       const { schemaIndex } = this.view;
       const texts = [`CREATE TABLE moved_${this.#moves}(a)`];
@@ -207,9 +207,9 @@ export class LocalBackend implements Backend {
     return Promise.resolve(this.refusal ?? { kind: 'done' });
   };
 
-  consistencyAsked: { readonly check: boolean; readonly waitMs: number }[] = [];
+  consistencyRequests: { readonly check: boolean; readonly waitMs: number }[] = [];
   consistency: Backend['consistency'] = (check, waitMs) => {
-    this.consistencyAsked.push({ check, waitMs });
+    this.consistencyRequests.push({ check, waitMs });
     return Promise.resolve({ kind: 'report', report: '{"leader":"n1"}' });
   };
   removeMember: Backend['removeMember'] = (name) => {
@@ -247,10 +247,10 @@ export class LocalBackend implements Backend {
   queries: Backend['queries'] = () => Promise.resolve(this.running());
   kill: Backend['kill'] = (id) => {
     if (this.refusal !== undefined) return Promise.resolve(this.refusal);
-    const authorization = this.end(id);
-    if (authorization === 'killed') return Promise.resolve({ kind: 'done' });
-    const code = authorization === 'unknown' ? 'not_found' : 'not_killable';
-    return Promise.resolve({ kind: 'refused', code, message: authorization, applied: 'no' });
+    const result = this.end(id);
+    if (result === 'killed') return Promise.resolve({ kind: 'done' });
+    const code = result === 'unknown' ? 'not_found' : 'not_killable';
+    return Promise.resolve({ kind: 'refused', code, message: result, applied: 'no' });
   };
 
   /** The ids of cancelled requests. */

@@ -81,13 +81,13 @@ const defaults = {
   cachedBytesMax: 4000,
 } as const;
 
-interface GrowingDatabase {
+interface MutableDatabase {
   appliedIndex: LogIndex;
   membership: Membership;
   readonly applied: Entry[];
 }
 
-const growing = (database: Database): GrowingDatabase => ({
+const mutableCopy = (database: Database): MutableDatabase => ({
   ...database,
   applied: [...database.applied],
 });
@@ -144,7 +144,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
   const raft = startRaft(start);
   const snapshots = new Map<LogIndex, Database>();
   // Grows in place: a copy is made only when a snapshot is taken.
-  let database = growing(start.database);
+  let database = mutableCopy(start.database);
   let held: Held[] = [];
 
   const applyThrough = (commitIndex: LogIndex): void => {
@@ -167,7 +167,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     }
   };
 
-  const installed = (ready: Ready): Database | undefined => {
+  const snapshotOf = (ready: Ready): Database | undefined => {
     if (ready.snapshot === undefined) return undefined;
     const snapshot = snapshots.get(ready.snapshot.index);
     invariant(snapshot !== undefined, 'a snapshot is on disk before the core hears of it');
@@ -181,7 +181,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     }
     const { sequence } = ready;
     disk.write(ready);
-    held.push({ sequence, messages: ready.messagesAfterSync, snapshot: installed(ready) });
+    held.push({ sequence, messages: ready.messagesAfterSync, snapshot: snapshotOf(ready) });
   };
 
   return {
@@ -212,7 +212,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
       if (sequence === undefined) return false;
       for (const { snapshot } of held.filter((one) => one.sequence <= sequence)) {
         if (snapshot === undefined) continue;
-        database = growing(snapshot);
+        database = mutableCopy(snapshot);
         hooks.onSnapshotInstalled?.(snapshot);
       }
       const released = held.filter((one) => one.sequence <= sequence);

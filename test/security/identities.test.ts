@@ -25,7 +25,7 @@ interface Identity {
   /** The credentials to send for the user with this permission. */
   readonly sent: (permission: Permission) => Sent;
   /** Whether the credentials are valid. */
-  readonly proves: boolean;
+  readonly isValid: boolean;
 }
 
 const hourMs = 3_600_000;
@@ -67,9 +67,9 @@ const userOf = (permission: Permission) => {
     },
   };
 };
-const made = permissionNames.map(userOf);
+const users = permissionNames.map(userOf);
 const tokensOf = (permission: Permission) =>
-  made.find((user) => user.permission === permission)?.tokens ?? assert.fail();
+  users.find((user) => user.permission === permission)?.tokens ?? assert.fail();
 
 const setUp = (context: TestContext, entries: readonly object[]): Promise<TestApiServer> => {
   const { cert, key, ca: clientCa } = testCertificate();
@@ -93,21 +93,24 @@ const bodyFor = (route: RouteInfo, method: string): Sent =>
 const faultsOf = async (
   { send, backend }: TestApiServer,
   permissions: readonly Permission[],
-  { kind, sent, proves }: Identity,
+  { kind, sent, isValid }: Identity,
 ): Promise<readonly string[]> => {
   const member = { name: 'n1', apiUrl: '', peerAddress: '', version: '', error: '', seconds: 0 };
   backend.cluster = [{ ...member, voter: true, reachable: true, leader: true }];
   const faults: string[] = [];
   for (const permission of permissions) {
-    const who = sent(permission);
+    const credentials = sent(permission);
     for (const route of routes) {
       for (const method of route.methods) {
-        const response = await send(method, route.path, { ...bodyFor(route, method), ...who });
+        const response = await send(method, route.path, {
+          ...bodyFor(route, method),
+          ...credentials,
+        });
         const may = route.permissions.every(
           (needed) => needed === permission || permission === 'all',
         );
         const denied = [401, 403].includes(response.status) ? response.status : 0;
-        const expected = proves ? (may ? 0 : 403) : 401;
+        const expected = isValid ? (may ? 0 : 403) : 401;
         if (denied !== expected) {
           faults.push(`${kind} with ${permission}: ${method} ${route.path}: ${response.status}`);
         }
@@ -120,22 +123,22 @@ const faultsOf = async (
 test('AZ-01 a password, a token and a certificate allow exactly the routes of their user', async (context) => {
   const apiServer = await setUp(
     context,
-    made.map(({ entry }) => entry),
+    users.map(({ entry }) => entry),
   );
   for (const identity of [
     {
       kind: 'password',
-      proves: true,
+      isValid: true,
       sent: (permission: Permission): Sent => ({ user: nameOf(permission) }),
     },
     {
       kind: 'token',
-      proves: true,
+      isValid: true,
       sent: (permission: Permission): Sent => bearer(tokensOf(permission).valid),
     },
     {
       kind: 'certificate',
-      proves: true,
+      isValid: true,
       sent: (permission: Permission): Sent => certificateOf(nameOf(permission)),
     },
   ]) {
@@ -146,7 +149,7 @@ test('AZ-01 a password, a token and a certificate allow exactly the routes of th
 test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use no route', async (context) => {
   const apiServer = await setUp(
     context,
-    made.map(({ entry }) => entry),
+    users.map(({ entry }) => entry),
   );
   const foreign = createAuthority({ kind: 'client', cluster: testCluster });
   const foreignCa = createAuthority({ kind: 'peer', cluster: testCluster });
@@ -166,29 +169,29 @@ test('AZ-01 ID-08 expired or revoked tokens, nodes and unknown clients can use n
     { kind: 'unknown certificate user', sent: (): Sent => certificateOf('outsider') },
   ]) {
     assert.deepEqual(
-      await faultsOf(apiServer, permissionNames, { ...identity, proves: false }),
+      await faultsOf(apiServer, permissionNames, { ...identity, isValid: false }),
       [],
     );
   }
-  for (const [kind, who] of [
+  for (const [kind, credentials] of [
     ['node certificate of a trusted CA', nodeCertificate()],
     ['node certificate of another peer CA', nodeCertificate(foreignCa)],
     ['certificate of a foreign CA', certificateOf('only-all', foreign)],
     ['node certificate beside a right password', { ...nodeCertificate(), user: 'admin' }],
   ] as const) {
-    const identity = { kind, sent: () => who, proves: false };
+    const identity = { kind, sent: () => credentials, isValid: false };
     assert.deepEqual(await faultsOf(apiServer, ['all'], identity), []);
   }
 });
 
 test('AZ-01 no credential works from a disallowed address', async (context) => {
-  const elsewhere = made.map(({ entry }) => ({ ...entry, allow_from: ['192.0.2.0/24', '::1'] }));
+  const elsewhere = users.map(({ entry }) => ({ ...entry, allow_from: ['192.0.2.0/24', '::1'] }));
   const apiServer = await setUp(context, elsewhere);
-  for (const [kind, who] of [
+  for (const [kind, credentials] of [
     ['token', bearer(tokensOf('all').valid)],
     ['certificate', certificateOf('only-all')],
   ] as const) {
-    const identity = { kind: `${kind} from elsewhere`, sent: () => who, proves: false };
+    const identity = { kind: `${kind} from elsewhere`, sent: () => credentials, isValid: false };
     assert.deepEqual(await faultsOf(apiServer, ['all'], identity), []);
   }
   // Each attempt counts as a wrong password, and only five are free of throttling.
@@ -220,7 +223,7 @@ test('AZ-01 without credentials only the readiness status and the console redire
 test('AUTH-09 a request with two sets of credentials is refused', async (context) => {
   const apiServer = await setUp(
     context,
-    made.map(({ entry }) => entry),
+    users.map(({ entry }) => entry),
   );
   const { valid } = tokensOf('all');
   const { Authorization = '' } = bearer(valid).headers ?? {};

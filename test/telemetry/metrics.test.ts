@@ -98,7 +98,7 @@ test('a process reports memory, CPU and descriptors, and an exited one reports n
 });
 
 test('the writer counts batches, entries and checkpoints, and disk usage comes from file sizes', (context) => {
-  const directory = mkdtempSync(join(tmpdir(), 'stockade-numbers-'));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-metrics-'));
   context.after(() => rmSync(directory, { recursive: true }));
   prepareDatabaseFiles(directory, effects);
   const writer = openWriter({ dataDirectory: directory, ...effects });

@@ -29,9 +29,9 @@ const parameters = async () => {
 };
 
 const transactions = async () => {
-  const whole = `${url}/db/execute?transaction`;
-  await client.batch(inserts('bob', 'cy'), true, whole);
-  assert.ok((await client.batch(inserts('undone', 'ada'), true, whole))[1] instanceof QueryError);
+  const transactionUrl = `${url}/db/execute?transaction`;
+  await client.batch(inserts('bob', 'cy'), true, transactionUrl);
+  assert.ok((await client.batch(inserts('undone', 'ada'), true, transactionUrl))[1] instanceof QueryError);
   assert.deepEqual(await names(), ["it's", 'ada', 'bob', 'cy']);
   // The client sends `atomic`, which rqlite also ignores.
   await client.batch(inserts('stays', 'ada'), true);

@@ -76,7 +76,7 @@ export const tokenFrom = (text: string): JoinToken => {
   const line = text.trim();
   const [, name = '', encoded = ''] = /^STK1-(.+)-([A-Z2-7]+)$/.exec(line) ?? [];
   if (!line.startsWith(prefix) || line.length > tokenTextBytesMax) {
-    throw notAToken(`this is not a join token: one begins with ${prefix}`, copyAgain);
+    throw notAToken(`this is not a join token: it must begin with ${prefix}`, copyAgain);
   }
   const bytes = base32From(encoded);
   const isValid =
@@ -109,8 +109,8 @@ const contentFrom = (name: NodeName, bytes: Buffer): JoinToken => {
   const addresses = Array.from({ length: count }, () =>
     take(bytes[at] === undefined ? 0 : (take(1)[0] ?? 0)).toString('latin1'),
   );
-  const whole = at === bytes.length && count >= 1 && count <= tokenAddressesMax;
-  if (!whole || addresses.some((address) => hostPortFrom(address) === undefined)) {
+  const isComplete = at === bytes.length && count >= 1 && count <= tokenAddressesMax;
+  if (!isComplete || addresses.some((address) => hostPortFrom(address) === undefined)) {
     throw notAToken('the token contains no valid addresses', copyAgain);
   }
   return { name, cluster, caPin, seed, expiresMs, addresses };
@@ -123,11 +123,11 @@ const contentFrom = (name: NodeName, bytes: Buffer): JoinToken => {
  */
 export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
   const left = token.expiresMs - nowMs;
-  const here = new Date(nowMs).toISOString();
+  const localTime = new Date(nowMs).toISOString();
   if (left <= 0) {
     throw new CodedError(
       'permission_denied',
-      `the token for ${token.name} expired at ${new Date(token.expiresMs).toISOString()}, and here it is ${here}`,
+      `the token for ${token.name} expired at ${new Date(token.expiresMs).toISOString()}, and here it is ${localTime}`,
       {
         hint: `If this clock is correct, create a new token on the machine with the CA key: stockade admit ${token.name}`,
       },
@@ -136,7 +136,7 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
   if (left > tokenTtlMsMax + clockSlackMs) {
     throw new CodedError(
       'config_invalid',
-      `the clock of this machine is behind: here it is ${here}, and the token lives for more than another hour`,
+      `the clock of this machine is behind: it shows ${localTime}, more than an hour before the token expires`,
       { hint: 'Set the clock (for example with NTP), then try again.' },
     );
   }

@@ -47,7 +47,7 @@ test('any single wrong, missing or doubled character is detected, including in t
 test('text that is not a token has its own error, which does not quote it', () => {
   const secret = 'hunter2hunter2';
   for (const wrong of ['', secret, `STK2${text.slice(4)}`, text.repeat(40)]) {
-    assert.throws(() => tokenFrom(wrong), refusal(/begins with STK1-/));
+    assert.throws(() => tokenFrom(wrong), refusal(/must begin with STK1-/));
   }
   assert.throws(
     () => tokenFrom(`${text}A`),

@@ -41,7 +41,7 @@ export const mayRunLong = (text: string): boolean =>
 
 const shadow = /^(?:ft|rt|n\d)_(?:data|idx|content|docsize|config|node|parent|rowid)$/;
 
-const never = new Map<number, string>([
+const forbiddenActions = new Map<number, string>([
   [constants.SQLITE_ATTACH, 'ATTACH'],
   [constants.SQLITE_DETACH, 'DETACH'],
   [constants.SQLITE_TRANSACTION, 'a transaction'],
@@ -200,7 +200,7 @@ export class Oracle {
     parsed: ParsedStatement,
     authorization: Allowed,
   ): string | undefined {
-    const forbidden = never.get(action);
+    const forbidden = forbiddenActions.get(action);
     if (forbidden !== undefined) return forbidden;
     if (first.startsWith('_stockade_')) return `our table ${first}`;
     if (action === constants.SQLITE_PRAGMA) {
@@ -241,11 +241,12 @@ export class Oracle {
       if (isMachineError(error.code)) return `${error.code}: ${parsed.text}`;
     }
     // SQLite never marks journal_mode as read-only. An actual change is detected below.
-    const asksMode = parsed.verb === 'PRAGMA' && /journal_mode/i.test(parsed.text);
-    const mayLookSo =
+    const readsJournalMode = parsed.verb === 'PRAGMA' && /journal_mode/i.test(parsed.text);
+    const mayAppearWritable =
       parsed.explained ||
-      (asksMode && !parsed.tokens.some(({ start }) => /[=(]/.test(parsed.text[start] ?? '')));
-    if (authorization.access === 'read' && !readonly && !mayLookSo)
+      (readsJournalMode &&
+        !parsed.tokens.some(({ start }) => /[=(]/.test(parsed.text[start] ?? '')));
+    if (authorization.access === 'read' && !readonly && !mayAppearWritable)
       return `not read-only: ${parsed.text}`;
     if (this.#stateNow() !== this.#state) return `the connection changed: ${parsed.text}`;
     if (this.#filesNow() !== this.#files) return `files changed: ${parsed.text}`;

@@ -60,7 +60,7 @@ const load = (cluster: Cluster): { readonly stop: () => Promise<readonly number[
 };
 
 /** Reads a change stream from the first index until it reaches the second. */
-const streamed = (
+const readStream = (
   cluster: Cluster,
   at: number,
   [from, last]: readonly [number, number],
@@ -127,7 +127,7 @@ test('after two leaders are killed under load, the webhook has every row in orde
   // Every delivery of an index is identical, and matches the stream of every node.
   const indexes = messages().map(({ index }) => index);
   const ends = [Math.min(...indexes), Math.max(...indexes)] as const;
-  const [one, ...others] = await Promise.all([0, 1, 2].map((at) => streamed(cluster, at, ends)));
+  const [one, ...others] = await Promise.all([0, 1, 2].map((at) => readStream(cluster, at, ends)));
   assert.ok(one);
   for (const other of others) assert.deepEqual(other, one);
   const byIndex = new Map(one.map((text) => [(JSON.parse(text) as SinkMessage).index, text]));

@@ -69,7 +69,7 @@ test('three processes find each other by SRV records and form one cluster', asyn
 test('three processes find each other by a name with three addresses in dnsmasq and form one cluster', {
   skip: long,
 }, async (context) => {
-  if (!existsSync(dnsmasq)) return context.skip('dnsmasq (Debian: dnsmasq-base) is not here');
+  if (!existsSync(dnsmasq)) return context.skip('dnsmasq (Debian: dnsmasq-base) is not installed');
   const nodes = await prepareNodes(context);
   const hosts = join(nodes.directory, 'hosts');
   const hostOf = (at: number): string => `127.0.0.${at + 2}`;
@@ -106,7 +106,7 @@ test('three processes find each other by a name with three addresses in dnsmasq 
 test('three processes find each other in etcd, form one cluster and record the bootstrap there', {
   skip: long,
 }, async (context) => {
-  if (!hasEtcd()) return context.skip('etcd (Debian: etcd-server) is not here');
+  if (!hasEtcd()) return context.skip('etcd (Debian: etcd-server) is not installed');
   const nodes = await prepareNodes(context);
   const etcd = await EtcdServer.start();
   context.after(() => etcd.stop());

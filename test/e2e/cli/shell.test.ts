@@ -341,7 +341,7 @@ test('restore and .restore both report an incomplete SQL load', async () => {
 const scriptProgram = '/usr/bin/script';
 
 test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-D', async (t) => {
-  if (!existsSync(scriptProgram)) return t.skip('script (util-linux) makes the terminal');
+  if (!existsSync(scriptProgram)) return t.skip('needs script (util-linux) for a pseudo-terminal');
   const command = [process.execPath, stockadeProgram, 'shell', '--server', cluster.directory].join(
     ' ',
   );

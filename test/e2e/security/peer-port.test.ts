@@ -100,7 +100,7 @@ test('ID-07 a user certificate of this cluster is refused at the peer port', () 
   );
 });
 
-test('ID-07 a user certificate is refused even if the peer CA signed it', () => {
+test('ID-07 the peer CA refuses to issue a user certificate', () => {
   const { authority } = cluster.file;
   const peer = {
     certificate: readFileSync(join(authority, 'peer-ca.crt'), 'utf8'),
@@ -154,7 +154,7 @@ test("control: a member's certificate with the correct options is accepted", asy
   const chunk = await new Promise<Buffer>((resolve, reject) => {
     socket.once('data', resolve);
     socket.once('error', reject);
-    socket.once('close', () => reject(new Error('closed without a word')));
+    socket.once('close', () => reject(new Error('closed without a response')));
   });
   socket.destroy();
   assert.ok(chunk.length > 0);

@@ -95,7 +95,7 @@ const exchange = (socket: TLSSocket, request: JoinRequest): Promise<string> =>
           ? 'let in'
           : refusal?.kind === 'ok'
             ? refusal.value.message
-            : 'closed without a word',
+            : 'closed without a response',
       );
     });
     socket.write(frameOf(joinFrame.request, encodeRequest(request)));

@@ -257,7 +257,7 @@ test('GET /consistency reports, and POST runs a check and requires an administra
   assert.match(String(known.headers['content-type']), /^application\/json/);
   assert.equal((await send('POST', '/consistency', { user: 'only-status' })).status, 403);
   await send('POST', '/consistency?timeout=3s', { user });
-  assert.deepEqual(backend.consistencyAsked, [
+  assert.deepEqual(backend.consistencyRequests, [
     { check: false, waitMs: 30_000 },
     { check: true, waitMs: 3000 },
   ]);

@@ -304,7 +304,7 @@ test('a write is authorized again if the schema changes before it is applied', a
 test('a schema that never stops changing ends in 409 with nothing applied', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  backend.schemaMovesOn = true;
+  backend.changesSchemaBeforeWrites = true;
   const before = backend.calls.propose;
   const response = await send('POST', '/db/execute?timeout=0', {
     user,
@@ -314,7 +314,7 @@ test('a schema that never stops changing ends in 409 with nothing applied', asyn
   const body = jsonOf(response) as { code: string; applied: string };
   assert.deepEqual([body.code, body.applied], ['schema_changed', 'no']);
   assert.equal(backend.calls.propose - before, 4);
-  backend.schemaMovesOn = false;
+  backend.changesSchemaBeforeWrites = false;
   const count = await send('GET', '/db/query?q=SELECT+count(*)+FROM+t', { user });
   assert.match(count.text, /"values":\[\[0\]\]/);
 });

@@ -6,7 +6,8 @@
 node:
   # The name is permanent and must match the node's certificate.
   name: n1
-  data: /var/lib/stockade
+  # Keep the name "data": commands find this node with `--data /var/lib/stockade`.
+  data: /var/lib/stockade/data
   # log:
   #   level: info
   #   format: auto
@@ -48,5 +49,5 @@ cluster:
 
 audit:
   # The record of logins, denials and administration.
-  file: /var/lib/stockade/audit.log
+  file: /var/lib/stockade/data/audit/audit.log
   onFailure: refuse

@@ -222,3 +222,17 @@ test('NOT NULL is not declared over NULLs that an index depends on', (t) => {
   const edit = "UPDATE sqlite_schema SET sql = replace(sql, 'TEXT', 'TEXT NOT NULL')";
   assert.match(send(edit), /non-unique entry/);
 });
+
+test("a TEMP trigger that fires before the time check cannot leave 'now' in an index", (t) => {
+  const { reader, send, rows } = opened(t);
+  send(`CREATE TABLE t(at); CREATE INDEX i ON t(date(at)); CREATE TABLE log(v NOT NULL);
+    ${Array.from({ length: 14 }, (_, at) => `CREATE TABLE o${at}(a)`).join(';')}`);
+  const attack = (body: string): string =>
+    `CREATE TEMP TRIGGER a AFTER INSERT ON t BEGIN ${body}; END; INSERT INTO t VALUES('now')`;
+  for (const body of ['SELECT RAISE(IGNORE)', 'INSERT OR FAIL INTO log VALUES(NULL)']) {
+    assert.equal(authorization(reader, attack(body)).kind, 'refused', body);
+  }
+  assert.match(send(attack('UPDATE t SET rowid = rowid + 5')), /non-deterministic/);
+  assert.match(send(attack("SELECT json('x')")), /malformed JSON/);
+  assert.deepEqual(rows('SELECT * FROM t'), []);
+});

@@ -63,7 +63,8 @@ export const writerSettings: readonly Setting[] = [
   // OFF would forbid our replacement functions in defaults, triggers and indexes.
   ['trusted_schema', 'ON', 1],
   ['recursive_triggers', 'OFF', 0],
-  ['temp_store', 'MEMORY', 2],
+  // Sorts, statement journals and the rows of INSERT ... SELECT can be as large as a table.
+  ['temp_store', 'FILE', 1],
 ];
 
 /** Settings of the writer that the cluster was created with. */

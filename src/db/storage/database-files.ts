@@ -143,7 +143,7 @@ export const currentDatabaseFiles = (dataDirectory: string, files: FileSystem): 
   }
 };
 
-/** Creates the private directory for the readers' temporary files, and returns its path. */
+/** Creates the private directory for SQLite's temporary files, and returns its path. */
 export const prepareSpillDirectory = (dataDirectory: string, files: FileSystem): string => {
   const directory = join(dataDirectory, 'spill');
   makeDirectory(directory, files);

@@ -145,7 +145,7 @@ export class StatementRunner {
     runInternal(() => {
       if (this.#engine.value(temporaryObjects) !== null) {
         // Changing temp_store discards the TEMP database, including tables that cannot be dropped.
-        this.#engine.execute('PRAGMA temp_store = FILE; PRAGMA temp_store = MEMORY');
+        this.#engine.execute('PRAGMA temp_store = MEMORY; PRAGMA temp_store = FILE');
         ConnectionCounters.createTable(this.#engine);
         this.keys.createTables();
       }

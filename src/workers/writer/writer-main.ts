@@ -1,9 +1,9 @@
 // The writer process: opens the database, serves the node's messages in order, and exits when the
 // pipe closes. The node starts a spare one ahead of time, which opens nothing until it is told to.
 
-import { sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
-import { generationsDirectory, readCurrent } from '#db/storage/database-files.ts';
+import { generationsDirectory, prepareSpillDirectory, readCurrent } from '#db/storage/database-files.ts';
 import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
@@ -127,6 +127,7 @@ const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'>
 channel.serve(startWriter, (start, reply) => {
   keepCodeCache();
   try {
+    setTempDirectory(prepareSpillDirectory(start.directory, systemEffects.files));
     const opened = openWriter({
       dataDirectory: start.directory,
       cluster: start.cluster,

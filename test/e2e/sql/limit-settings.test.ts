@@ -18,6 +18,7 @@ before(async () => {
       `--config=${join(cluster.data(0), 'node.yaml')}`,
       `--db.readMemoryBytes=${2 ** 28}`,
       `--db.readTempBytes=${2 ** 26}`,
+      `--db.writeMemoryBytes=${160 * 2 ** 20}`,
       '--db.transactionIdleMs=60000',
       '--db.transactionTotalMs=50',
     ])
@@ -47,4 +48,14 @@ test('db.transactionTotalMs', async () => {
     const step = await cluster.request(0, `/db/transaction/${id}`, '["SELECT 1"]');
     return step.text.includes('db.transactionTotalMs');
   });
+});
+
+test('INSERT ... SELECT handles more data than db.writeMemoryBytes', async () => {
+  // SQLite collects all rows before it inserts the first. Ignoring most keeps the test cheap.
+  const body = JSON.stringify([
+    'CREATE TABLE copy(id INTEGER PRIMARY KEY, b)',
+    `INSERT OR IGNORE INTO copy ${numbers(1700)} SELECT x % 2, zeroblob(100000) FROM c`,
+  ]);
+  const { text } = await whenReady(() => cluster.request(0, '/db/execute', body));
+  assert.match(text, /"rows_affected":2\}/);
 });

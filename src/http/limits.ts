@@ -45,6 +45,8 @@ export const schemaRetryMs = 30_000;
 
 /** How long a write may wait for the writer, and then for its commit. */
 export const proposeDeadlineMs = 30_000;
+/** The same for VACUUM, which rewrites the database after its entry is committed. */
+export const vacuumDeadlineMs = 600_000;
 
 /** The default Retry-After. */
 export const retryAfterSeconds = 1;

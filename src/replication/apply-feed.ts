@@ -6,6 +6,7 @@ import { invariant } from '#invariant.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
+import { isMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
@@ -34,6 +35,8 @@ export interface ApplyFeedEvents {
   /** The database contains exactly the entries up to `index`. */
   readonly onPaused: (index: LogIndex, resume: () => void) => void;
   readonly onFailed: (error: Error) => void;
+  /** The size of the database file, from which the duration of a VACUUM is estimated. */
+  readonly databaseBytes: () => number;
 }
 
 /** The entries that the writer is applying. */
@@ -126,15 +129,25 @@ export class ApplyFeed {
     return Math.max(0, this.stalledMs - slownessFactor * (this.leaderCpuMs ?? this.#installMs));
   }
 
-  /** The time allowed for installing a loaded file, which grows with its size. */
+  /** The time allowed for a load or for maintenance, which grows with the size of the file. */
   get #installMs(): number {
     let bytes = 0;
     for (const { kind, data } of this.#frames[0] ?? []) {
       const command = kind === 'command' ? decodeProposal(data).command : undefined;
       const step = command && isLoadStep(command) ? decodeLoadStep(command) : undefined;
       if (step?.kind === 'database') bytes += step.bytes;
+      if (command && isMaintenance(command)) bytes += this.#databaseBytes;
     }
     return bytes / installBytesPerMs;
+  }
+
+  get #databaseBytes(): number {
+    try {
+      return this.#events.databaseBytes();
+    } catch {
+      // A disk that fails gets no extra time.
+      return 0;
+    }
   }
 
   /** The frame that the writer is applying. Undefined if everything is applied. */

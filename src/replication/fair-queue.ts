@@ -37,7 +37,14 @@ export interface QueuedWrite {
   readonly onLost?: (reason: WriteRefusal) => void;
   /** The writer has already crashed once while executing this request. */
   crashed?: boolean;
+  /** The longest time that it has waited for one running write. */
+  excusedMs?: number;
 }
+
+/** Notes that a request has waited this long for one running write; see `FairQueue.expire`. */
+export const excuse = (write: QueuedWrite, ms: number): void => {
+  write.excusedMs = Math.max(write.excusedMs ?? 0, ms);
+};
 
 interface Block {
   readonly untilMs: number;
@@ -131,6 +138,20 @@ export class FairQueue {
       if (removed.length > 0) user.writes = user.writes.filter((write) => !matches(write));
       for (const write of removed) this.#count(user, write, -1);
       return removed;
+    });
+  }
+
+  /**
+   * Removes and returns the requests that have waited too long. The longest write before each does
+   * not count, so that a migration delays other writes but does not fail them.
+   *
+   * @param runningMs how long the current write has been running
+   */
+  expire(nowMs: number, runningMs: number): QueuedWrite[] {
+    return this.remove((write) => {
+      const waitedMs = nowMs - write.queuedMs;
+      excuse(write, Math.min(waitedMs, runningMs));
+      return waitedMs - (write.excusedMs ?? 0) > write.request.deadlineMs;
     });
   }
 

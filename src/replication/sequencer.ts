@@ -11,6 +11,7 @@
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import { invariant } from '#invariant.ts';
+import { isMaintenance } from '#protocol/maintenance-codec.ts';
 import {
   backendRefusalOf,
   notLeader,
@@ -23,7 +24,7 @@ import {
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 import { checkWallTime, Watchdog, type WriterUsage } from '#workers/writer/watchdog.ts';
-import { FairQueue, type QueuedWrite } from './fair-queue.ts';
+import { excuse, FairQueue, type QueuedWrite } from './fair-queue.ts';
 import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
 
 /** Requests to execute as the entries from `firstIndex` on. */
@@ -173,6 +174,8 @@ export class Sequencer {
   #expiredMs = 0;
   /** The user whose request killed the last writer is also charged for the restart. */
   #recovery: { readonly user: string; readonly sinceMs: number } | undefined;
+  /** A VACUUM or scheduled ANALYZE that is in the log. It does its work when it is applied. */
+  #maintenance: { readonly sinceMs: number } | undefined;
 
   constructor(options: SequencerOptions) {
     this.#options = options;
@@ -364,10 +367,30 @@ export class Sequencer {
     if (nowMs - this.#expiredMs >= expireEveryMs) {
       this.#expiredMs = nowMs;
       this.#proposed.expire(nowMs);
-      const late = this.#queue.remove((one) => nowMs - one.queuedMs > one.request.deadlineMs);
+      const late = this.#queue.expire(nowMs, this.#runningMs(nowMs));
       for (const { respond } of late) respond(waitedTooLong);
     }
     if (this.#state === following && this.#queue.size > 0) this.#options.wake();
+  }
+
+  /** How long the writer has been working on its current request. */
+  #runningMs(nowMs: number): number {
+    const state = this.#state;
+    if (state.kind === 'holding') return state.runningMs;
+    if (state.kind === 'executing') return state.running === undefined ? 0 : nowMs - state.sinceMs;
+    return nowMs - (this.#maintenance?.sinceMs ?? nowMs);
+  }
+
+  /** Returns a `respond` that charges the user for the time until the entry is applied. */
+  #timeMaintenance({ request, respond }: QueuedWrite): Respond {
+    const sinceMs = this.#now();
+    this.#maintenance = { sinceMs };
+    return (reply) => {
+      const nowMs = this.#now();
+      this.#maintenance = undefined;
+      this.#queue.charge(request.user, nowMs - sinceMs, nowMs);
+      respond(reply);
+    };
   }
 
   #enqueue(write: QueuedWrite): void {
@@ -451,7 +474,9 @@ export class Sequencer {
     }
     const { term } = proposed;
     const nowMs = this.#now();
-    const entries = finished.map(({ write: { request, respond }, data, outcome }, at): Entry => {
+    const entries = finished.map(({ write, data, outcome }, at): Entry => {
+      const { request } = write;
+      const respond = isMaintenance(request.command) ? this.#timeMaintenance(write) : write.respond;
       const index = logIndex(proposed.index + at);
       const expiresMs = nowMs + request.deadlineMs;
       this.#proposed.add({ index, term, respond, outcome, render: request.render, expiresMs });
@@ -498,6 +523,8 @@ export class Sequencer {
     const write = running ?? state.writes[0];
     invariant(write !== undefined, 'a batch must not be empty');
     const wallMs = nowMs - state.sinceMs;
+    // The rest of the batch will return to the queue.
+    if (running !== undefined) for (const other of state.writes) excuse(other, wallMs);
     let reason =
       running === undefined
         ? checkWallTime(wallMs, write.request.limit)

@@ -493,6 +493,7 @@ export class RaftNode {
       },
       pausesAfter: (entry) => this.checker.pausesAfter(entry),
       onPaused: (index, resume) => this.checker.paused(index, resume),
+      databaseBytes: () => this.#databaseBytes(),
       onFailed: options.onFatal,
     });
   }

@@ -4,6 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
 import { ApplyFeed } from '#replication/apply-feed.ts';
@@ -12,8 +14,7 @@ import type { ApplyingWriter } from '#workers/writer/writer-process.ts';
 const mib = 1024 * 1024;
 
 /** A node with entries of a fixed size, whose writer replies only when the test allows it. */
-const nodeOf = (bytes: number) => {
-  const data = Buffer.alloc(bytes);
+const nodeOf = (data: Uint8Array, nowMs = () => 0) => {
   const entryAt = (index: number): Entry => ({
     index: logIndex(index),
     term: term(1),
@@ -21,7 +22,8 @@ const nodeOf = (bytes: number) => {
     data,
   });
   const raft = { commitIndex: 0, cachedEntries: (from: number) => [entryAt(from)] };
-  const feed = new ApplyFeed(raft as unknown as Raft, {} as DurableLog, logIndex(0), () => 0, {
+  const feed = new ApplyFeed(raft as unknown as Raft, {} as DurableLog, logIndex(0), nowMs, {
+    databaseBytes: () => 1000 * mib,
     renderOf: () => 0,
     onApplied: () => undefined,
     pausesAfter: () => false,
@@ -51,10 +53,21 @@ for (const [what, bytes, inFlight] of [
   ['bytes', mib, writerBytesInFlightMax / mib],
 ] as const) {
   test(`entries in flight to an unresponsive writer are limited by ${what}`, () => {
-    const { feed, sent, applyOne } = nodeOf(bytes);
+    const { feed, sent, applyOne } = nodeOf(Buffer.alloc(bytes));
     feed.committed(logIndex(1000));
     assert.equal(sent.length, inFlight);
     applyOne();
     assert.deepEqual([feed.appliedIndex, sent.length], [1, inFlight]);
   });
 }
+
+test('the VACUUM of a large database is not mistaken for a stall', () => {
+  let nowMs = 0;
+  const proposal = { timeMs: 1, seed: Buffer.alloc(16), command: encodeMaintenance('vacuum') };
+  const { feed } = nodeOf(encodeProposal(proposal), () => nowMs);
+  feed.committed(logIndex(1));
+  nowMs = 60_000;
+  assert.equal(feed.overdueMs, 0);
+  nowMs = 3_600_000;
+  assert.ok(feed.overdueMs > 0);
+});

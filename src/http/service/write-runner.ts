@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponse, errorResponseFrom } from '#http/error-response.ts';
-import { proposeDeadlineMs } from '#http/limits.ts';
+import { proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import type { Idempotency } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -134,7 +134,7 @@ export class WriteRunner {
         });
     };
     this.#backend.propose(
-      { command, render, user, requestId, long: true, frees: true, deadlineMs: proposeDeadlineMs },
+      { command, render, user, requestId, long: true, frees: true, deadlineMs: vacuumDeadlineMs },
       catchForRequest(this.#onFault, request, done, vacuumed),
     );
   }

@@ -1,0 +1,95 @@
+// How the sequencer shares the writer's time. The simulator tests its safety.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { logIndex } from '#raft/types.ts';
+import { Sequencer } from '#replication/sequencer.ts';
+import { createCluster, createdContents } from '#test/raft/cluster.ts';
+
+/** A single-node leader, whose clock and writer advance only when the test says so. */
+const openLeader = () => {
+  const cluster = createCluster();
+  const { raft } = cluster.add('a', createdContents(['a'])).node;
+  cluster.elect('a');
+  const replies: string[] = [];
+  let nowMs = 0;
+  let ticket = 0;
+  let finishExecuting: () => void = assert.fail;
+  const sequencer = new Sequencer({
+    raft,
+    writer: {
+      execute: ({ firstTicket }, done) => {
+        ticket = firstTicket;
+        const data = Buffer.of(1);
+        finishExecuting = () => done([{ kind: 'entry', data, outcome: data, wallMs: 0 }]);
+      },
+      usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
+      applyThrough: () => undefined,
+      commit: () => undefined,
+      begin: () => assert.fail(),
+      run: () => assert.fail(),
+      finish: () => assert.fail(),
+      rollback: () => assert.fail(),
+      kill: () => assert.fail(),
+    },
+    clock: { monotonicMs: () => nowMs },
+    wake: () => undefined,
+    fingerprint: () => '',
+    residentBytesMax: 1,
+    blockMsMax: 5000,
+  });
+  const last = () => ({ index: raft.lastIndex, term: raft.softState.term });
+  sequencer.writerReady(last());
+  const pass = (seconds: number): void => {
+    for (let second = 0; second < seconds; second++) {
+      nowMs += 1000;
+      sequencer.tick();
+    }
+  };
+  const submit = (user: string, command: Uint8Array = Buffer.of(1), deadlineMs = 30_000): void => {
+    const limit = { ms: 60_000, name: 'limit' };
+    sequencer.submit({ user, requestId: '', command, render: 1, limit, deadlineMs }, (reply) =>
+      replies.push(reply.kind === 'refused' ? `${user}: ${reply.code}` : user),
+    );
+  };
+  /** Runs the next request. */
+  const run = (executeSeconds = 0, applySeconds = 0): void => {
+    sequencer.advance();
+    pass(executeSeconds);
+    finishExecuting();
+    sequencer.committed(logIndex(raft.lastIndex));
+    pass(applySeconds);
+    sequencer.applied([last()], []);
+  };
+  return { replies, pass, submit, run };
+};
+
+const vacuum = encodeMaintenance('vacuum');
+
+test('a user who repeats VACUUM waits while others write', () => {
+  const { replies, pass, submit, run } = openLeader();
+  for (const user of ['vacuum', 'vacuum']) submit(user, vacuum);
+  for (const user of ['app', 'app', 'app']) submit(user);
+  run(0, 2);
+  for (let turn = 0; turn < 3; turn++) run();
+  pass(6);
+  run();
+  assert.deepEqual(replies, ['vacuum', 'app', 'app', 'app', 'vacuum']);
+});
+
+test('a write outlasts a VACUUM that takes longer than its deadline', () => {
+  const { replies, submit, run } = openLeader();
+  submit('vacuum', vacuum, 600_000);
+  submit('app');
+  run(0, 50);
+  run();
+  assert.deepEqual(replies, ['vacuum', 'app']);
+});
+
+test('a write outlasts one long migration, but does not wait without end', () => {
+  const { replies, submit, run } = openLeader();
+  for (const user of ['first', 'second', 'third']) submit(user);
+  run(50, 1);
+  run(50, 1);
+  assert.deepEqual(replies, ['first', 'third: timeout', 'second']);
+});

@@ -87,6 +87,24 @@ const fixedResponses: ReadonlyMap<string, string> = new Map([
   ['wal_checkpoint', 'SELECT 0 AS busy, 0 AS log, 0 AS checkpointed'],
 ]);
 
+/**
+ * A query with `FROM pragma_database_list` replaced by the pragma's fixed response. The real table
+ * shows file names, so every other use of its name is refused.
+ */
+export const withDatabaseList = (text: string, tokens: readonly Token[]): string => {
+  if (!/^(?:SELECT|WITH)$/.test(keywordOf(text, tokens[0]))) return text;
+  let result = '';
+  let copied = 0;
+  for (const [at, token] of tokens.entries()) {
+    if (nameOf(text, token) !== 'pragma_database_list' || token.kind === 'string') continue;
+    if (!/^(?:FROM|JOIN)$/.test(keywordOf(text, tokens[at - 1]))) continue;
+    const [open, close] = tokens.slice(at + 1, at + 3);
+    result += `${text.slice(copied, token.start)}(${fixedResponses.get('database_list')})`;
+    copied = (open?.kind === 'open' && close?.kind === 'close' ? close : token).end;
+  }
+  return result + text.slice(copied);
+};
+
 /** The harmless text to run for a statement that SQLite must not see; otherwise undefined. */
 export const substituteFor = ({ verb, pragma, refusal }: StatementClass): string | undefined => {
   if (refusal !== undefined) return undefined;

@@ -1,6 +1,12 @@
 // Splits an SQL text into classified statements and finds their parameters. The result depends only
 // on the text, so it is the same on every replica and can be cached.
-import { classify, type Refusal, type StatementClass, substituteFor } from './statement-class.ts';
+import {
+  classify,
+  type Refusal,
+  type StatementClass,
+  substituteFor,
+  withDatabaseList,
+} from './statement-class.ts';
 import { keywordOf, type Token, tokensOf } from './tokenizer.ts';
 
 /** One statement of a text. */
@@ -116,6 +122,8 @@ const parseStatement = (text: string, tokens: readonly Token[], until: number): 
   const own = text.slice(first, tokens.at(-1)?.end ?? first);
   const parameters = parametersOf(own, moved);
   const kind = classify(own, moved);
+  const listed = kind.refusal === undefined ? own : withDatabaseList(own, moved);
+  if (listed !== own) return parseStatement(listed, tokensOf(listed), listed.length);
   const substitute = substituteFor(kind);
   return {
     ...kind,

@@ -5,7 +5,8 @@
 // none. The temp schema, which Rails and SQLAlchemy query, appears empty.
 
 import { literal, rowidNames } from './names.ts';
-import type { ParsedStatement } from './statement-text.ts';
+import { selectedText } from './schema-rules.ts';
+import { type ParsedStatement, parseText } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 const objects = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema';
@@ -83,10 +84,15 @@ const asInFrom = (mentions: readonly Mention[]): readonly Mention[] => {
   });
 };
 
-/** The text to prepare for a query. */
+/** The text to prepare for a statement. Views and triggers are stored as they are written. */
 export const withVisibleSchema = (parsed: ParsedStatement): string => {
   const { text, tokens } = parsed;
-  if (parsed.access !== 'read' || parsed.explained) return text;
+  if (parsed.explained || !/sqlite_|table_list/i.test(text)) return text;
+  if (parsed.access !== 'read' && parsed.access !== 'write') {
+    const [query] = parseText(selectedText(parsed)?.select ?? '').statements;
+    if (query === undefined || !text.endsWith(query.text)) return text;
+    return text.slice(0, -query.text.length) + withVisibleSchema(query);
+  }
   if (parsed.verb === 'PRAGMA') return pragmaText(parsed);
   const mentions = asInFrom(tokens.flatMap((token, at) => mentionAt(parsed, at, token) ?? []));
   if (mentions.length === 0) return text;

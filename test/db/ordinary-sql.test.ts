@@ -117,6 +117,31 @@ const scripts: Readonly<Record<string, readonly string[]>> = {
       INSERT INTO t VALUES(10), (20); CREATE TABLE kept AS SELECT temp.n FROM v AS temp`,
     'SELECT * FROM kept',
   ],
+  'ANALYZE of a TEMP table': [
+    `CREATE TEMP TABLE s(a UNIQUE); INSERT INTO s VALUES(1); ANALYZE s; ANALYZE temp.s; ANALYZE temp;
+      CREATE TABLE kept AS SELECT * FROM s`,
+    'SELECT * FROM kept',
+  ],
+  'writes that read the schema': [
+    'CREATE TABLE t(a UNIQUE); CREATE TABLE names AS SELECT name, sql FROM main.sqlite_schema WHERE name NOTNULL',
+    "INSERT INTO t SELECT 1 WHERE EXISTS (SELECT * FROM sqlite_master WHERE name = 'names')",
+    'INSERT INTO t VALUES((SELECT count(*) FROM sqlite_master))',
+    "INSERT INTO t VALUES('sqlite_master'), ((SELECT min(name) FROM sqlite_master)), (7)",
+    'INSERT INTO t WITH s AS (SELECT name FROM sqlite_master) SELECT group_concat(name) FROM s',
+    'WITH n(x) AS (VALUES(9)) UPDATE t SET a = (SELECT sum(x) FROM n, sqlite_master) WHERE a = 7',
+    'SELECT * FROM t, names ORDER BY 1, 2',
+  ],
+  'a write that reads foreign_key_check': [
+    `PRAGMA foreign_keys=OFF; CREATE TABLE t(id INTEGER PRIMARY KEY, parent REFERENCES t);
+      INSERT INTO t VALUES(1, 1), (2, 9); CREATE TABLE guard(n CHECK (n = 0))`,
+    '!INSERT INTO guard SELECT count(*) FROM pragma_foreign_key_check',
+    "DELETE FROM t WHERE rowid IN (SELECT rowid FROM pragma_foreign_key_check('t'))",
+    'SELECT * FROM t',
+  ],
+  'the database list as a table': [
+    'SELECT * FROM pragma_database_list',
+    "SELECT d.file FROM pragma_database_list() AS d WHERE name = 'main'",
+  ],
   'counters and statistics': [
     'CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE); INSERT INTO t(a) VALUES(1); ANALYZE; REINDEX t',
     "UPDATE sqlite_sequence SET seq = 99 WHERE name = 't'; INSERT INTO t(a) VALUES(2)",

@@ -54,7 +54,7 @@ ${tableOf(statementRules)}
 
 ## Pragmas
 
-An unknown pragma has no effect, as in SQLite. Read-only pragmas other than \`database_list\` also work as table-valued functions.
+An unknown pragma has no effect, as in SQLite. Read-only pragmas also work as table-valued functions.
 
 ${pragmaTable}
 

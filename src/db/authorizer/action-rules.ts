@@ -40,11 +40,11 @@ const schemaActions = new Set<number>([
   sqlite.SQLITE_ANALYZE,
 ]);
 
-/** Page numbers and the order of rows in these depend on the history of a node's file. */
 const schemaTable = /^sqlite_(?:temp_)?(?:schema|master)$/;
 
 /** Table-valued pragmas whose rows depend only on replicated state. */
-const replicatedPragma = /^pragma_(?:index_x?info|foreign_key_list|user_version|application_id)$/;
+const replicatedPragma =
+  /^pragma_(?:index_x?info|foreign_key_(?:list|check)|user_version|application_id)$/;
 
 /** The objects that one statement accesses. */
 export class Reach {
@@ -124,7 +124,11 @@ export class Reach {
   }
 
   #differsByNode(name: string, report: Report): boolean {
-    if (schemaTable.test(name)) return !this.#isSchemaWork(report);
+    if (schemaTable.test(name)) {
+      // table-access.ts checks for rootpage, which SQLite reports for `EXISTS (SELECT * ...)` too.
+      const isLocal = name.includes('temp') || report.second === 'ROWID';
+      return isLocal && !this.#isSchemaWork(report);
+    }
     if (tableInfo.test(name)) return !this.#describesTables || this.through.size > 0;
     if (name.startsWith('pragma_')) return !replicatedPragma.test(name);
     // A virtual table reads its own shadow tables too. That does not count.

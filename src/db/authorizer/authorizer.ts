@@ -109,7 +109,8 @@ export class Authorizer {
     const allowed: Allowed[] = [];
     const texts: string[] = [];
     let isRewritten = false;
-    for (const sent of statements) {
+    for (const written of statements) {
+      const sent = this.#withoutTemporaryAnalyze(written);
       if (sent.refusal !== undefined) return refused(sent.refusal);
       // What foreign key actions reach is not subject to table rules, so they start turned off.
       this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
@@ -123,9 +124,20 @@ export class Authorizer {
       }
       allowed.push(authorization);
       texts.push(parsed.text);
-      isRewritten ||= parsed !== sent;
+      isRewritten ||= parsed !== written;
     }
     return isRewritten ? { ...combined(allowed), instead: texts.join('; ') } : combined(allowed);
+  }
+
+  /** TEMP statistics would hide sqlite_stat1. They only affect speed, so none are gathered. */
+  #withoutTemporaryAnalyze(parsed: ParsedStatement): ParsedStatement {
+    if (parsed.verb !== 'ANALYZE') return parsed;
+    const target = nameOf(parsed.text, parsed.tokens[1]);
+    const isTemporary =
+      target === 'temp' ||
+      this.#schemaDb.temporaryObjects().some(({ name }) => folded(name) === target);
+    const [ignored = parsed] = isTemporary ? parseText('PRAGMA optimize').statements : [];
+    return ignored;
   }
 
   #authorizeStatement(parsed: ParsedStatement): AuthorizationResult {

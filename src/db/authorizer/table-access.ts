@@ -91,6 +91,26 @@ const unknownTable: Refusal = {
   hint: 'read another table',
 };
 
+const pageNumber: Refusal = {
+  reason: 'a write cannot read sqlite_schema.rootpage, which may differ between nodes',
+  hint: 'select only type, name, tbl_name and sql',
+};
+
+const rootPageColumn = 3;
+
+/** Whether a program reads sqlite_schema.rootpage, or copies whole rows of that table. */
+const readsRootPages = (code: readonly Instruction[]): boolean => {
+  const cursors = new Set<number>();
+  return code.some(({ address, opcode, p1, p2 }) => {
+    // Each trigger has its own cursors.
+    if (address === 0) cursors.clear();
+    if (opcode === 'OpenRead' && p2 === schemaRoot) cursors.add(p1);
+    if (opcode === 'RowCell') return cursors.has(p2);
+    const readsIt = opcode === 'RowData' || (opcode === 'Column' && p2 === rootPageColumn);
+    return readsIt && cursors.has(p1);
+  });
+};
+
 const cursorNumber: Refusal = {
   reason: 'the column that has the name of its full-text index may differ between nodes',
   hint: 'use it only with MATCH, or as the first argument of bm25, highlight or snippet if the statement and its triggers open just one index cursor; or use rank',
@@ -233,7 +253,9 @@ const authorizeOpened = (
     reach.through.size === 0 &&
     !parsed.tokens.some((token) => keywordOf(parsed.text, token) === 'FROM');
   const written = [...reach.writes].map(folded);
-  if (isPlain && !read.some(schemaDb.isFullText)) {
+  // `IN sqlite_schema` needs no FROM.
+  const readsSchema = parsed.access === 'write' && read.some((name) => name.startsWith('sqlite_'));
+  if (isPlain && !readsSchema && !read.some(schemaDb.isFullText)) {
     return mayReplace(schemaDb, parsed, written)
       ? refuseFaults(schemaDb, parsed, codeOf(schemaDb, parsed))
       : undefined;
@@ -243,6 +265,7 @@ const authorizeOpened = (
   const stale =
     refuseFaults(schemaDb, parsed, code) ?? refuseTemporaryTriggers(schemaDb, parsed, reach);
   if (stale !== undefined) return stale;
+  if (parsed.access !== 'read' && readsRootPages(code)) return pageNumber;
   const virtual = virtualIn(schemaDb, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;
   if (

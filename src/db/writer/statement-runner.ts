@@ -104,9 +104,9 @@ export class StatementRunner {
 
   constructor({ engine, transactions, functions, bounds, nowMs }: RunnerParts) {
     this.texts = new TextCache(engine, (parsed) =>
-      parsed.access === 'read'
-        ? withVisibleSchema(parsed) + parsed.trailing
-        : withRowidCheck(parsed),
+      createdKind(parsed) === 'TRIGGER' && !parsed.explained
+        ? withRowidCheck(parsed)
+        : withVisibleSchema(parsed) + (parsed.access === 'read' ? parsed.trailing : ''),
     );
     this.#engine = engine;
     this.#transactions = transactions;

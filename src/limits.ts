@@ -46,7 +46,10 @@ export const consoleFileBytesMax = 256 * 1024;
 export const bodyBytesMax = 8 * mib;
 /** Nesting of a JSON body: a parameter is at depth 3. */
 export const jsonDepthMax = 64;
+/** Statements in a request. It grows in proportion if `http.limits.bodyBytes` is raised. */
 export const statementsMax = 100_000;
+/** Statements in a command or a forwarded request, whose results must fit a frame too. */
+export const commandStatementsMax = 250_000;
 /** SQLite's own SQLITE_MAX_VARIABLE_NUMBER. */
 export const parametersMax = 32_766;
 export const statementBytesMax = 15 * mib;

@@ -147,7 +147,7 @@ export const settings: readonly Setting[] = [
     defaultBodyBytesMax,
     1024,
     1024 * 1024 * 1024,
-    'Largest request body.',
+    'Largest request body. Raising it also allows more statements.',
   ),
   text('http.allowOrigins', 'Comma-separated origins whose web pages may use the API (CORS).'),
   text(
@@ -376,7 +376,7 @@ export const settings: readonly Setting[] = [
   integer('db.maxRows', rowsMax, 1, 100_000_000, 'Maximum rows in one result.'),
   maintainedEvery('db.autoVacuum', 'VACUUM, which removes free pages and preserves rowids'),
   maintainedEvery('db.autoOptimize', 'ANALYZE, which updates query planner statistics'),
-  integer('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one read.'),
+  integer('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Maximum result size of one request.'),
   integer(
     'db.quotaBytes',
     0,

@@ -4,7 +4,14 @@
 
 import { isUtf8 } from 'node:buffer';
 import { parseStrictJson } from '#auth/strict-json.ts';
-import { jsonDepthMax, parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
+import {
+  bodyBytesMax,
+  commandStatementsMax,
+  jsonDepthMax,
+  parametersMax,
+  statementBytesMax,
+  statementsMax,
+} from '#limits.ts';
 import type { Statement, Value } from '#protocol/command.ts';
 import { firstPlaceholder, isTooDeep, keysIn, withPlaceholders } from './json-scan.ts';
 
@@ -33,10 +40,13 @@ const int64Min = -(2n ** 63n);
 const integerSource = /^-?\d{1,19}$/;
 const blobText = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
 
-/** Statements of a JSON body. */
-export const statementsFromJson = (body: Buffer): Statements | BodyFault => {
+/** Statements of a JSON body. `bytesMax` is `http.limits.bodyBytes`, which limits their number. */
+export const statementsFromJson = (
+  body: Buffer,
+  bytesMax = bodyBytesMax,
+): Statements | BodyFault => {
   try {
-    return statementsFrom(body);
+    return statementsFrom(body, bytesMax);
   } catch (error) {
     if (error instanceof Fault) return { fault: error.message };
     throw error;
@@ -57,7 +67,15 @@ export const statementsFromTextBody = (body: Buffer): Statements | BodyFault =>
 const notUtf8 = 'the body is not UTF-8';
 const tooLong = `a statement has more than ${statementBytesMax} bytes`;
 
-const statementsFrom = (body: Buffer): Statements => {
+const checkCount = (count: number, bytesMax: number): void => {
+  if (count > commandStatementsMax)
+    fail(`more than ${commandStatementsMax} statements; split the request, or use /db/load`);
+  const countMax = Math.floor(statementsMax * Math.max(1, bytesMax / bodyBytesMax));
+  if (count > countMax)
+    fail(`more than ${countMax} statements; split the request, or raise http.limits.bodyBytes`);
+};
+
+const statementsFrom = (body: Buffer, bytesMax: number): Statements => {
   if (isTooDeep(body, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
   const source = body.toString('utf8');
   // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
@@ -66,8 +84,7 @@ const statementsFrom = (body: Buffer): Statements => {
   const parsed = parse(text);
   if (!Array.isArray(parsed)) return fail('invalid request');
   if (parsed.length === 0) fail(noStatements);
-  if (parsed.length > statementsMax)
-    fail(`more than ${statementsMax} statements; split the request`);
+  checkCount(parsed.length, bytesMax);
   const table = new TextTable();
   const reading = { numbers, keys: 0 };
   const statements: Statement[] = [];

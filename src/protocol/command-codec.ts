@@ -1,6 +1,6 @@
 // Encodes and decodes a Command (command.proto). The codec is hand-written for speed, and tested
 // against the generated one.
-import { statementsMax } from '#limits.ts';
+import { commandStatementsMax } from '#limits.ts';
 import {
   type Command,
   type Idempotency,
@@ -71,10 +71,10 @@ export const decodeCommand = (input: Uint8Array): Command => {
     const tag = reader.tag();
     switch (tag) {
       case tagOf(8, bytes):
-        pushBounded(statements, readStatement(reader), statementsMax, 'statements');
+        pushBounded(statements, readStatement(reader), commandStatementsMax, 'statements');
         break;
       case tagOf(7, bytes):
-        pushBounded(texts, reader.string(), statementsMax, 'texts');
+        pushBounded(texts, reader.string(), commandStatementsMax, 'texts');
         break;
       case tagOf(1, varint):
         format = reader.varint();

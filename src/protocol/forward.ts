@@ -2,7 +2,7 @@
 // (forward.proto). The leader authorizes the user again. Administrative requests are not forwarded
 // this way.
 import { invariant } from '#invariant.ts';
-import { statementsMax } from '#limits.ts';
+import { commandStatementsMax } from '#limits.ts';
 import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
 import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
 import {
@@ -201,10 +201,10 @@ export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
         strings.clientAddress = reader.string();
         break;
       case tagOf(10, bytes):
-        pushBounded(texts, reader.string(), statementsMax, 'texts');
+        pushBounded(texts, reader.string(), commandStatementsMax, 'texts');
         break;
       case tagOf(11, bytes):
-        pushBounded(statements, readStatement(reader), statementsMax, 'statements');
+        pushBounded(statements, readStatement(reader), commandStatementsMax, 'statements');
         break;
       case tagOf(12, bytes):
         strings.idempotencyKey = reader.string();

@@ -1,7 +1,7 @@
 // Encodes statements and parameters for commands and forwarded requests (command.proto). Encoding
 // enforces the same limits as decoding, because an undecodable log entry would stop every node.
 import { CodedError } from '#errors.ts';
-import { parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
+import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import type { Statement, Value } from './command.ts';
 import {
   malformedMessage,
@@ -64,8 +64,8 @@ const checkPlaces = (places: readonly number[], { positional, named }: Statement
  * @throws CodedError `bad_request`
  */
 export const checkTable = ({ texts, statements }: StatementTable): void => {
-  if (statements.length > statementsMax) throw tooMany('statements', statementsMax);
-  if (texts.length > statementsMax) throw tooMany('texts', statementsMax);
+  if (statements.length > commandStatementsMax) throw tooMany('statements', commandStatementsMax);
+  if (texts.length > commandStatementsMax) throw tooMany('texts', commandStatementsMax);
   for (const text of texts) checkText(text);
   for (const statement of statements) checkStatement(statement, texts.length);
 };

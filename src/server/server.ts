@@ -210,6 +210,7 @@ const startRaftNode = async (
       cluster: identity.cluster,
       foreignKeys: config.db.foreignKeys,
       changeBytes: config.cdc?.retentionBytes ?? 0,
+      bounds: { rowsMax: config.db.rowsMax, bytesMax: config.db.bytesMax },
     },
     log,
   );

@@ -189,7 +189,7 @@ test('BIG-03 counts of statements and parameters are bounded', () => {
   assert.equal(read(`[${many(10_000, '"a"')}]`).statements.length, 10_000);
   assert.equal(
     faultOf(`[${many(100_001, '"a"')}]`),
-    'more than 100000 statements; split the request',
+    'more than 100000 statements; split the request, or raise http.limits.bodyBytes',
   );
   assert.equal(faultOf(`[["a",${many(32_767, '1')}]]`), 'more than 32766 parameters');
   const keys = Array.from({ length: 100_000 }, (_none, at) => `"k${at}":1`).join(',');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
-import { parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
+import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
@@ -57,18 +57,20 @@ test('invalid parameter positions are rejected by encoder and decoder', () => {
 
 test('encoder and decoder enforce the exact statement limit', () => {
   const statement = { text: 0, positional: [], named: [] };
-  const full = commandOf({ statements: Array.from({ length: statementsMax }, () => statement) });
+  const full = commandOf({
+    statements: Array.from({ length: commandStatementsMax }, () => statement),
+  });
   const bytes = encodeCommand(full);
-  assert.equal(decodeCommand(bytes).statements.length, statementsMax);
+  assert.equal(decodeCommand(bytes).statements.length, commandStatementsMax);
   const beyond = { ...full, statements: [...full.statements, statement] };
   assert.throws(() => encodeCommand(beyond), badRequest);
   assert.throws(() => decodeCommand(Buffer.concat([bytes, bytesOf('4200')])), badRequest);
 });
 
 test('encoder and decoder enforce the exact text count limit', () => {
-  const full = commandOf({ texts: Array.from({ length: statementsMax }, () => '') });
+  const full = commandOf({ texts: Array.from({ length: commandStatementsMax }, () => '') });
   const bytes = encodeCommand(full);
-  assert.equal(decodeCommand(bytes).texts.length, statementsMax);
+  assert.equal(decodeCommand(bytes).texts.length, commandStatementsMax);
   assert.throws(() => encodeCommand({ ...full, texts: [...full.texts, ''] }), badRequest);
   assert.throws(() => decodeCommand(Buffer.concat([bytes, bytesOf('3a00')])), badRequest);
 });

@@ -111,9 +111,9 @@ export class QueryRunner {
     for (const statement of request.statements) {
       const source = request.texts[statement.text] ?? '';
       if (source === '') continue;
-      const bounds = { rowsMax: request.rowsMax, bytesMax: bytesLeft, areSettings: true };
+      const bounds = { rowsMax: request.rowsMax, bytesMax: bytesLeft };
       const whole = this.#runStatement(source, statement, request.render, bounds);
-      const text = withinBytes(whole, bytesLeft, request.render, true);
+      const text = withinBytes(whole, bytesLeft, request.render);
       bytesLeft = Math.max(0, bytesLeft - Buffer.byteLength(text));
       texts.push(text);
     }

@@ -10,8 +10,6 @@ import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from 
 export interface ResultBounds {
   readonly rowsMax: number;
   readonly bytesMax: number;
-  /** They come from `db.maxRows` and `db.maxBytes`, which the error then names. */
-  readonly areSettings?: boolean;
 }
 
 const tooLargeCode = 'RESPONSE_TOO_LARGE';
@@ -20,19 +18,14 @@ const isHrana = (render: number): boolean => (render & renderBits.hrana) !== 0;
 
 const limitSettings = { rows: 'db.maxRows', bytes: 'db.maxBytes' };
 
-const tooLarge = (limit: number, unit: 'rows' | 'bytes', isSetting = false): string =>
-  `result too large: more than ${limit} ${unit}${isSetting ? `; select less, or raise ${limitSettings[unit]}` : ''}`;
+const tooLarge = (limit: number, unit: 'rows' | 'bytes'): string =>
+  `result too large: more than ${limit} ${unit}; select less, or raise ${limitSettings[unit]}`;
 
 /** The element, or an error in its place when it is longer than `bytesMax` in UTF-8. */
-export const withinBytes = (
-  element: string,
-  bytesMax: number,
-  render: number,
-  isSetting = false,
-): string => {
+export const withinBytes = (element: string, bytesMax: number, render: number): string => {
   // A UTF-16 unit is at most three bytes of UTF-8, so most elements need no counting.
   if (element.length * 3 <= bytesMax || Buffer.byteLength(element) <= bytesMax) return element;
-  return errorText(render, tooLarge(bytesMax, 'bytes', isSetting), true, tooLargeCode);
+  return errorText(render, tooLarge(bytesMax, 'bytes'), true, tooLargeCode);
 };
 
 /** Raised while a row is encoded; the statement's result becomes this error. */
@@ -191,7 +184,7 @@ export class RowsText {
     const separator = this.#rows === 1 ? '' : ',';
     this.#text += separator + (this.#associative ? this.#object(row) : this.#array(row));
     if (this.#rows > this.#bounds.rowsMax) {
-      throw new ResultError(tooLarge(this.#bounds.rowsMax, 'rows', this.#bounds.areSettings));
+      throw new ResultError(tooLarge(this.#bounds.rowsMax, 'rows'));
     }
     this.#checkBytes(this.#text.length);
   }
@@ -279,7 +272,7 @@ export class RowsText {
 
   #checkBytes(length: number): void {
     if (length > this.#bounds.bytesMax)
-      throw new ResultError(tooLarge(this.#bounds.bytesMax, 'bytes', this.#bounds.areSettings));
+      throw new ResultError(tooLarge(this.#bounds.bytesMax, 'bytes'));
   }
 }
 

@@ -9,7 +9,7 @@ import type { Outcome } from '#protocol/outcome.ts';
 import type { Proposal, StoredOutcome } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { storedOutcomeOf } from './idempotency.ts';
-import { isRead, type Plan, planOf } from './plan.ts';
+import { isRead, type Plan, planOf, type Unit } from './plan.ts';
 import { foreignKeyError, type PlanResult, Session } from './session.ts';
 import type { StatementRunner } from './statement-runner.ts';
 import type { EntryPosition, TransactionState } from './transaction-state.ts';
@@ -23,9 +23,11 @@ export interface Job {
   readonly failures: Map<number, SqlError>;
   /** Whether the connection enforces foreign keys while the command runs. */
   foreignKeys: boolean;
+  /** A statement conflicted with enforcement, so those that want it are checked afterwards. */
+  needsKeysOff: boolean;
   /** The command has been executed before, here or on the leader. */
   isReplay: boolean;
-  /** The results to store under the idempotency key, if they include reads. */
+  /** The results to store under the idempotency key, if followers cannot compute them. */
   stored: StoredOutcome | undefined;
 }
 
@@ -64,6 +66,7 @@ export class Commands {
       plans,
       failures: new Map(execution?.failures.map((failure) => [failure.statement, failure])),
       foreignKeys: execution?.foreignKeys ?? keysAtFirstWrite(plans[0]?.units ?? [], initial),
+      needsKeysOff: false,
       isReplay: execution !== undefined,
       stored: execution?.stored,
     };
@@ -114,7 +117,7 @@ export class Commands {
   }
 
   /** Opens the session of a job. */
-  open({ command, proposal, plans, failures, isReplay }: Job): Session {
+  open({ command, proposal, plans, failures, isReplay, needsKeysOff }: Job): Session {
     const { txState, runner, functions } = this.#parts;
     const { interactive, transaction, foreignKeys = runner.keys.byDefault } = command;
     if (interactive !== undefined || plans.some(({ units }) => runner.seesCounters(units))) {
@@ -124,7 +127,13 @@ export class Commands {
     const { timeMs, seed } = interactive ?? proposal;
     functions.startEntry(timeMs, seed);
     const mode = interactive !== undefined ? 'interactive' : transaction ? 'atomic' : 'autocommit';
-    return new Session(runner, txState.transactions, { mode, foreignKeys, isReplay, failures });
+    return new Session(runner, txState.transactions, {
+      mode,
+      foreignKeys,
+      needsKeysOff,
+      isReplay,
+      failures,
+    });
   }
 
   /** Ends the session of a job, and advances the position past its entry. */
@@ -153,7 +162,8 @@ export class Commands {
       const stored =
         job.stored ??
         storedOutcomeOf({ error, results, failed, undone: failed && transaction }, statements);
-      if (job.plans.some(({ units }) => units.some(isRead))) job.stored = stored;
+      // Only the leader runs reads, and the limits on rows and messages may differ by node.
+      if (failed || job.plans.some(({ units }) => units.some(returnsRows))) job.stored = stored;
       txState.idempotency.keep({ entry, timeMs, user, idempotency, statements }, stored);
     }
     txState.startEntry(place, session.chain);
@@ -162,6 +172,8 @@ export class Commands {
     return { kind: 'results', json: Buffer.from(results), error, microseconds };
   }
 }
+
+const returnsRows = (unit: Unit): boolean => isRead(unit) || unit.parsed?.returning === true;
 
 const repeated = (index: number, { error, results }: StoredOutcome): Outcome => ({
   kind: 'repeated',

@@ -1,11 +1,14 @@
 // Foreign keys on a connection that always has a transaction open. SQLite checks deferred keys only
 // at COMMIT, which comes after replication, and ignores PRAGMA foreign_keys inside a transaction.
 
+import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { type Engine, type EngineStatement, noBindings } from '#db/sqlite/connection.ts';
 import type { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
-import { explain } from '#db/sqlite/explain.ts';
+import { explain, type Instruction } from '#db/sqlite/explain.ts';
 import { runInternal, unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { invariant } from '#invariant.ts';
+import { literal } from '#sql/names.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 
@@ -33,6 +36,17 @@ const linkedText = (schema: string): string => `
   FROM ${schema}.sqlite_schema
   WHERE lower(tbl_name) IN (SELECT child FROM link UNION SELECT parent FROM link)`;
 
+const temporaryText = "SELECT 1 FROM temp.sqlite_schema WHERE name NOT GLOB '_stockade_*'";
+
+/** SQLITE_CONSTRAINT_FOREIGNKEY. */
+const violationCode = 787;
+
+const checksKey = ({ opcode, p1 }: Instruction): boolean =>
+  opcode === 'FkCounter' || (opcode === 'Halt' && p1 === violationCode);
+
+const triggerCalls = (program: readonly Instruction[]): number =>
+  program.filter(({ opcode }) => opcode === 'Program').length;
+
 interface LinkedTables {
   /** Lower-case names of the tables that a key refers to. */
   readonly parents: Set<string>;
@@ -52,6 +66,7 @@ export class ForeignKeys {
   #scans = 0;
   #hasDeferred: boolean | undefined;
   #linked: LinkedTables | undefined;
+  #schemaDb: SchemaDb | undefined;
 
   constructor(engine: Engine, counters: ConnectionCounters) {
     this.#engine = engine;
@@ -87,6 +102,8 @@ export class ForeignKeys {
   forgetSchema(): void {
     this.#hasDeferred = undefined;
     this.#linked = undefined;
+    this.#schemaDb?.close();
+    this.#schemaDb = undefined;
   }
 
   /** Whether the main schema may declare a deferred key. */
@@ -131,6 +148,36 @@ export class ForeignKeys {
     const movesTable = verb === 'DROP' || (verb === 'ALTER' && legacyAlterTable && has('RENAME'));
     return (
       movesTable && tokens.some((token) => this.#linkedTables().parents.has(nameOf(text, token)))
+    );
+  }
+
+  /**
+   * For a write that should enforce keys while the connection does not: the tables in which to look
+   * for orphans afterwards. Undefined if that would differ from enforcement, because an action such
+   * as CASCADE could run or the tables have orphans already.
+   */
+  tablesToCheck(parsed: ParsedStatement): readonly string[] | undefined {
+    if (parsed.access !== 'write' || this.#engine.value(temporaryText) === 1) return undefined;
+    this.#schemaDb ??= new SchemaDb(objectsOf(this.#engine));
+    const schemaDb = this.#schemaDb;
+    const [plain, enforcing] = [false, true].map((enforced) => {
+      schemaDb.configure({ ['foreign_keys']: enforced, ['recursive_triggers']: true });
+      return schemaDb.errorOf(parsed.text) === undefined ? schemaDb.explain(parsed) : undefined;
+    });
+    if (plain === undefined || enforcing === undefined) return undefined;
+    // SQLite compiles each action as a trigger.
+    if (triggerCalls(enforcing) > triggerCalls(plain)) return undefined;
+    if (!enforcing.some(checksKey)) return [];
+    const opened = enforcing.filter(({ opcode }) => /^Open(?:Read|Write)$/.test(opcode));
+    const tables = [...new Set(opened.map(({ p2 }) => schemaDb.tableAt(p2)))].filter(Boolean);
+    return unlessFailing(() => this.haveOrphans(tables)) === false ? tables : undefined;
+  }
+
+  /** Whether a row of these tables refers to a missing parent. It reads every row. */
+  haveOrphans(tables: readonly string[]): boolean {
+    return tables.some(
+      (table) =>
+        this.#engine.value(`PRAGMA main.foreign_key_check(${literal(table)})`) !== undefined,
     );
   }
 

@@ -249,35 +249,37 @@ export class Leader {
     render: number,
     isFirst: boolean,
   ): Outcome | undefined {
-    try {
-      return this.#machine.execute(job, place, render);
-    } catch (thrown) {
-      if (!(thrown instanceof ForeignKeysConflict)) throw thrown;
+    for (;;) {
+      try {
+        return this.#machine.execute(job, place, render);
+      } catch (thrown) {
+        switchKeys(job, thrown);
+      }
+      this.#machine.discardFrom(place.index);
+      if (!isFirst) return undefined;
+      job.failures.clear();
     }
-    this.#machine.discardFrom(place.index);
-    if (!isFirst) return undefined;
-    job.foreignKeys = !job.foreignKeys;
-    job.failures.clear();
-    return this.#machine.execute(job, place, render);
   }
 
   #runStep(held: Held, plan: Plan, render: number): PlanResult {
-    try {
-      return this.#sessionOf(held).run(plan, render);
-    } catch (thrown) {
-      if (!(thrown instanceof ForeignKeysConflict)) throw thrown;
+    let earlier: readonly Plan[] = [];
+    for (;;) {
+      try {
+        const session = this.#sessionOf(held);
+        // The earlier steps either have the same results as before, or conflict in their turn.
+        for (const step of earlier) {
+          session.run(step, 0);
+          if (!this.#machine.txState.begun) throw mixedForeignKeys();
+        }
+        return session.run(plan, render);
+      } catch (thrown) {
+        switchKeys(held.job, thrown);
+      }
+      this.#machine.rollback();
+      held.session = undefined;
+      const soFar = heldCommand(held.begin, held.steps, '');
+      earlier = this.#machine.commands.jobOf(held.job.proposal, soFar).plans;
     }
-    // The earlier steps conflict in their turn, unless foreign keys make no difference to them.
-    this.#machine.rollback();
-    held.job.foreignKeys = !held.job.foreignKeys;
-    held.session = undefined;
-    const session = this.#sessionOf(held);
-    const soFar = heldCommand(held.begin, held.steps, '');
-    for (const step of this.#machine.commands.jobOf(held.job.proposal, soFar).plans) {
-      session.run(step, 0);
-      if (!this.#machine.txState.begun) throw new ForeignKeysConflict();
-    }
-    return session.run(plan, render);
   }
 
   #sessionOf(held: Held): Session {
@@ -337,7 +339,6 @@ export class Leader {
       if (!this.#hasIntactPages()) throw machineFault('the database cannot be written', error);
     }
     this.#machine.discardFrom(index);
-    if (thrown instanceof ForeignKeysConflict) return mixedForeignKeys;
     if (thrown instanceof CodedError)
       return refused(thrown.code, thrown.message, thrown.details.hint ?? '');
     if (error === undefined) throw thrown;
@@ -398,11 +399,22 @@ const lockedByLoad = (): CodedError =>
     },
   );
 
-const mixedForeignKeys = refused(
-  'statement_refused',
-  'the request changes tables with foreign keys both while PRAGMA foreign_keys is ON and while it is OFF; nothing was applied',
-  'Send the statements from PRAGMA foreign_keys=OFF up to PRAGMA foreign_keys=ON, both included, as a request of their own.',
-);
+const mixedForeignKeys = (): CodedError =>
+  new CodedError(
+    'statement_refused',
+    'the request writes both while PRAGMA foreign_keys is ON and while it is OFF, and needs more than a check for new orphans (a cascade, for example); nothing was applied',
+    {
+      hint: 'Send the statements from PRAGMA foreign_keys=OFF up to PRAGMA foreign_keys=ON, both included, as a request of their own.',
+    },
+  );
+
+/** Prepares the next attempt after a conflict: from off to on, and from on to off with checks. */
+const switchKeys = (job: Job, thrown: unknown): void => {
+  if (!(thrown instanceof ForeignKeysConflict)) throw thrown;
+  if (job.needsKeysOff) throw mixedForeignKeys();
+  job.needsKeysOff = job.foreignKeys;
+  job.foreignKeys = !job.foreignKeys;
+};
 
 const refusalByCode: Readonly<Record<string, Refused>> = {
   SQLITE_NOMEM: refused(

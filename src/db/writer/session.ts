@@ -16,6 +16,8 @@ export interface SessionOptions {
   readonly mode: 'autocommit' | 'atomic' | 'interactive';
   /** PRAGMA foreign_keys at the start, as the user sees it. */
   readonly foreignKeys: boolean;
+  /** See `Job.needsKeysOff`. */
+  readonly needsKeysOff: boolean;
   /** The leader has executed the entry, so reads and checks that only it makes are skipped. */
   readonly isReplay: boolean;
   /** Recorded failures by statement number. The session adds those that it finds. */
@@ -236,7 +238,7 @@ export class Session {
       outcome = isSkipped
         ? this.#runner.report(render, recorded, true)
         : this.#runRead(unit, render);
-    } else if (recorded !== undefined) {
+    } else if (recorded !== undefined && !this.#isOrphanFailure(recorded)) {
       this.#rollBackTransaction();
       this.#runner.counters.set({ ...this.#runner.counters.read(), changes: 0n });
       outcome = this.#runner.report(render, recorded);
@@ -263,19 +265,17 @@ export class Session {
 
   #runWrite(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
     const runner = this.#runner;
-    if (this.#wantsOtherKeys && !this.#options.isReplay && runner.dependsOnKeys(parsed)) {
-      throw new ForeignKeysConflict();
-    }
+    const toCheck = this.#wantsOtherKeys ? this.#tablesToCheck(parsed) : undefined;
     const changesRows = parsed.access === 'write' || parsed.verb === 'DROP';
-    const level =
-      changesRows && this.#isAutocommit && this.#mayDeferKeys ? this.#open() : undefined;
+    const mayFailLate = this.#lacksKeys || (this.#isAutocommit && this.#mayDeferKeys);
+    const level = changesRows && mayFailLate ? this.#open() : undefined;
     this.#schemaTouched ||= touchesSchema(parsed);
     // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
     const mayChangeNothing = parsed.verb === 'CREATE' || parsed.verb === 'DROP';
     const version = mayChangeNothing ? runner.schemaVersion() : undefined;
     let outcome = runner.run(unit, render);
     if (!this.#transactions.open) return outcome;
-    if (level !== undefined && this.#violatesKeys()) {
+    if (level !== undefined && (this.#violatesKeys() || this.#leftOrphans(unit, toCheck))) {
       this.#rollBackTo(level);
       runner.counters.set({ ...runner.counters.read(), changes: 0n });
       outcome = runner.report(render, foreignKeyError);
@@ -286,6 +286,33 @@ export class Session {
     }
     if (level !== undefined) this.#releaseUnused();
     return outcome;
+  }
+
+  /** For a write under the other value of PRAGMA foreign_keys. @throws ForeignKeysConflict */
+  #tablesToCheck(parsed: ParsedStatement): readonly string[] | undefined {
+    const { isReplay, needsKeysOff } = this.#options;
+    if (isReplay || !this.#runner.dependsOnKeys(parsed)) return undefined;
+    const tables = needsKeysOff ? this.#runner.keys.tablesToCheck(parsed) : undefined;
+    if (tables === undefined) throw new ForeignKeysConflict();
+    return tables;
+  }
+
+  /** The leader looks for orphans, and records the failure for the other nodes. */
+  #leftOrphans({ number }: Unit, tables: readonly string[] | undefined): boolean {
+    const { keys } = this.#runner;
+    const { failures } = this.#options;
+    if (tables !== undefined && keys.haveOrphans(tables)) {
+      // A deferred key might still be satisfied before COMMIT.
+      const mayBeDeferred = !this.#isAutocommit && (this.#hasDeferredAll || keys.hasDeferred);
+      if (mayBeDeferred) throw new ForeignKeysConflict();
+      failures.set(number, foreignKeyError);
+    }
+    return failures.has(number);
+  }
+
+  /** Such a write runs and is undone on every node, because it can set `last_insert_rowid()`. */
+  #isOrphanFailure({ code }: SqlError): boolean {
+    return this.#lacksKeys && code === foreignKeyError.code;
   }
 
   /** Emulates transaction control or a request-scoped pragma, and returns its error. */
@@ -400,6 +427,11 @@ export class Session {
 
   get #wantsOtherKeys(): boolean {
     return this.#foreignKeys !== this.#runner.keys.enforced;
+  }
+
+  /** The user has turned foreign keys on, but the connection does not enforce them. */
+  get #lacksKeys(): boolean {
+    return this.#foreignKeys && !this.#runner.keys.enforced;
   }
 
   get #mayDeferKeys(): boolean {

@@ -56,14 +56,14 @@ interface Upload {
 
 /** The bodies that one API server is receiving or holding. */
 export class RequestBodies {
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
   readonly #nowMs: () => number;
   readonly #budget = new MemoryBudget(apiServerInFlightBytesMax);
   readonly #uploads = new Map<IncomingMessage, Upload>();
   readonly #timer: NodeJS.Timeout;
 
   constructor(bytesMax: number, nowMs: () => number) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
     this.#nowMs = nowMs;
     // Check after pending input is read: it may have arrived while this process was paused.
     this.#timer = setInterval(() => {
@@ -90,8 +90,8 @@ export class RequestBodies {
     const expectedBytes = raw.complete
       ? raw.readableLength
       : Number(headers['content-length'] ?? 0);
-    if (expectedBytes > this.#bytesMax && !streamed) throw tooLarge(this.#bytesMax);
-    const refusal = this.#reserve(request, Math.min(expectedBytes, this.#bytesMax));
+    if (expectedBytes > this.bytesMax && !streamed) throw tooLarge(this.bytesMax);
+    const refusal = this.#reserve(request, Math.min(expectedBytes, this.bytesMax));
     if (refusal !== undefined) throw refusal;
     if (!raw.complete) {
       const startBytes = raw.socket.bytesRead;
@@ -106,7 +106,7 @@ export class RequestBodies {
     } else {
       // A chunked body announces no length, so its reservation grows as it arrives.
       const admit = (bytes: number): CodedError | undefined =>
-        bytes > this.#bytesMax ? tooLarge(this.#bytesMax) : this.#reserve(request, bytes);
+        bytes > this.bytesMax ? tooLarge(this.bytesMax) : this.#reserve(request, bytes);
       collect(raw, admit, (error, body = empty) => {
         done(error ?? charsetError(request, body), body);
       });

@@ -6,17 +6,12 @@ import { goJsonString } from '#http/go-json.ts';
 import { authorizeDeadlineMs } from '#http/limits.ts';
 import { readParameters, resultParameters } from '#http/openapi/parameters.ts';
 import { dataErrors, writeErrors } from '#http/openapi/route-schema.ts';
-import {
-  type BodyFault,
-  type Statements,
-  statementsFromJson,
-  statementsFromText,
-} from '#http/parse-request.ts';
-import { bodyOf } from '#http/plugins/bodies.ts';
+import { type BodyFault, type Statements, statementsFromText } from '#http/parse-request.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import {
   parseBody,
+  parseJsonBody,
   queueStatements,
   requireValid,
   runStatements,
@@ -87,8 +82,7 @@ export const dbRoutes = async (app: FastifyInstance): Promise<void> => {
       responses: { 200: 'results', 301: 'none' },
       errors: [...dataErrors, ...writeErrors],
     },
-    handler: (request, reply) =>
-      runStatements(reply, 'request', statementsFromJson(bodyOf(request))),
+    handler: (request, reply) => runStatements(reply, 'request', parseJsonBody(request)),
   });
 
   app.route({
@@ -138,7 +132,7 @@ const checkStatements = async (
 };
 
 const statementsToCheck = (request: FastifyRequest): Statements | BodyFault => {
-  if (request.method !== 'GET') return statementsFromJson(bodyOf(request));
+  if (request.method !== 'GET') return parseJsonBody(request);
   const { q } = request.state.parameters;
   return q === undefined ? { fault: 'query not specified' } : statementsFromText(q);
 };

@@ -25,11 +25,14 @@ import { awaitLeader, elapsedSeconds, redirectTo, sendJsonText, setServedBy } fr
 
 export const emptyRequest: Statements = { texts: [], statements: [] };
 
+export const parseJsonBody = (request: FastifyRequest): Statements | BodyFault =>
+  statementsFromJson(bodyOf(request), request.server.services.bodies.bytesMax);
+
 /** Parses a text/plain body as one SQL text, and any other body as JSON. */
 export const parseBody = (request: FastifyRequest): Statements | BodyFault => {
   const body = bodyOf(request);
   const isText = /^text\/plain/i.test(request.headers['content-type'] ?? '');
-  return isText ? statementsFromTextBody(body) : statementsFromJson(body);
+  return isText ? statementsFromTextBody(body) : parseJsonBody(request);
 };
 
 /** @throws CodedError `bad_request` */

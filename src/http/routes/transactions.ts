@@ -3,10 +3,8 @@ import type { FastifyInstance } from 'fastify';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { resultParameters } from '#http/openapi/parameters.ts';
 import { dataErrors } from '#http/openapi/route-schema.ts';
-import { statementsFromJson } from '#http/parse-request.ts';
-import { bodyOf } from '#http/plugins/bodies.ts';
 import { isTransactionId } from '#protocol/command.ts';
-import { emptyRequest, runStatements } from './statements.ts';
+import { emptyRequest, parseJsonBody, runStatements } from './statements.ts';
 
 const stepErrors: readonly ErrorCode[] = [...dataErrors, 'leadership_lost', 'transaction_ended'];
 
@@ -39,7 +37,7 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
     },
     handler: (request, reply) => {
       const id = checkedId(request.params.id);
-      runStatements(reply, 'transaction-run', statementsFromJson(bodyOf(request)), id);
+      runStatements(reply, 'transaction-run', parseJsonBody(request), id);
     },
   });
 

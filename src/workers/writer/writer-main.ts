@@ -3,7 +3,11 @@
 
 import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
-import { generationsDirectory, prepareSpillDirectory, readCurrent } from '#db/storage/database-files.ts';
+import {
+  generationsDirectory,
+  prepareSpillDirectory,
+  readCurrent,
+} from '#db/storage/database-files.ts';
 import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
@@ -134,6 +138,7 @@ channel.serve(startWriter, (start, reply) => {
       foreignKeys: start.foreignKeys,
       checkpointer: backgroundCheckpointer,
       collect: collectGarbage,
+      ...start.bounds,
       ...changesOf(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,

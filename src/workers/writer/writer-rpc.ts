@@ -41,6 +41,8 @@ export interface WriterStart {
   readonly foreignKeys: boolean;
   /** Maximum size of retained changes. 0 disables capture. */
   readonly changeBytes: number;
+  /** `db.maxRows` and `db.maxBytes`; their defaults unless given. */
+  readonly bounds?: { readonly rowsMax: number; readonly bytesMax: number };
   /** The generation to switch to before opening, if any. */
   readonly generation: string | undefined;
 }

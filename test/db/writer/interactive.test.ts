@@ -65,7 +65,7 @@ test('a migration turns foreign keys off after other steps, and changes the sche
   assert.equal(db.leader.state.schemaIndex, 2);
   assert.deepEqual(db.rows('SELECT count(*) FROM pet, history'), [[2]]);
   db.begin(2);
-  db.step(['INSERT INTO pet VALUES (3, 1)', 'PRAGMA foreign_keys=OFF']);
+  db.step(['DELETE FROM owner', 'PRAGMA foreign_keys=OFF']);
   assert.equal(db.tryStep(['DROP TABLE owner']).kind, 'refused');
   assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[2]]);
 });

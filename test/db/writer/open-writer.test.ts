@@ -312,19 +312,19 @@ test('exceeding a result limit is an error, but the write is kept', (t) => {
   executed(writer, ['CREATE TABLE t(a)']);
   assert.match(
     executed(writer, ['INSERT INTO t VALUES(1),(2),(3) RETURNING a']),
-    /^\[\{"error":"result too large: more than 2 rows"\}\]$/,
+    /^\[\{"error":"result too large: more than 2 rows; select less, or raise db\.maxRows"\}\]$/,
   );
   assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[3\]\]/);
   const small = writerIn(t, temporaryDirectory(t), { bytesMax: 20 });
   assert.equal(
     executed(small, ["SELECT 'a text of more than twenty bytes'"], { render: 17 }),
-    '[{"error":"result too large: more than 20 bytes"}]',
+    '[{"error":"result too large: more than 20 bytes; select less, or raise db.maxBytes"}]',
   );
   // The bound is for the results of the command together.
   const two = writerIn(t, temporaryDirectory(t), { bytesMax: 80 });
   assert.equal(
     executed(two, ["SELECT 'ü' AS a", "SELECT 'üü' AS b"], { render: 17 }),
-    '[{"columns":["a"],"types":["text"],"values":[["ü"]]},{"error":"result too large: more than 28 bytes"}]',
+    '[{"columns":["a"],"types":["text"],"values":[["ü"]]},{"error":"result too large: more than 28 bytes; select less, or raise db.maxBytes"}]',
   );
 });
 

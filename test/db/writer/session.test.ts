@@ -1,5 +1,6 @@
 // A request behaves like a short-lived SQLite connection.
 import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { outcomeOf, resultsText } from '../support.ts';
 import { pets, Replicas, rebuildOwner } from './support.ts';
@@ -52,10 +53,61 @@ for (const [name, texts] of Object.entries(migrations)) {
   });
 }
 
-test('a request that needs foreign keys both on and off is refused whole, with advice', (t) => {
+test('writes before and after a rebuild with foreign keys off are checked as in SQLite', (t) => {
+  const schema = `${pets}; CREATE TABLE visit(pet REFERENCES pet);
+    CREATE TRIGGER g AFTER INSERT ON history BEGIN INSERT INTO visit VALUES (new.version); END`;
+  const texts = [
+    orphan,
+    off,
+    ...rebuildOwner,
+    on,
+    'BEGIN',
+    "INSERT INTO owner VALUES (2, 'b')",
+    'INSERT OR IGNORE INTO pet VALUES (3, 2), (4, 9)',
+    'INSERT OR FAIL INTO pet VALUES (5, 9), (1, 1)',
+    'INSERT INTO pet VALUES (6, 2), (7, NULL)',
+    'COMMIT',
+    "UPDATE owner SET name = 'c'",
+    'UPDATE owner SET id = id + 10',
+    'UPDATE pet SET owner = 9',
+    note,
+    'INSERT INTO history VALUES (99)',
+    'DELETE FROM pet',
+    'DELETE FROM pet WHERE id = 2',
+  ];
+  const db = new Replicas(t, schema);
+  using plain = new DatabaseSync(':memory:');
+  plain.exec(schema);
+  const results = JSON.parse(db.send(texts)) as { error?: string }[];
+  for (const [at, text] of texts.entries()) {
+    const message = results[at]?.error;
+    if (message === undefined) plain.exec(text);
+    else assert.throws(() => plain.exec(text), { message }, text);
+  }
+  for (const table of ['owner', 'pet', 'visit', 'history']) {
+    const query = `SELECT * FROM ${table}`;
+    assert.deepEqual(db.rows(query), plain.prepare(query).all().map(Object.values));
+  }
+});
+
+test('an atomic request and an interactive transaction can turn foreign keys on again', (t) => {
+  const db = new Replicas(t, pets);
+  const migration = [off, ...rebuildOwner, on, 'INSERT INTO pet VALUES (3, 1)'];
+  assert.match(db.send([...migration, orphan], { transaction: true }), /FOREIGN KEY/);
+  db.begin();
+  for (const text of migration) assert.doesNotMatch(db.step([text]).text, /error/);
+  assert.match(db.step([orphan]).text, /FOREIGN KEY/);
+  db.finish();
+  assert.deepEqual(db.rows('SELECT id FROM pet'), [[1], [2], [3]]);
+});
+
+test('mixed foreign key settings are refused whole where a check cannot replace enforcement', (t) => {
   const db = new Replicas(t, pets);
   for (const texts of [
-    [note, off, ...rebuildOwner, on, orphan],
+    [note, off, ...rebuildOwner, on, "REPLACE INTO owner VALUES (1, 'b')"],
+    [note, off, ...rebuildOwner, on, 'DROP TABLE owner'],
+    [note, off, ...rebuildOwner, on, 'BEGIN; PRAGMA defer_foreign_keys=ON', orphan],
+    [note, off, orphan, on, orphan],
     [note, 'DELETE FROM owner', off, orphan],
   ]) {
     assert.throws(() => db.send(texts), { code: 'statement_refused', message: /both while/ });
@@ -206,4 +258,10 @@ test('a text that commits reports the counters of its own writes', (t) => {
     ]),
     '[{"last_insert_id":2,"rows_affected":2},{},{"last_insert_id":3,"rows_affected":2},{}]',
   );
+});
+
+test('replicas with different result limits store the same outcome under a key', (t) => {
+  const db = new Replicas(t, pets, true, { rowsMax: 1 });
+  assert.match(db.send(['DELETE FROM pet RETURNING id'], { key: 'k' }), /db\.maxRows/);
+  assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[0]]);
 });

@@ -1,5 +1,6 @@
 // A leader's writer and a follower's, which sees only the log.
 import assert from 'node:assert/strict';
+import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { HeldFinish, RequestResult, StepResult, Writer } from '#db/writer/writer.ts';
 import { decodeOutcome } from '#protocol/outcome.ts';
 import { contentIn } from '../invariance/database-content.ts';
@@ -30,10 +31,10 @@ export class Replicas {
   readonly follower: Writer;
   readonly #followerDirectory: string;
 
-  constructor(t: Ending, schema: string, foreignKeys = true) {
+  constructor(t: Ending, schema: string, foreignKeys = true, leader: Partial<WriterOptions> = {}) {
     this.directory = temporaryDirectory(t);
     this.#followerDirectory = temporaryDirectory(t);
-    this.leader = writerIn(t, this.directory, { foreignKeys, clock });
+    this.leader = writerIn(t, this.directory, { foreignKeys, clock, ...leader });
     this.follower = writerIn(t, this.#followerDirectory, { foreignKeys });
     assert.doesNotMatch(this.send([schema]), /error/);
   }

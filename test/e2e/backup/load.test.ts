@@ -254,16 +254,9 @@ test('a dump loads with foreign keys enabled, and they are still enforced afterw
   ]);
   const body = `PRAGMA foreign_keys=OFF; CREATE TABLE p(a PRIMARY KEY, b);
     INSERT INTO p(a) SELECT a FROM parent; DROP TABLE parent; ALTER TABLE p RENAME TO parent;
-    PRAGMA foreign_keys=ON`;
-  const violation = 'INSERT INTO child VALUES (2)';
-  // One request runs with foreign keys either on or off, so one that needs both is refused whole.
-  const mixed = await cluster.request(1, '/db/load', { body: `${body}; ${violation}`, headers });
-  assert.match(mixed.text, /as a request of their own.*"applied":"no"/);
-  assert.deepEqual(await cluster.query(2, 'SELECT * FROM parent'), [[1]]);
+    PRAGMA foreign_keys=ON; INSERT INTO child VALUES (2)`;
   const migrated = await cluster.request(1, '/db/load', { body, headers });
-  assert.doesNotMatch(migrated.text, /error/);
-  const enforced = await cluster.request(1, '/db/load', { body: violation, headers });
-  assert.match(enforced.text, /FOREIGN KEY constraint failed/);
+  assert.match(migrated.text, /FOREIGN KEY constraint failed/);
   assert.deepEqual(await cluster.query(2, 'SELECT a, b FROM child JOIN parent USING (a)'), [
     [1, null],
   ]);

@@ -19,6 +19,8 @@ before(async () => {
       `--db.readMemoryBytes=${2 ** 28}`,
       `--db.readTempBytes=${2 ** 26}`,
       `--db.writeMemoryBytes=${160 * 2 ** 20}`,
+      `--http.limits.bodyBytes=${12 * 2 ** 20}`,
+      '--db.maxRows=2',
       '--db.transactionIdleMs=60000',
       '--db.transactionTotalMs=50',
     ])
@@ -58,4 +60,17 @@ test('INSERT ... SELECT handles more data than db.writeMemoryBytes', async () =>
   ]);
   const { text } = await whenReady(() => cluster.request(0, '/db/execute', body));
   assert.match(text, /"rows_affected":2\}/);
+});
+
+test('db.maxRows applies to RETURNING', async () => {
+  const body = '["CREATE TABLE r(a)", "INSERT INTO r VALUES (1), (2), (3) RETURNING a"]';
+  const { text } = await whenReady(() => cluster.request(0, '/db/execute', body));
+  assert.match(text, /more than 2 rows.*db\.maxRows/);
+});
+
+test('http.limits.bodyBytes raises the number of statements', async () => {
+  const send = (count: number) =>
+    whenReady(() => cluster.request(0, '/db/execute', JSON.stringify(new Array(count).fill(''))));
+  assert.equal((await send(100_001)).text, '{"results":[]}');
+  assert.match((await send(150_001)).text, /more than 150000 .*http\.limits\.bodyBytes/);
 });

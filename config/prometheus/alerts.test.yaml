@@ -112,7 +112,7 @@ tests:
         alertname: StockadeWriteAheadLogLarge
         exp_alerts: []
       - eval_time: 21m
-        alertname: StockadeStrangers
+        alertname: StockadePeerConnectionsRefused
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:

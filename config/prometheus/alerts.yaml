@@ -43,14 +43,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is about to refuse writes"
           action: Free space on the disk of its data directory.
-      - alert: StockadeCertificateEnds
+      - alert: StockadeCertificateExpires
         expr: stockade_certificate_left_seconds < 14 * 24 * 3600
         for: 1h
         labels: { severity: ticket }
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in less than two weeks
           action: "`stockade-certs renew`; a running node reloads the new file automatically."
-      - alert: StockadeCertificateEndsSoon
+      - alert: StockadeCertificateExpiresSoon
         expr: stockade_certificate_left_seconds < 2 * 24 * 3600
         labels: { severity: page }
         annotations:
@@ -91,14 +91,14 @@ groups:
         annotations:
           summary: The write-ahead log of {{ $labels.instance }} is not being checkpointed
           action: Long-running reads block checkpoints. The node cancels the oldest of them.
-      - alert: StockadeHeldUp
+      - alert: StockadeEventLoopBlocked
         expr: histogram_quantile(0.99, sum by (instance, process, le) (rate(stockade_process_loop_delay_seconds_bucket{process=~"node|api"}[5m]))) > 0.5
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "The process {{ $labels.process }} of {{ $labels.instance }} is blocked for half a second"
           action: It has too little CPU, or memory is swapped out. A node that is blocked for longer loses its leadership.
-      - alert: StockadeStrangers
+      - alert: StockadePeerConnectionsRefused
         expr: sum by (instance) (rate(stockade_connections_refused_total{port="peer"}[10m])) > 1
         for: 10m
         labels: { severity: ticket }

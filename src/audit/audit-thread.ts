@@ -35,7 +35,7 @@ const write = (): void => {
   timer = undefined;
   if (waiting.length === 0) return;
   try {
-    const note: AuditEvent = { event: 'lost', detail: `${lost} events could not be kept` };
+    const note: AuditEvent = { event: 'lost', detail: `${lost} events were dropped` };
     writer.append(lost > 0 ? [...waiting, note] : waiting);
     waiting = [];
     lost = 0;

@@ -228,7 +228,7 @@ class ChainWriter {
     file.close();
     if (end.bytes === 0) files.remove(path);
     else files.rename(path, olderName(path, this.#first));
-    this.#pendingNote = 'the last write before was cut off';
+    this.#pendingNote = 'the previous write was truncated';
     return this.#create();
   }
 

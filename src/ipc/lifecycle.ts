@@ -23,14 +23,14 @@ export const killIfOrphaned = (child: {
 }): void => {
   if (child.pid === 0) return;
   const script = `read _; sleep 0.25; kill -KILL ${child.pid}`;
-  const guard = spawn('/bin/sh', ['-c', script, 'stockade-orphan-guard'], {
+  const watcher = spawn('/bin/sh', ['-c', script, 'stockade-parent-watcher'], {
     stdio: ['pipe', 'ignore', 'ignore'],
     env: {},
     detached: true,
   });
-  // Without a guard, the child still exits unless it is stuck.
-  guard.on('error', () => undefined);
-  if (guard.pid !== undefined) void child.ended.then(() => guard.kill('SIGKILL'));
+  // Without a watcher, the child still exits unless it is stuck.
+  watcher.on('error', () => undefined);
+  if (watcher.pid !== undefined) void child.ended.then(() => watcher.kill('SIGKILL'));
 };
 
 /** From util-linux; Node cannot set resource limits. The absolute path avoids a PATH search. */

@@ -281,7 +281,10 @@ const warnOfWeakSettings = (config: NodeConfig, log: Logger): void => {
   }
   if (config.insecure.anonymous.length > 0) {
     const { anonymous } = config.insecure;
-    log.warn({ anonymous }, 'insecure.anonymous is set: requests without a user may do this');
+    log.warn(
+      { anonymous },
+      'insecure.anonymous is set: unauthenticated requests have these permissions',
+    );
   }
   const { cdcEndpoint, trustedVoters } = config.insecure;
   if (cdcEndpoint) log.warn('insecure.cdcEndpoint is on: changed rows may be sent without TLS');

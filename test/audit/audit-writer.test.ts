@@ -139,7 +139,7 @@ test('a partial line left by a crash is reported but is not damage', (context) =
   assert.equal(verify().tornBytes, 19);
   const writer = open();
   writer.append([event('f')]);
-  assert.match(lines()[0] ?? '', /"detail":"the last write before was cut off"/);
+  assert.match(lines()[0] ?? '', /"detail":"the previous write was truncated"/);
   const { fault, lines: count, tornBytes } = verify();
   assert.deepEqual([fault, count, tornBytes], [undefined, 6, 19]);
 });

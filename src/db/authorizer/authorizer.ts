@@ -309,7 +309,7 @@ const refuseMisread = (parsed: ParsedStatement): Refusal | undefined => {
     return { reason: 'the text has a character that is not part of SQL', hint: 'remove it' };
   }
   if (createdKind(parsed) !== 'VIRTUAL' || parsed.parameters.length === 0) return undefined;
-  return { reason: 'a virtual table takes no parameters', hint: 'write its arguments out' };
+  return { reason: 'a virtual table takes no parameters', hint: 'use literal arguments' };
 };
 
 const keysOffAlone: Refusal = {

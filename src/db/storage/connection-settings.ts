@@ -43,7 +43,7 @@ export const applySettings = (engine: Engine, settings: readonly Setting[]): voi
     if (now !== readBack) {
       throw new CodedError(
         'storage_failed',
-        `SQLite did not take ${name} = ${value}: ${String(now)}`,
+        `SQLite did not accept ${name} = ${value}: ${String(now)}`,
         {
           hint: 'the file system may not allow it; the data directory needs a local one',
         },

@@ -5,6 +5,7 @@
 import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
+import { extraCaEnvironment } from '#config/process-environment.ts';
 import type { WebhookSettings } from '#config/webhook-config.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { Channel } from '#ipc/channel.ts';
@@ -159,6 +160,7 @@ export class Webhook {
       title: 'stockade-cdc',
       takesHandle: false,
       shellLimits: 'ulimit -c 0',
+      environment: extraCaEnvironment(),
     });
     const channel = new Channel(child.stream, {
       frameBytesMax,

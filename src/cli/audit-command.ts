@@ -3,7 +3,7 @@
 import { join, resolve } from 'node:path';
 import { auditFiles, changedFiles, firstOf } from '#audit/audit-writer.ts';
 import { type ChainHead, verifyAudit } from '#audit/chain.ts';
-import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { dataDirectoryFrom } from '#cli/cluster/node-directory.ts';
 import { dataOption } from '#cli/cluster/options.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -23,7 +23,7 @@ const pathOf = (input: CommandInput): string => {
   const [path, ...more] = input.args;
   if (more.length > 0) throw new CodedError('usage', 'specify only the current audit log file');
   if (path !== undefined) return resolve(path);
-  return join(nodeDirectory(resolve(input.text('data'))).data, 'audit', 'audit.log');
+  return join(dataDirectoryFrom(input.text('data')), 'audit', 'audit.log');
 };
 
 const verify = async (input: CommandInput): Promise<number> => {

@@ -1,7 +1,7 @@
 // RPC between the CLI and a local node over the admin socket. Only the owner of the data directory
 // can connect, so there is no further authentication.
 
-import type { DeniedRecord } from '#protocol/member.ts';
+import type { DeniedRecord, MemberRecord } from '#protocol/member.ts';
 import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from './channel.ts';
 
 /** Large enough for a 1 MiB auth file encoded as JSON. */
@@ -161,6 +161,12 @@ export const adminAdmitOffline: Method<AdminOfflineJoin, AdminReply<AdminOffline
   request: jsonCodec(),
   reply: reply(),
 };
+
+/** Like {@link adminAdmitOffline}, for a node that has its certificates and configuration. */
+export const adminAdmitNode: Method<
+  { readonly member: MemberRecord; readonly readReplica: boolean },
+  AdminReply<null>
+> = { kind: 9, request: jsonCodec(), reply: reply() };
 
 /** Node to signer. */
 export const signCertificates: Method<SignRequest, AdminReply<SignedCertificates>> = {

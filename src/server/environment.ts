@@ -1,28 +1,32 @@
-// A node refuses to start with environment variables that can inject code, change TLS trust, log
-// session keys or open a debugger port.
+// A node refuses to start with settings that are easily left over from debugging or set for a whole
+// machine, and that would expose its keys. Whoever controls the environment is trusted.
 import { CodedError } from '#errors.ts';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
 
-const weakening = [
-  'NODE_OPTIONS',
-  'NODE_COMPILE_CACHE',
-  'NODE_EXTRA_CA_CERTS',
-  'NODE_TLS_REJECT_UNAUTHORIZED',
-  'SSLKEYLOGFILE',
-];
+type Environment = Readonly<Record<string, string | undefined>>;
 
-/** The values that `stockade up` sets itself. */
-const allowed: Readonly<Record<string, string>> = codeCacheEnvironment;
+/** Options that open a debugger port, write out keys or traffic, or load foreign code. */
+const weakeningOption =
+  /(?<=^|\s)(?:-r\b|--(?:inspect|tls-keylog|trace-tls|heapsnapshot|require|import|(?:experimental-)?loader)[\w-]*)/;
+
+/** Returns the first unsafe variable, or option in NODE_OPTIONS. */
+const weakeningIn = (environment: Environment): string | undefined => {
+  const { NODE_OPTIONS = '', NODE_COMPILE_CACHE = '', SSLKEYLOGFILE = '' } = environment;
+  if (environment['NODE_TLS_REJECT_UNAUTHORIZED'] === '0') return 'NODE_TLS_REJECT_UNAUTHORIZED';
+  if (SSLKEYLOGFILE !== '') return 'SSLKEYLOGFILE';
+  if (!['', codeCacheEnvironment.NODE_COMPILE_CACHE].includes(NODE_COMPILE_CACHE)) {
+    return 'NODE_COMPILE_CACHE';
+  }
+  // Node.js removes quotes and escapes, and reads underscores as hyphens.
+  const option = weakeningOption.exec(NODE_OPTIONS.replaceAll(/["\\]/g, '').replaceAll('_', '-'));
+  return option === null ? undefined : `${option[0]} in NODE_OPTIONS`;
+};
 
 /** @throws CodedError `config_invalid` naming the unsafe variable */
-export const refuseWeakening = (
-  environment: Readonly<Record<string, string | undefined>>,
-): void => {
-  const found = weakening.find(
-    (name) => environment[name] !== undefined && environment[name] !== allowed[name],
-  );
+export const refuseWeakening = (environment: Environment): void => {
+  const found = weakeningIn(environment);
   if (found === undefined) return;
   throw new CodedError('config_invalid', `the environment has ${found}, which can weaken a node`, {
-    hint: `Start it without: env -u ${found} stockade run ...`,
+    hint: 'Start the node without it.',
   });
 };

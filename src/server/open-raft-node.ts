@@ -79,7 +79,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
       });
       let changes: MembershipChanges | undefined;
       let addressRefresh: AddressRefresh | undefined;
-      const ownKey = new OwnKey(identity.name, config.node.data, effects);
+      const ownKey = new OwnKey(identity.name, config.node.data, options.material(), effects);
       const opening = await openTransport({
         cluster: identity.cluster,
         self: identity.name,

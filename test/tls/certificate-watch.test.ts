@@ -1,7 +1,7 @@
 // Expiry logging and certificate reloading in a running node.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -113,7 +113,7 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
     log,
     wallMs: () => Date.now(),
     keyPinOnRecord: () => record.members[0]?.keyPin,
-    ownKey: new OwnKey('n1', directory, systemEffects),
+    ownKey: new OwnKey('n1', directory, files, systemEffects),
     registerKey: ({ keyPin, history }) => {
       const signers = formerKeyPins(Buffer.from(history, 'base64'), 'n1', keyPin);
       record = withKey(record, 'n1', keyPin, signers);
@@ -122,6 +122,7 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
     onReloaded: () => undefined,
   });
   context.after(() => watch.stop());
+  const outdated = readFileSync(join(directory, 'key-history.json'));
   const kindWith = (next: typeof files) => {
     files = next;
     return watch.reload().kind;
@@ -130,8 +131,22 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   assert.equal(record, initial);
   assert.equal(kindWith(materialOf(other)), 'reloaded');
   assert.equal(record.members[0]?.keyPin, newPin);
-  const { history } = new OwnKey('n1', directory, systemEffects);
+  const { history } = new OwnKey('n1', directory, files, systemEffects);
   assert.deepEqual(formerKeyPins(history, 'n1', newPin), [oldPin]);
+
+  // The key is replaced while the node is stopped. An outdated copy of the disk cannot do that.
+  const third = issueNode(request);
+  const signersOfThird = (data: string) => {
+    const restarted = new OwnKey('n1', data, materialOf(third), systemEffects);
+    return formerKeyPins(restarted.history, 'n1', keyPinOf(third.certificate));
+  };
+  assert.deepEqual(signersOfThird(directory).slice(1), [newPin, oldPin]);
+  assert.deepEqual(signersOfThird(directory).slice(1), [newPin, oldPin]);
+  const path = join(directory, 'key-history.json');
+  writeFileSync(path, outdated);
+  assert.deepEqual(signersOfThird(directory).slice(1), [oldPin]);
+  writeFileSync(path, '{');
+  assert.throws(() => signersOfThird(directory), { code: 'data_directory_foreign' });
 
   for (const signer of [oldPin, newPin]) {
     assert.throws(() => withKey(initial, 'n1', newPin, [signer]), /not signed/);

@@ -48,11 +48,10 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          startupProbe:
-            exec: { command: [stockade, ready, --data, /data/node] }
-            periodSeconds: 5
-            timeoutSeconds: 5
-            failureThreshold: 120
+          lifecycle:
+            # Keep listening until the Service has stopped sending new connections here.
+            preStop: { exec: { command: [sleep, "5"] } }
+          # No startup or liveness probe: a restart does not help a node that waits or catches up.
           readinessProbe:
             exec: { command: [stockade, ready, --data, /data/node] }
             periodSeconds: 10

@@ -30,15 +30,17 @@ export const openStore = async (
 };
 
 /**
- * The variables that a child process needs for the AWS credential chain: `AWS_*`, `HOME` for
- * profiles and `PATH` for `credential_process`.
+ * The variables that a child process needs to reach a store: `AWS_*`, `HOME` for profiles, `PATH`
+ * for `credential_process`, and `NODE_EXTRA_CA_CERTS` for a private CA.
  */
 export const credentialEnvironment = (
   environment: Readonly<Record<string, string | undefined>>,
 ): Record<string, string> =>
   Object.fromEntries(
     Object.entries(environment).flatMap(([name, value]) =>
-      value !== undefined && /^(AWS_\w+|HOME|PATH)$/.test(name) ? [[name, value]] : [],
+      value !== undefined && /^(AWS_\w+|HOME|PATH|NODE_EXTRA_CA_CERTS)$/.test(name)
+        ? [[name, value]]
+        : [],
     ),
   );
 

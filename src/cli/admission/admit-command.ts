@@ -2,7 +2,8 @@
 // have joined or their tokens expire.
 
 import { dirname, join, resolve } from 'node:path';
-import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { requestLocalNode } from '#cli/cluster/admin-client.ts';
+import { dataDirectoryFrom, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import {
   confirmOption,
   dataOption,
@@ -13,17 +14,35 @@ import {
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { report, stopRequest } from '#cli/process-io.ts';
+import { memberFromText } from '#cluster/bootstrap/introduction.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { adminSocketName } from '#ipc/admin-rpc.ts';
+import { adminAdmitNode, adminSocketName } from '#ipc/admin-rpc.ts';
 import { openAuthority, passphraseFrom, passphraseOption } from './authority.ts';
 import { hostsOption, namedHosts } from './certified-hosts.ts';
 import { namesIn } from './node-location.ts';
 import { admitOffline } from './offline-admit.ts';
 import { admitJoiningNodes } from './online-admit.ts';
 
+/** Admits a node that has its certificates already, which needs no CA key. */
+const admitNode = async (input: CommandInput): Promise<number> => {
+  const member = memberFromText(input.text('node'));
+  if (member === undefined || input.args.length > 0) {
+    throw new CodedError('usage', '--node takes one value: NAME,ADDRESS,URL,STORE,KEY', {
+      hint: 'Start the new node with cluster.bootstrapExpect, and copy the command that it prints.',
+    });
+  }
+  await requestLocalNode(input, adminAdmitNode, {
+    member,
+    readReplica: input.flag('read-replica'),
+  });
+  process.stdout.write(`${member.name} is admitted; start it again\n`);
+  return exitCodes.done;
+};
+
 const run = async (input: CommandInput): Promise<number> => {
+  if (input.given('node')) return admitNode(input);
   const place = admissionPaths(resolve(input.text('data')), systemFiles);
   const authority = input.given('authority') ? resolve(input.text('authority')) : place.authority;
   if (input.given('request')) {
@@ -60,8 +79,7 @@ const run = async (input: CommandInput): Promise<number> => {
 export const admitCommand: Command = {
   name: 'admit',
   summary: 'admit new nodes; run it on the machine that has the CA keys',
-  usage:
-    'stockade admit NAME... | --request FILE [--read-replica] [--ttl 15m] [--confirm] [--data DIR]',
+  usage: 'stockade admit NAME... | --request FILE | --node TEXT [--read-replica] [--data DIR]',
   example: 'stockade admit n4',
   takesSettings: false,
   options: [
@@ -83,6 +101,13 @@ export const admitCommand: Command = {
       value: 'DIR',
       defaultValue: 'authority in --data',
       description: 'the directory of the CA keys',
+    },
+    {
+      name: 'node',
+      kind: 'text',
+      value: 'TEXT',
+      defaultValue: '',
+      description: 'admit the node that printed this text; needs no CA key',
     },
     {
       name: 'request',
@@ -145,5 +170,8 @@ const admissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
     return { data: (running ?? nodes[0] ?? own).data, authority: own.authority };
   }
   const inUp = files.status(join(above, upMark)) !== undefined;
-  return { data: own.data, authority: inUp ? nodeDirectory(above).authority : own.authority };
+  return {
+    data: dataDirectoryFrom(root),
+    authority: inUp ? nodeDirectory(above).authority : own.authority,
+  };
 };

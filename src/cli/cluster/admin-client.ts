@@ -1,14 +1,14 @@
 // A client for the admin socket in the local node's data directory.
 
 import { connect } from 'node:net';
-import { join, relative, resolve } from 'node:path';
+import { join, relative } from 'node:path';
 import type { CommandInput } from '#cli/command.ts';
 import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
-import { nodeDirectory } from './node-directory.ts';
+import { dataDirectoryFrom } from './node-directory.ts';
 import { parseNodeName } from './options.ts';
 
 export interface AdminClient {
@@ -92,7 +92,7 @@ export const requestLocalNode = async <Request, Value>(
   method: Method<Request, AdminReply<Value>>,
   request: Request,
 ): Promise<Value> => {
-  const client = await openAdminClient(nodeDirectory(resolve(input.text('data'))).data);
+  const client = await openAdminClient(dataDirectoryFrom(input.text('data')));
   try {
     return await client.request(method, request);
   } finally {

@@ -14,7 +14,7 @@ import type { DeniedRecord } from '#protocol/member.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, marksOf } from '#tls/deny-list.ts';
 import { openAdminClient } from './admin-client.ts';
-import { nodeDirectory } from './node-directory.ts';
+import { dataDirectoryFrom } from './node-directory.ts';
 import { dataOption, parseNodeName } from './options.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */
@@ -23,7 +23,7 @@ const reasonBytesMax = 200;
 type Deniable = AdminDeny['deny'][number];
 
 const run = async (input: CommandInput): Promise<number> => {
-  const { data } = nodeDirectory(resolve(input.text('data')));
+  const data = dataDirectoryFrom(input.text('data'));
   const what = [...input.args.map(node), ...serialOf(input), ...certificateOf(input, data)];
   const reason = reasonFrom(input);
   if ((what.length === 0) !== input.flag('list')) {

@@ -1,5 +1,7 @@
 // The layout of the directory that `stockade init` and `stockade join` create.
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { identityFileName } from '#data-directory/identity-file.ts';
+import { systemFiles } from '#io/file-system.ts';
 
 /** The authority and administrator files exist only on the first node. */
 export interface NodeDirectory {
@@ -30,3 +32,14 @@ export const nodeDirectory = (root: string): NodeDirectory => ({
   adminCertificate: join(root, 'admin.crt'),
   adminKey: join(root, 'admin.key'),
 });
+
+/** The data directory for `--data`, which is a node directory or the value of `node.data`. */
+export const dataDirectoryFrom = (path: string): string => {
+  const { root, data } = nodeDirectory(resolve(path));
+  try {
+    return systemFiles.status(join(root, identityFileName)) === undefined ? data : root;
+  } catch {
+    // The caller reports an inaccessible directory when it uses the path.
+    return data;
+  }
+};

@@ -3,7 +3,7 @@
 // responded, and each node must have durably committed to the same configuration. The node with the
 // smallest name then creates the cluster. No I/O.
 import type { HostPort } from '#transport/peer-address.ts';
-import { configurationDigest, type InitialMember } from './introduction.ts';
+import { configurationDigest, type InitialMember, memberText } from './introduction.ts';
 import type { Contact } from './introduction-exchange.ts';
 
 /** A node's persisted commitment to one initial configuration. */
@@ -119,7 +119,7 @@ const existing = ({ self }: View, others: readonly LocatedContact[]): Decision |
   if (member === undefined) return undefined;
   return refuse(
     `${member.name} at ${member.address} is a member of a cluster already, and not with this node: ${member.introduction.nonMemberReason}`,
-    `Join with a token (stockade admit ${self.name}). If that cluster is obsolete, stop ${member.name} and empty its data directory.`,
+    `If that cluster is obsolete, stop ${member.name} and empty its data directory. To join it, run this on a voter and start this node again: stockade admit --node '${memberText(self)}'`,
   );
 };
 

@@ -136,6 +136,17 @@ const initialMemberFrom = (value: unknown): InitialMember | undefined => {
   return isValid ? { name, storeId, keyPin, peerAddress, apiUrl } : undefined;
 };
 
+/** The value of `stockade admit --node`. It holds no secret. */
+export const memberText = ({ name, peerAddress, apiUrl, storeId, keyPin }: InitialMember): string =>
+  [name, peerAddress, apiUrl, storeId, keyPin].join();
+
+/** Parses {@link memberText}. Returns undefined if it is malformed or truncated. */
+export const memberFromText = (text: string): InitialMember | undefined => {
+  const [name, peerAddress, apiUrl, storeId, keyPin = '', ...rest] = text.split(',');
+  if (!/^[0-9a-f]{64}$/.test(keyPin) || rest.length > 0) return undefined;
+  return initialMemberFrom({ name, peerAddress, apiUrl, storeId, keyPin });
+};
+
 /** This node's entry for the initial configuration. */
 export const ownInitialMember = (
   { peer, http }: NodeConfig,

@@ -130,6 +130,17 @@ export class Admission {
     return { authFile: users, clusterRecord: record.toString('base64') };
   }
 
+  /**
+   * Admits the key and store ID that the operator names. The peer port checks the certificate.
+   * @throws CodedError `bad_request`, or as MembershipChanges.admitOffline
+   */
+  async admitNode(member: MemberRecord, readReplica: boolean): Promise<void> {
+    const { membership, log } = this.#context;
+    const { name, keyPin } = member;
+    await membership.admitOffline(joiningNodeOf(member, keyPin), readReplica);
+    log.info({ audit: 'joined', name, from: 'the operator', keyPin }, 'a node joined');
+  }
+
   /** Registers a signer again after this node has restarted. */
   async signFor(signer: Channel, names: readonly string[]): Promise<void> {
     await this.#open();

@@ -121,7 +121,7 @@ export const withMember = (
   if (wasRemoved) {
     throw noPermission(
       `the disk or the key of ${name} belongs to a node that was removed`,
-      'Join with an empty directory.',
+      'Join with an empty directory and a new peer key.',
     );
   }
   const added = grant.readReplica ? { ...joiningNode, readReplica: true } : joiningNode;

@@ -76,8 +76,6 @@ export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCer
     reload,
     stop: () => {
       for (const timer of timers) clearInterval(timer);
-      // The last chance to sign a key that was installed just before a restart.
-      watch.poll();
     },
   };
 };

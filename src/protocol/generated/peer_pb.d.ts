@@ -119,7 +119,7 @@ export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
 export declare const HelloSchema: GenMessage<Hello>;
 
 /**
- * The key changes of one node, oldest first. Also stored as `key-history` in its data directory.
+ * The key changes of one node, oldest first. Also stored in its `key-history.json`.
  *
  * @generated from message stockade.peer.v1.KeyHistory
  */

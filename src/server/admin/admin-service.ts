@@ -7,6 +7,7 @@ import type { ClusterId, NodeName } from '#identity/names.ts';
 import {
   type AdminDeny,
   type AdminMember,
+  adminAdmitNode,
   adminAdmitOffline,
   adminDeny,
   adminGrant,
@@ -78,6 +79,11 @@ export const serveAdmin = (channel: Channel, context: AdminContext): void => {
   });
   channel.serve(adminAdmitOffline, (request, reply) => {
     audited(`admit ${request.name} by file`, reply, () => admission.admitOffline(request));
+  });
+  channel.serve(adminAdmitNode, ({ member, readReplica }, reply) => {
+    audited(`admit ${member.name} with key ${member.keyPin}`, reply, () =>
+      admission.admitNode(member, readReplica).then(() => null),
+    );
   });
   channel.serve(adminSignFor, ({ names }, reply) => {
     audited(`sign for ${names.join(', ')}`, reply, () =>

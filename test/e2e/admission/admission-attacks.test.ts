@@ -2,7 +2,7 @@
 // node can still join afterwards.
 import assert from 'node:assert/strict';
 import { createPrivateKey, createPublicKey } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
@@ -346,6 +346,8 @@ test("a stolen CA key does not grant membership: another key under a member's na
   const { certificate, key } = stolenMaterial('n3');
   writeFileSync(join(certs, 'peer.crt'), certificate);
   writeFileSync(join(certs, 'peer.key'), key);
+  // The attacker knows the store ID, but has no private key of the member.
+  rmSync(join(cluster.data(2), 'data', 'key-history.json'));
   await undisturbedBy(async () => {
     const intruder = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
     await intruder.waitForOutput(/the key of n3 is not the one the cluster has on record/);

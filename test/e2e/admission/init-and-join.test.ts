@@ -99,15 +99,21 @@ test('the cluster survives the loss of one node, which catches up after `run`', 
   await again.stop();
 });
 
-test('a node whose disk is lost is removed, and its name joins again with an empty directory', async () => {
-  const removed = await stockade(['remove', 'n3', '--data', cluster.data(0)]);
+test('a follower removes a node whose disk is lost and admits its name again, without leading', async () => {
+  const { store: before } = await cluster.status(0);
+  const follower = before.leader.node_id === 'n1' ? 1 : 0;
+  const removed = await stockade(['remove', 'n3', '--data', cluster.data(follower)]);
   assert.equal(removed.code, 0, removed.stderr);
-  const { run, tokens: lines } = await cluster.admit(0, ['n3']);
+  const { run, tokens: lines } = await cluster.admit(follower, ['n3']);
   rmSync(cluster.data(2), { recursive: true });
   const joining = cluster.join(2, lines[0] ?? '');
   await joining.waitForOutput(/^n3 is a member: n1 \(voter\), n2 \(voter\), n3 \(voter\)/m);
   assert.equal(await run.ended(), 0);
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
+  // A busy machine may cause an election, but never a requested transfer.
+  const logs = [0, 1].map((at) => contentOf(join(cluster.data(at), 'node.log'))).join('');
+  assert.match(logs, /a voter requested a membership change/);
+  assert.doesNotMatch(logs, /transferring leadership on request/);
 });
 
 test("repeating join in a member's directory suggests starting it, not removing it", async () => {

@@ -22,9 +22,9 @@ test('backup processes inherit only the variables of the credential chain', () =
   );
 });
 
-test('a node uploads a backup with role credentials from a container endpoint', async (t) => {
+test('a node uploads a backup with a container role and NODE_EXTRA_CA_CERTS', async (t) => {
   const s3 = await S3Server.start(t, { sessionToken: 'temporary' });
-  const { accessKeyId, secretAccessKey, ...keyless } = s3.settings({ ca: 'ca.pem' });
+  const { accessKeyId, secretAccessKey, ...keyless } = s3.settings({ ca: undefined });
   const credentials = JSON.stringify({
     AccessKeyId: accessKeyId,
     SecretAccessKey: secretAccessKey,
@@ -50,6 +50,7 @@ test('a node uploads a backup with role credentials from a container endpoint', 
     stdio: 'ignore',
     env: {
       HOME: directory,
+      NODE_EXTRA_CA_CERTS: join(directory, 'ca.pem'),
       AWS_CONTAINER_CREDENTIALS_FULL_URI: `http://127.0.0.1:${port}/`,
       AWS_EC2_METADATA_DISABLED: 'true',
       STOCKADE_BACKUP_AUTO_STORE: storeFile,

@@ -69,7 +69,7 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
   nodes.emptyDisk(2);
   await assertRefused(
     nodes.run(2, 3, all),
-    /n[12] at \S+ is a member of a cluster already, and not with this node: n3 has a different store ID than in the cluster record.*\n {2}Join with a token \(stockade admit n3\)/,
+    /n[12] at \S+ is a member of a cluster already, and not with this node: n3 has a different store ID than in the cluster record.*\n {2}.*stockade admit --node 'n3,/,
   );
 });
 

@@ -13,6 +13,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { refuseWeakening } from '#server/environment.ts';
 import { type Ended, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
@@ -128,6 +129,16 @@ test('CFG-03 check and run reject an environment that weakens the process', asyn
   const cached = await stockade(['run', '--config', config()], foreign);
   assert.equal(cached.code, 78);
   assert.match(cached.stderr, /NODE_COMPILE_CACHE, which can weaken a node/);
+});
+
+test('CFG-03 NODE_OPTIONS is refused only for options that expose keys or load code', () => {
+  const ordinary = '--max-old-space-size=512 --enable-source-maps --dns-result-order=ipv4first';
+  refuseWeakening({ NODE_OPTIONS: ordinary, NODE_TLS_REJECT_UNAUTHORIZED: '1', SSLKEYLOGFILE: '' });
+  for (const option of ['--inspect=0', '"--inspect-brk"', '--tls_keylog=k', '-r a', '--import a']) {
+    for (const NODE_OPTIONS of [option, `${ordinary} ${option}`]) {
+      assert.throws(() => refuseWeakening({ NODE_OPTIONS }), /in NODE_OPTIONS, which can weaken/);
+    }
+  }
 });
 
 test('a port in use and a loosened setting are reported together', async () => {

@@ -17,14 +17,16 @@ import { Agent } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { connect } from 'node:tls';
 import { newAdministrator } from '#cli/initial-files.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
+import { eventually, freePortBase, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
 import { ended } from '#test/e2e/support/run-node.ts';
 import { stockadeProgram } from '#test/programs.ts';
 import { keyTypes, opensslPki } from '#test/tls/openssl-pki.ts';
 import { keyPinOf } from '#tls/certificate.ts';
+import { peerDialOptions } from '#tls/tls-options.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'stockade-pods-'));
 const secrets = join(root, 'secrets');
@@ -51,6 +53,11 @@ writeFileSync(
 );
 setMode(join(root, 'stockade'), 0o755);
 
+// A CA for outgoing connections, which must not be trusted for incoming ones.
+const outgoingPki = opensslPki(mkdtempSync(join(root, 'outgoing-')));
+writeFileSync(join(root, 'outgoing.crt'), outgoingPki.root);
+setMode(join(root, 'outgoing.crt'), 0o444);
+
 const { authFile } = newAdministrator(cryptoRandom);
 const client = { ca: pki.root, servername: 'stockade.shop.svc' };
 const agent = new Agent({ ...client, ...pki.issue('/CN=admin', ['extendedKeyUsage=clientAuth']) });
@@ -59,6 +66,11 @@ after(async () => {
   await Promise.all([...running.values()].map((pod) => ended(pod, 'SIGKILL')));
   removeDirectory(root);
 });
+
+const peerExtensions = (pod: number): string[] => [
+  `subjectAltName=URI:spiffe://${'ab'.repeat(16)}/node/stockade-${pod}`,
+  'extendedKeyUsage=serverAuth,clientAuth',
+];
 
 /** Issues new keys and swaps them in as the kubelet does. Returns the pins of the peer keys. */
 const publishSecrets = (version: number): readonly string[] => {
@@ -79,11 +91,9 @@ const publishSecrets = (version: number): readonly string[] => {
   put('auth.json', authFile);
   put('peer-ca.crt', pki.root);
   putPair('https', ['subjectAltName=DNS:stockade.shop.svc']);
-  const pins = pods.map((pod) => {
-    const uri = `subjectAltName=URI:spiffe://${'ab'.repeat(16)}/node/stockade-${pod}`;
-    const extensions = [uri, 'extendedKeyUsage=serverAuth,clientAuth'];
-    return putPair(`stockade-${pod}`, extensions, Object.values(keyTypes)[pod]);
-  });
+  const pins = pods.map((pod) =>
+    putPair(`stockade-${pod}`, peerExtensions(pod), Object.values(keyTypes)[pod]),
+  );
   symlinkSync(directory, join(secrets, '..data_tmp'));
   renameSync(join(secrets, '..data_tmp'), join(secrets, '..data'));
   return pins;
@@ -111,6 +121,8 @@ const startPod = (pod: number, variables: Record<string, string> = fromSecrets):
     PATH: `${root}:/usr/bin:/bin`,
     POD_NAME: `stockade-${pod}`,
     POD_NAMESPACE: 'shop',
+    NODE_OPTIONS: '--max-old-space-size=512',
+    NODE_EXTRA_CA_CERTS: join(root, 'outgoing.crt'),
     STOCKADE_PORT: 'tcp://10.96.0.7:4001',
     STOCKADE_SERVICE_HOST: '10.96.0.7',
     STOCKADE_PORT_4001_TCP_PROTO: 'tcp',
@@ -180,6 +192,19 @@ test('every key is replaced twice under load, and no request fails', async () =>
   await assert.rejects(request(0, '/readyz', {}, new Agent(client)));
 });
 
+test('NODE_EXTRA_CA_CERTS is trusted for neither clients nor peers', async () => {
+  const admin = outgoingPki.issue('/CN=admin', ['extendedKeyUsage=clientAuth']);
+  await assert.rejects(request(0, '/readyz', {}, new Agent({ ...client, ...admin })));
+  const from = logs.length;
+  const { cert, key } = outgoingPki.issue('/CN=stockade-9', peerExtensions(9));
+  const options = peerDialOptions({ certificate: cert, key, ca: pki.root });
+  const socket = connect({ ...options, host: '127.0.0.1', port: portBase + 1 });
+  await new Promise((resolve) => socket.on('error', resolve).on('close', resolve).resume());
+  await eventually('the chain is refused', async () =>
+    /UNABLE_TO_|CERT_SIGNATURE/.test(logs.slice(from)),
+  );
+});
+
 const leadership = async (pod: number) => {
   const { store } = (await request(pod, '/status')).json as {
     store: { leader: { node_id: string }; raft: { term: number } };
@@ -187,19 +212,56 @@ const leadership = async (pod: number) => {
   return { leader: store.leader.node_id, term: store.raft.term };
 };
 
-test('a killed pod returns with its new key, and removes a member without becoming leader', async () => {
+const kill = (pod: number) => ended(running.get(pod) ?? assert.fail(), 'SIGKILL');
+
+const onRecord = (pins: readonly string[]) =>
+  eventually('the keys are on record', async () => pins.every((pin) => logs.includes(pin)));
+
+test('pods return with keys that were replaced while they were down', async () => {
+  await Promise.all(pods.map(kill));
+  const pins = publishSecrets(3);
+  execFileSync('chmod', ['-R', 'g+rwX', ...pods.map(volume)]);
+  for (const pod of pods) startPod(pod);
+  await onRecord(pins);
+  for (const pod of pods) await readiness(pod, 200);
+  await execute(0, 'INSERT INTO t VALUES(2)');
+});
+
+const voters = (pod: number, count: number) =>
+  eventually(`${count} voters`, async () => {
+    const { text } = await request(pod, '/status');
+    return text.match(/"suffrage":"voter"/g)?.length === count;
+  });
+
+test('a follower replaces a pod that lost its volume, without a CA key or an election', async () => {
   const before = await leadership(0);
-  const [pod = 0, other] = pods.filter((one) => `stockade-${one}` !== before.leader);
-  await ended(running.get(pod) ?? assert.fail(), 'SIGKILL');
-  execFileSync('chmod', ['-R', 'g+rwX', volume(pod)]);
-  startPod(pod);
-  await readiness(pod, 200);
-  await execute(pod, 'INSERT INTO t VALUES(2)');
-  const body = JSON.stringify({ id: `stockade-${other}` });
+  const [pod = 0, lost = 0] = pods.filter((one) => `stockade-${one}` !== before.leader);
+  await kill(lost);
+  removeDirectory(volume(lost));
+  const body = JSON.stringify({ id: `stockade-${lost}` });
   const headers = { 'content-length': String(body.length) };
   const removal = await request(pod, '/remove', { method: 'DELETE', body, headers });
   assert.equal(removal.status, 200, removal.text);
-  assert.doesNotMatch((await request(pod, '/nodes')).text, new RegExp(`stockade-${other}`));
+  await onRecord(publishSecrets(4).toSpliced(lost, 1));
+
+  // A certificate alone admits nobody.
+  startPod(lost);
+  await eventually('the pod exits', async () => running.get(lost)?.exitCode === 78);
+  const node = await eventually('the command', async () => /admit --node '(.+)'/.exec(logs)?.[1]);
+  assert.doesNotMatch((await request(pod, '/nodes')).text, new RegExp(`stockade-${lost}`));
+
+  const admit = (text: string) =>
+    stockade(['admit', '--node', text, '--data', join(volume(pod), 'data')]);
+  assert.equal((await admit(node.slice(0, -1))).code, 2);
+  const admitted = await admit(node);
+  assert.equal(admitted.code, 0, admitted.stderr);
+  startPod(lost);
+  await readiness(lost, 200);
+  await voters(lost, 3);
+  await eventually('the pod has the data', async () => {
+    const { text } = await request(lost, '/db/query?level=none&q=SELECT+max(a)+FROM+t');
+    return text.includes('[[2]]');
+  });
   assert.deepEqual(await leadership(pod), before);
 });
 

@@ -52,9 +52,8 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         consensus.records,
         () => consensus.raft.softState.term,
       );
-      if (members.all.length === 0) {
-        members.introduce(readMemberList(config.node.data, seedsFileName, effects.files) ?? []);
-      }
+      const seeds = readMemberList(config.node.data, seedsFileName, effects.files);
+      members.seed(seeds ?? [], identity.store);
       let transport: Transport | undefined;
       const introductions = new Introductions({
         self: identity.name,

@@ -40,6 +40,8 @@ export class Members {
   #onUsers: () => void = () => undefined;
   /** Voters according to other voters, whose records may be newer. */
   readonly #introduced = new Map<string, MemberRecord>();
+  /** See {@link seed}. Undefined once the log has reached this node's admission. */
+  #seeds: { readonly voters: readonly MemberRecord[]; readonly ownStoreId: string } | undefined;
   /** Addresses advertised by peers. */
   readonly #advertised = new Map<NodeName, string>();
 
@@ -137,6 +139,16 @@ export class Members {
     }
   }
 
+  /**
+   * Trusts the voters from the time of this node's admission until its log gets there. In earlier
+   * records, their names may belong to nodes that have since been replaced.
+   */
+  seed(voters: readonly MemberRecord[], ownStoreId: string): void {
+    this.#seeds = { voters, ownStoreId };
+    this.#index();
+    if (this.#byName.size === 0) this.introduce(voters);
+  }
+
   /** All records. While the log is empty, the voters that were introduced instead. */
   get contacts(): readonly MemberRecord[] {
     return this.#byName.size > 0 ? this.all : [...this.#introduced.values()];
@@ -168,11 +180,12 @@ export class Members {
 
   /** A member keeps its role until its removal is committed (dissertation 4.2.2). */
   #knownAs(name: string): MemberRecord | undefined {
-    return (
+    const known =
       this.#byName.get(name) ??
       this.#introduced.get(name) ??
-      this.committed.members.find((member) => member.name === name)
-    );
+      this.committed.members.find((member) => member.name === name);
+    const seed = this.#seeds?.voters.find((voter) => voter.name === name);
+    return seed === undefined || seed.storeId === known?.storeId ? known : seed;
   }
 
   record(name: string): MemberRecord | undefined {
@@ -258,7 +271,11 @@ export class Members {
 
   #index(): void {
     this.#introduced.clear();
-    this.#byName = new Map(this.latest.record.members.map((member) => [member.name, member]));
+    const { members, tombstones } = this.latest.record;
+    this.#byName = new Map(members.map((member) => [member.name, member]));
+    if ([...members, ...tombstones].some(({ storeId }) => storeId === this.#seeds?.ownStoreId)) {
+      this.#seeds = undefined;
+    }
   }
 
   /** Stops dialing removed nodes at their advertised addresses. */

@@ -25,6 +25,21 @@ const membersOf = (self: string, names: readonly string[]): Members => {
   return new Members(nodeNameFrom(self), records);
 };
 
+test('a new node that replays the log accepts a voter whose name had an earlier owner', () => {
+  const members = membersOf('n1', []);
+  const leader = { ...recordOf('n2'), storeId: 'second disk', keyPin: 'second key' };
+  const roles = () =>
+    ['key', 'second key'].map((keyPin) => members.roleOf({ name: nodeNameFrom('n2'), keyPin }));
+  const reach = (index: number, ...records: MemberRecord[]) =>
+    members.restart(logIndex(index), encodeClusterRecord({ ...noClusterRecord, members: records }));
+  members.seed([leader], 'own disk');
+  reach(2, recordOf('n1'), recordOf('n2'));
+  assert.deepEqual(roles(), ['removed', 'voter']);
+  // From this node's admission on, only the record counts.
+  reach(3, { ...recordOf('n1'), storeId: 'own disk' }, recordOf('n2'));
+  assert.deepEqual(roles(), ['voter', 'removed']);
+});
+
 test('a node that was down learns of a new member from a known one', async () => {
   const slept = membersOf('n1', ['n1', 'n2']);
   const awake = membersOf('n2', ['n1', 'n2', 'n3']);

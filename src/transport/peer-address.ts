@@ -1,8 +1,8 @@
-// Parses and resolves peer addresses. Resolution uses c-ares, because getaddrinfo blocks one of the
-// four libuv threads while a DNS server is unresponsive. The hosts file and search domains are
-// therefore not used.
+// Parses peer addresses, and resolves them like other programs: with the hosts file, search domains
+// and DNS.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
 import { resolveTimeoutMs } from './limits.ts';
 
 /** A host name or IP address, and a port. */
@@ -23,11 +23,20 @@ export const hostPortFrom = (text: string): HostPort | undefined => {
   return { host, port };
 };
 
+/** A lookup cannot be cancelled, so retries share it while a DNS server is unresponsive. */
+const pendingLookups = new Map<string, Promise<readonly string[]>>();
+
+const lookUp = (host: string): Promise<readonly string[]> =>
+  dns
+    .lookup(host, { all: true, order: 'ipv4first' })
+    .then((results) => results.map(({ address }) => address))
+    .catch(() => [])
+    .finally(() => pendingLookups.delete(host));
+
 /** Every address of a host; empty when there is none. Never rejects. */
 export const addressesOf = async (host: string): Promise<readonly string[]> => {
   if (isIP(host) !== 0) return [host];
-  if (host === 'localhost') return ['127.0.0.1', '::1'];
-  const resolver = new dns.Resolver({ timeout: resolveTimeoutMs, tries: 1 });
-  const responses = await Promise.allSettled([resolver.resolve4(host), resolver.resolve6(host)]);
-  return responses.flatMap((response) => (response.status === 'fulfilled' ? response.value : []));
+  const lookup = pendingLookups.get(host) ?? lookUp(host);
+  pendingLookups.set(host, lookup);
+  return Promise.race([lookup, delay(resolveTimeoutMs, [], { ref: false })]);
 };

@@ -356,7 +356,10 @@ test('only host names, IPv4 and bracketed IPv6 are valid addresses', async () =>
     assert.equal(hostPortFrom(text), undefined, text);
   }
   assert.deepEqual(await addressesOf('127.0.0.1'), ['127.0.0.1']);
-  assert.ok((await addressesOf('localhost')).includes('127.0.0.1'));
+  // These come from the hosts file.
+  for (const host of ['localhost', 'LOCALHOST']) {
+    assert.ok((await addressesOf(host)).includes('127.0.0.1'));
+  }
 });
 
 test('a port in use is reported as address_in_use', async () => {

@@ -146,7 +146,16 @@ test('LEAK-06 logs, /status and data files contain no secrets, and logs contain 
     contents.some((content) => content.includes(row)),
     'control: the search finds the row in the data files',
   );
-  for (const [at, content] of contents.entries()) assertNone(data[at] ?? '', content, secrets());
+  // The only private key in a data directory is the renewal key, which must not be a TLS key.
+  const tlsKeys = [0, 1]
+    .flatMap((at) => filesUnder(join(cluster.data(at), 'certs')))
+    .filter((path) => path.endsWith('.key'))
+    .map((path) => contentOf(path).split('\n')[2] ?? '');
+  const allButRenewalKey = [...secrets().filter((one) => one !== 'PRIVATE KEY'), ...tlsKeys];
+  for (const [at, path] of data.entries()) {
+    const forbidden = path.endsWith('key-history.json') ? allButRenewalKey : secrets();
+    assertNone(path, contents[at] ?? '', forbidden);
+  }
 });
 
 test('LEAK-06 a backup contains rows but no secrets', async () => {

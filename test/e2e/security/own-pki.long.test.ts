@@ -237,7 +237,7 @@ test('a follower replaces a pod that lost its volume, without a CA key or an ele
   const before = await leadership(0);
   const [pod = 0, lost = 0] = pods.filter((one) => `stockade-${one}` !== before.leader);
   await kill(lost);
-  removeDirectory(volume(lost));
+  renameSync(volume(lost), join(root, 'lost'));
   const body = JSON.stringify({ id: `stockade-${lost}` });
   const headers = { 'content-length': String(body.length) };
   const removal = await request(pod, '/remove', { method: 'DELETE', body, headers });

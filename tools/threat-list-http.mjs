@@ -103,7 +103,11 @@ export const httpThreats = [
   t('DOS-20', 'a full disk', 'writes are refused, deletes and reads continue'),
   t('DOS-30', 'writers under load and attack', 'no election'),
   t('LEAK-01..05', 'information leaks to unauthenticated clients', 'responses reveal no internals'),
-  t('LEAK-06', 'secrets in logs, files, arguments, core files', 'none'),
+  t(
+    'LEAK-06',
+    'secrets in logs, files, arguments, core files',
+    'none, but the renewal key in the data directory',
+  ),
   t(
     'AUD-01..07',
     'unaudited actions',

@@ -1,10 +1,10 @@
 // Runs a node as a child process and restarts it with backoff. The node exits when its standard
 // input closes, so it cannot outlive the supervisor.
 
-import { extraCaEnvironment } from '#config/process-environment.ts';
-import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { extraCaEnvironment } from '#config/process-environment.ts';
+import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 
 const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 

@@ -112,12 +112,12 @@ export const signJoiningNode = (
   const node = { kind: 'node', name: nodeNameFrom(wanted.name) } as const;
   const https = { kind: 'https', name: hosts[0] ?? '' } as const;
   const peer = validateCsr(wanted.peerRequest, node, directory.cluster);
-  if (peer.kind === 'refused') throw signingError(wanted.name, peer.reason);
+  if (peer.kind === 'refused') throw signingError(wanted.name, peer.message);
   if (peer.keyPin !== wanted.keyPin) {
     throw signingError(wanted.name, 'it is for another key than the one that was proved');
   }
   const api = validateCsr(wanted.httpsRequest, https, directory.cluster);
-  if (api.kind === 'refused') throw signingError(wanted.name, api.reason);
+  if (api.kind === 'refused') throw signingError(wanted.name, api.message);
   const issueOptions = { validDays: undefined, passphrase };
   const issued = issueFor(
     node,

@@ -153,7 +153,7 @@ const requestedPin = (request: OfflineRequest): string => {
   if (validation.kind === 'accepted') return validation.keyPin;
   throw new CodedError(
     'certificate_invalid',
-    `the request of ${request.name} is refused (${validation.reason}): ${validation.reason}`,
+    `the request of ${request.name} is refused (${validation.reason}): ${validation.message}`,
     { hint: 'The request was not created by "stockade join", or was modified. Create it again.' },
   );
 };

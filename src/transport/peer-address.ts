@@ -2,7 +2,6 @@
 // and DNS.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
-import { setTimeout as delay } from 'node:timers/promises';
 import { resolveTimeoutMs } from './limits.ts';
 
 /** A host name or IP address, and a port. */
@@ -38,5 +37,8 @@ export const addressesOf = async (host: string): Promise<readonly string[]> => {
   if (isIP(host) !== 0) return [host];
   const lookup = pendingLookups.get(host) ?? lookUp(host);
   pendingLookups.set(host, lookup);
-  return Promise.race([lookup, delay(resolveTimeoutMs, [], { ref: false })]);
+  return new Promise((resolve) => {
+    setTimeout(() => resolve([]), resolveTimeoutMs).unref();
+    void lookup.then(resolve);
+  });
 };

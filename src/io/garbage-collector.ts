@@ -1,9 +1,12 @@
 // Controls V8's garbage collector. Flags are set at run time, because command-line V8 flags force
 // Node to recompile its built-in modules.
-import { setFlagsFromString } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
-type Collect = (options?: { readonly type: 'minor' }) => void;
+type Collect = (options?: {
+  readonly type: 'minor' | 'major';
+  readonly flavor?: 'last-resort';
+}) => void;
 
 let collect: Collect | undefined;
 
@@ -30,4 +33,25 @@ const startedMs = 4000;
  */
 export const collectLessOften = (): void => {
   setTimeout(() => setFlagsFromString('--heap-growing-percent=300'), startedMs).unref();
+};
+
+/** A process is idle if its event loop was busy for at most this share of an interval. */
+const idleUtilizationMax = 0.03;
+const idleIntervalMs = 10_000;
+/** Less growth is not worth a pause of about 40 ms. */
+const grownBytesMin = 8 * 1024 * 1024;
+
+/** Returns the memory of a burst of work to the system. V8 alone may keep it for minutes. */
+export const shrinkHeapWhenIdle = (): void => {
+  const heapBytes = (): number => getHeapStatistics().total_physical_size;
+  let shrunkBytes = heapBytes();
+  let since = performance.eventLoopUtilization();
+  setInterval(() => {
+    const isIdle = performance.eventLoopUtilization(since).utilization <= idleUtilizationMax;
+    since = performance.eventLoopUtilization();
+    if (!isIdle || heapBytes() < shrunkBytes + grownBytesMin) return;
+    // Only this flavor compacts the heap and releases its pages.
+    collector()({ type: 'major', flavor: 'last-resort' });
+    shrunkBytes = heapBytes();
+  }, idleIntervalMs).unref();
 };

@@ -30,7 +30,14 @@ interface KeyFile {
   readonly renewalHistory: string;
 }
 
-const pinOf = ({ certificate }: PeerMaterial): string => keyPinOf(new X509Certificate(certificate));
+/** The pin is polled five times a second, and parsing a certificate is slow. */
+const pins = new WeakMap<PeerMaterial, string>();
+
+const pinOf = (material: PeerMaterial): string => {
+  const pin = pins.get(material) ?? keyPinOf(new X509Certificate(material.certificate));
+  pins.set(material, pin);
+  return pin;
+};
 
 export class OwnKey {
   readonly #name: string;

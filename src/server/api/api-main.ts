@@ -14,7 +14,7 @@ import { machineMs, systemClock } from '#io/clock.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
-import { collectLessOften, collectYoung } from '#io/garbage-collector.ts';
+import { collectLessOften, collectYoung, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
@@ -253,6 +253,7 @@ channel.on(pushCertificates, (ends) => {
 channel.serve(startApiServer, (start, reply) => {
   keepCodeCache();
   collectLessOften();
+  shrinkHeapWhenIdle();
   const log = createLogger(start.logLevel, start.logFormat, {
     node: start.name,
     part: 'api',

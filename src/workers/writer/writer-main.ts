@@ -15,7 +15,7 @@ import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
-import { collectGarbage } from '#io/garbage-collector.ts';
+import { collectGarbage, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
@@ -130,6 +130,7 @@ const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'>
 
 channel.serve(startWriter, (start, reply) => {
   keepCodeCache();
+  shrinkHeapWhenIdle();
   try {
     setTempDirectory(prepareSpillDirectory(start.directory, systemEffects.files));
     const opened = openWriter({

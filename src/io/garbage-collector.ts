@@ -37,7 +37,7 @@ export const collectLessOften = (): void => {
 
 /** A process is idle if its event loop was busy for at most this share of an interval. */
 const idleUtilizationMax = 0.03;
-const idleIntervalMs = 10_000;
+const idleIntervalMs = 20_000;
 /** Less growth is not worth a pause of about 40 ms. */
 const grownBytesMin = 8 * 1024 * 1024;
 

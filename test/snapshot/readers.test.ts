@@ -14,6 +14,7 @@ const openPool = (t: TestContext, directory: string): ReaderPool => {
     residentBytes: () => 0,
     directory,
     readersMax: 2,
+    cores: 1,
     now: () => performance.now(),
     log: createLogger('fatal', 'json', { node: 'a', part: 'api' }),
   });

@@ -45,14 +45,18 @@ import {
 
 /** Resolution of deadlines. */
 const turnMs = 10;
+/** About the time that a reader needs to start. A shorter delay may just be a busy machine. */
+const startMs = 100;
+/** After a slow job, more are expected for this long. */
+const slowPeriodMs = 10_000;
 
 export interface ReaderPoolOptions {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
   readonly doubleQuotedStrings?: boolean;
   readonly readersMax: number;
-  /** The cores that this process may use; enough for all readers unless given. */
-  readonly cores?: number;
+  /** The cores that this process may use. */
+  readonly cores: number;
   /** `db.readMemoryBytes` and `db.readTempBytes`; their defaults unless given. */
   readonly residentBytesMax?: number;
   readonly tempBytesMax?: number;
@@ -74,6 +78,8 @@ export class ReaderPool {
   /** The first reader has yet to start. That time does not count against deadlines. */
   #isCold = true;
   #waiting = 0;
+  /** When a reader last reported a slow job. */
+  #slowJobAtMs = Number.NEGATIVE_INFINITY;
   #closed = false;
   /** Process ids of the readers. */
   readonly pids = () => [...this.#readers].map((reader) => reader.process.pid);
@@ -262,10 +268,9 @@ export class ReaderPool {
 
   /** Beyond the cores that the API server leaves free, a reader only helps to pass slow jobs. */
   #needsAnotherReader(now: number): boolean {
-    const { readersMax, cores = readersMax + 1 } = this.#options;
-    if (this.#readers.size < cores - 1) return true;
+    if (this.#readers.size < this.#options.cores - 1) return true;
     if ([...this.#queues.keys()].some((user) => this.#scheduler.isOffender(user, now))) return true;
-    return ![...this.#readers].every((reader) => this.#scheduler.isBusyWithFastJobs(reader, now));
+    return this.oldestMs() > startMs || now - this.#slowJobAtMs < slowPeriodMs;
   }
 
   #send(reader: PooledReader, job: Job, sentMs: number): void {
@@ -280,6 +285,7 @@ export class ReaderPool {
       const ranMs = microseconds === undefined ? now - reader.headSince : microseconds / 1000;
       this.#scheduler.ran(job.user, ranMs, now);
       this.#held.ran(job, ranMs);
+      if (microseconds !== undefined && ranMs > slowMs) this.#slowJobAtMs = now;
       reader.flights.shift();
       reader.aheadMs = reader.flights.length === 0 ? 0 : reader.aheadMs - expectedMs;
       reader.headSince = now;

@@ -18,7 +18,7 @@ const batchMs = 1;
 const unwantedMs = 250;
 
 /** An idle reader exits after this long. The last one stays longer, since a start takes 80 ms. */
-const idleMs = 10_000;
+const idleMs = 20_000;
 const lastIdleMs = 60_000;
 
 /** The moving average of a user's jobs: its initial value, the cap and the weight of a sample. */
@@ -106,15 +106,6 @@ export class ReaderScheduler {
     return best;
   }
 
-  /** Whether a reader has work, and will soon take more from anyone. */
-  isBusyWithFastJobs({ flights, headSince }: PooledReader, now: number): boolean {
-    return (
-      flights.length > 0 &&
-      now - headSince <= slowMs &&
-      flights.every(({ job }) => this.expectedMs(job.user) <= aheadMsMax)
-    );
-  }
-
   /** Such a user's jobs run only while another reader is left for everyone else. */
   isOffender(user: string, now: number): boolean {
     const { replacement, debtUntilMs } = this.#stateOf(user);
@@ -164,10 +155,9 @@ export const unusedReader = (
   now: number,
 ): PooledReader | undefined => {
   const idle = [...readers].filter(({ ready, flights }) => ready && flights.length === 0);
-  if (readers.size > 1 && idle.length === 1) return undefined;
-  return idle.findLast(
-    ({ headSince }) => now - headSince > (readers.size > 1 ? idleMs : lastIdleMs),
-  );
+  if (readers.size === 1) return idle.find(({ headSince }) => now - headSince > lastIdleMs);
+  // The oldest reader stays, because its code and caches are warm.
+  return idle.slice(1).find(({ headSince }) => now - headSince > idleMs);
 };
 
 /** The running job occupies its reader even if it was moved or cancelled. */

@@ -37,6 +37,7 @@ const unanswered = (context: TestContext, nowMs: () => number): ApiServerBackend
     directory: '/nowhere',
     doubleQuotedStrings: false,
     readersMax: 1,
+    cores: 1,
     now: nowMs,
     log: createLogger('error', 'json', { node: 'n1', part: 'api' }),
   });

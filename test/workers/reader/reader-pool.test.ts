@@ -33,6 +33,7 @@ const openPool = (
   const pool = new ReaderPool({
     directory,
     readersMax,
+    cores: 1,
     now,
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log: createLogger('error', 'json', { node: 'test', part: 'api' }),

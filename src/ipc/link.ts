@@ -30,13 +30,10 @@ export interface ByteStream {
 export interface LinkOptions {
   readonly frameBytesMax: number;
   /**
-   * When queued frames are written; by default at the end of the event loop turn.
-   *
-   * - `callback`: when the current callback returns, for a sender that forms its own batches.
-   * - `quiet`: when turns add no more frames, for a receiver to which each batch is expensive. No
-   *   timer is used, so an idle process waits only microseconds.
+   * Delays the flush until event loop turns add no more frames. No timer is used, so an idle
+   * process waits only microseconds. Useful when each batch is expensive for the receiver.
    */
-  readonly flushAfter?: 'callback' | 'turn' | 'quiet';
+  readonly gathers?: boolean;
   /** Close the link if a handler throws. For sockets that other programs can open. */
   readonly closesOnError?: boolean;
   readonly onFrame: (frame: Frame) => void;
@@ -53,7 +50,7 @@ const initialBytes = 64 * 1024;
 /** A buffer that grew beyond this size is released after the write. */
 const reusedBytesMax = 1024 * 1024;
 
-/** Limits of `quiet`: about 100 small commands, and a number of turns. */
+/** Limits of `gathers`: about 100 small commands, and a number of turns. */
 const gatheredBytesMax = 12 * 1024;
 const gatheredTurnsMax = 32;
 /** A request is read in one turn and may be passed on at the end of the next. */
@@ -113,7 +110,6 @@ export class Link {
   /** Queues a frame whose payload is the concatenation of `parts`. */
   send(kind: number, request: number, ...parts: readonly Uint8Array[]): void {
     if (this.#closed) return;
-    if (this.#outLength === 0) this.#scheduleFlush();
     let length = 5;
     for (const part of parts) length += part.length;
     let at = this.#reserve(length + 4);
@@ -127,6 +123,7 @@ export class Link {
       at += part.length;
     }
     this.#outLength = at;
+    this.#due ??= setImmediate(this.#turnEnded, 1, 0, 0);
   }
 
   /** Writes all queued frames at once. Returns whether the stream accepted everything. */
@@ -161,16 +158,11 @@ export class Link {
     this.#end(undefined);
   }
 
-  #scheduleFlush(): void {
-    if (this.#options.flushAfter === 'callback') process.nextTick(() => this.flush());
-    else this.#due = setImmediate(this.#turnEnded, 1, 0, 0);
-  }
-
   readonly #turnEnded = (turns: number, quietBefore: number, bytesBefore: number): void => {
     const bytes = this.#outLength;
     const quiet = bytes > bytesBefore ? 0 : quietBefore + 1;
     const canGather = bytes < gatheredBytesMax && turns < gatheredTurnsMax;
-    if (this.#options.flushAfter === 'quiet' && canGather && quiet < quietTurnsMax) {
+    if (this.#options.gathers === true && canGather && quiet < quietTurnsMax) {
       this.#due = setImmediate(this.#turnEnded, turns + 1, quiet, bytes);
     } else this.flush();
   };

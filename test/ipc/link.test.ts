@@ -217,7 +217,7 @@ test('a gathering link flushes when idle, when full or after 32 turns', async ()
     const batches: number[] = [];
     const write = (bytes: Buffer): boolean => batches.push(bytes.length / frameBytes) > 0;
     const stream = Object.assign(new EventEmitter(), { writableLength: 0, write, destroy() {} });
-    const link = new Link(stream, { ...ignore, flushAfter: 'quiet' });
+    const link = new Link(stream, { ...ignore, gathers: true });
     for (let turn = 0; turn < turns + 2; turn++) {
       if (turn < turns) link.send(1, 0, Buffer.alloc(frameBytes - 9));
       await new Promise((resolve) => setImmediate(resolve));

@@ -234,7 +234,7 @@ let denied: readonly DeniedRecord[] = [];
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
   // The fixed cost of a batch in the node, log and writer equals that of about thirty writes.
-  flushAfter: availableParallelism() <= crowdedCoresMax ? 'quiet' : 'turn',
+  gathers: availableParallelism() <= crowdedCoresMax,
   onClose: () => exitNow(0),
 });
 

@@ -55,7 +55,6 @@ const together = (work: () => void): void => {
 
 const channel: Channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
-  flushAfter: 'callback',
   onBatchEnd: () => turns.begin(),
   onClose: () => exitNow(0),
 });

@@ -71,7 +71,6 @@ export const startReaderProcess = (
   }, startDeadlineMs);
   const channel = new Channel(child.stream, {
     frameBytesMax: resultFrameBytesMax,
-    flushAfter: 'callback',
     onClose: () => end(() => events.onEnded(reason)),
   });
   channel.on(readerFailed, (failure) => {

@@ -4,7 +4,11 @@
 
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { bootstrapFileName, type DirectoryIdentity, seedsFileName } from '#data-directory/identity-file.ts';
+import {
+  bootstrapFileName,
+  type DirectoryIdentity,
+  seedsFileName,
+} from '#data-directory/identity-file.ts';
 import { writeMemberList } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
@@ -15,9 +19,23 @@ import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openPeerListener, type PeerListener } from '#transport/peer-listener.ts';
 import { readCommitment, removeCommitment, writeCommitment } from './commitment-file.ts';
-import { type Commitment, decide, initialMemberOf, isReleased, type LocatedContact, obstacleText, othersOf, type View } from './initial-configuration.ts';
-import { type Contact, contactAll, exchangeIntroductions, respondToIntroduction } from './introduction-exchange.ts';
+import {
+  type Commitment,
+  decide,
+  initialMemberOf,
+  isReleased,
+  type LocatedContact,
+  obstacleText,
+  othersOf,
+  type View,
+} from './initial-configuration.ts';
 import { type InitialMember, type Introduction, ownInitialMember } from './introduction.ts';
+import {
+  type Contact,
+  contactAll,
+  exchangeIntroductions,
+  respondToIntroduction,
+} from './introduction-exchange.ts';
 
 const roundEveryMs = 500;
 /** How often an unchanged reason for waiting is logged. */

@@ -25,6 +25,8 @@ const filesIn = (path) =>
  */
 const longTests = [
   'conformance/rqlite-',
+  'consistency/repair',
+  'db/authorizer/hostile-schemas',
   'db/fuzz/',
   'db/invariance/',
   'db/load/load-crash',
@@ -32,7 +34,9 @@ const longTests = [
   'db/writer/writer-kill',
   'e2e/',
   'http/malformed-requests',
+  'log/power-cut',
   'sim/simulation',
+  'snapshot/install-crash',
   'workers/',
 ];
 

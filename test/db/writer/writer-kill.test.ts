@@ -121,7 +121,6 @@ test('entries sent together with an endless one get their response before it sta
 
 interface CountingNode {
   readonly process: ChildProcess;
-  readonly writerPid: number;
   readonly first: number;
 }
 
@@ -148,7 +147,7 @@ const startNode = async (
       // It has ended, as it should.
     }
   });
-  return { process: child, writerPid: pid, first };
+  return { process: child, first };
 };
 
 test('the writer of a killed node ends by itself and leaves every entry exactly once', async (t) => {
@@ -170,22 +169,19 @@ test('the writer of a killed node ends by itself and leaves every entry exactly 
   assertEachOnce(database, appliedIndex);
 });
 
-test('a paused orphan blocks other writers, exits when resumed, and nothing is applied twice', async (t) => {
+test('a paused writer holds its lock until its node dies, and nothing is applied twice', async (t) => {
   const directory = temporaryDirectory(t);
   const node = await startNode(t, directory, 'stop-writer');
   assert.ok(node !== undefined);
-  node.process.kill('SIGKILL');
-  await once(node.process, 'exit');
   await assert.rejects(
     startWriter(t, directory),
     (error) => error instanceof CodedError && error.code === 'data_directory_in_use',
   );
   assert.equal(await startNode(t, directory), undefined);
-  process.kill(node.writerPid, 'SIGCONT');
+  // The writer is never resumed, so only `killIfOrphaned` can release the lock.
+  node.process.kill('SIGKILL');
   const writer = await untilStarted(t, directory);
   const { appliedIndex } = writer.started;
-  // It may have applied what was in its pipe, or have seen first that its node is gone.
-  t.diagnostic(`the orphan applied ${appliedIndex} entries before it ended`);
   const through = appliedIndex + 100;
   await new Promise((resolve) => {
     writer.apply(countedEntries(appliedIndex + 1, through), resolve);

@@ -50,6 +50,10 @@ test(`the cluster stays safe and recovers for ${commitSeedCount} seeds derived f
   for (let seed = first; seed < first + commitSeedCount; seed += 1) runWorkloads(seed);
 });
 
+test('a strong read on a removed leader gets a response', () => {
+  runWorkloads(328_521_514);
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

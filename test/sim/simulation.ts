@@ -40,6 +40,9 @@ export interface RunResult {
 const leaderSleepsEveryMs = (seed: number): number =>
   seed % 8 === 0 ? 500 : Number.POSITIVE_INFINITY;
 
+/** Slightly more than the longest deadline of a request, which is that of a strong read. */
+const responseDeadlineMs = 31_000;
+
 /** Maximum length of a trace, in lines. */
 const timelineMax = 150;
 
@@ -160,10 +163,19 @@ const recover = (
   const completedBefore = clients.completed;
   const needed = completedBefore + 5;
   const stepsMax = steps + 10_000;
-  for (let step = 0; !isHealthy(world) || clients.completed < needed || !clients.idle; step += 1) {
+  for (let step = 0; !isHealthy(world) || clients.completed < needed; step += 1) {
     if (step > stepsMax) world.fail(unhealthyReason(world, clients.completed - completedBefore));
     if (clients.completed >= needed) clients.stop();
     if (!world.queue.runNext()) world.fail('nothing happens any more');
+    network.heal();
+  }
+  clients.stop();
+  // A removed leader never learns the fate of its entries, so its requests have to time out.
+  const deadlineMs = world.queue.now + responseDeadlineMs;
+  while (!clients.idle || !isHealthy(world)) {
+    if (world.queue.now > deadlineMs || !world.queue.runNext()) {
+      world.fail(clients.idle ? 'the cluster does not stay healthy' : 'a request gets no response');
+    }
     network.heal();
   }
 };

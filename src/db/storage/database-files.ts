@@ -145,7 +145,7 @@ export const currentDatabaseFiles = (dataDirectory: string, files: FileSystem): 
 
 /** Creates the private directory for SQLite's temporary files, and returns its path. */
 export const prepareSpillDirectory = (dataDirectory: string, files: FileSystem): string => {
-  if (files.status(dataDirectory) === undefined) files.createDirectory(dataDirectory);
+  makeDirectory(dataDirectory, files);
   const directory = join(dataDirectory, 'spill');
   makeDirectory(directory, files);
   return directory;

@@ -88,8 +88,21 @@ export const runStatements = (
     transactionId,
   };
   reply.server.services.data.run(dataRequest, (result) => {
-    sendDataReply(reply, kind, withRetryHint(result, dataRequest));
+    if (kind === 'transaction-open' && result.kind === 'results' && !request.socket.readable) {
+      rollBackAbandoned(reply, dataRequest, result.json);
+    } else {
+      sendDataReply(reply, kind, withRetryHint(result, dataRequest));
+    }
   });
+};
+
+/** Otherwise each transaction that a crashed client left waiting would block writes in turn. */
+const rollBackAbandoned = (reply: FastifyReply, open: DataRequest, json: Uint8Array): void => {
+  const { id } = JSON.parse(Buffer.from(json).toString()) as { readonly id: string };
+  const message = 'The connection was closed; keep it open until the response arrives';
+  reply.server.services.data.run({ ...open, kind: 'transaction-rollback', transactionId: id }, () =>
+    sendError(reply, errorResponse('transaction_ended', message, 'no')),
+  );
 };
 
 const renderOf = (kind: DataRequest['kind'], parameters: Parameters): number =>

@@ -1,8 +1,11 @@
 // Interactive transactions over HTTP, directly and through a follower. The node's transaction code
 // is real and uses an in-process writer.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
+import { credentialsOf, openTls } from '#test/http/raw-client.ts';
 import {
   openTestApiServer,
   type Sent,
@@ -112,6 +115,21 @@ test('another write waits until the transaction has committed', async (context) 
   assert.equal((await commit(id)).status, 200);
   assert.equal((await other).status, 200);
   assert.equal(await rows('SELECT v FROM t ORDER BY id'), '[["first"],["mine"],["later"]]');
+});
+
+test('a transaction whose client exited while it waited is rolled back at once', async (context) => {
+  const server = await openWithTable(context);
+  const id = await server.open();
+  const accepted = once(server.apiServer.server, 'secureConnection');
+  const { socket, closed } = await openTls(context, server);
+  const [serverSide] = (await accepted) as [Socket];
+  socket.end(`POST /db/transaction HTTP/1.1\r\nHost: localhost\r\n${credentialsOf(user)}\r\n`);
+  await once(serverSide, 'end');
+  const transact = context.mock.method(server.backend, 'transact');
+  await server.commit(id);
+  assert.match(await closed, /^HTTP\/1.1 409 .*"transaction_ended"/s);
+  assert.equal(transact.mock.calls.at(-1)?.arguments[0].kind, 'rollback');
+  assert.equal((await server.commit(await server.open())).status, 200);
 });
 
 test('a failed request rolls back only its own changes', async (context) => {

@@ -16,7 +16,7 @@ const unitsMs: ReadonlyMap<string, number> = new Map([
 const durationMsMax = 2 ** 63 / 1e6;
 const textLengthMax = 64;
 // Both micro signs are escaped: one character beyond Latin-1 doubles the memory of a bundle.
-const part = /(\d+\.?\d*|\.\d+)([a-z\u00b5\u03bc]+)/y;
+const componentPattern = /(\d+\.?\d*|\.\d+)([a-z\u00b5\u03bc]+)/y;
 
 const parse = (text: string): number | undefined => {
   if (text.length > textLengthMax) return undefined;
@@ -24,30 +24,30 @@ const parse = (text: string): number | undefined => {
   const unsigned = /^[+-]/.test(text) ? text.slice(1) : text;
   if (unsigned === '0') return 0;
   let totalMs = 0;
-  let at = 0;
-  while (at < unsigned.length) {
-    part.lastIndex = at;
-    const match = part.exec(unsigned);
+  let offset = 0;
+  while (offset < unsigned.length) {
+    componentPattern.lastIndex = offset;
+    const match = componentPattern.exec(unsigned);
     const unitMs = unitsMs.get(match?.[2] ?? '');
     if (match === null || unitMs === undefined) return undefined;
     totalMs += Number(match[1]) * unitMs;
-    at += match[0].length;
+    offset += match[0].length;
   }
-  return at === 0 || totalMs >= durationMsMax ? undefined : sign * totalMs;
+  return offset === 0 || totalMs >= durationMsMax ? undefined : sign * totalMs;
 };
 
 /** Parses a setting or flag to whole milliseconds; undefined if invalid. Accepts days: `30d`. */
-export const durationMsOf = (text: string): number | undefined => {
+export const parseDurationMs = (text: string): number | undefined => {
   const ms = parse(text);
   return ms === undefined || ms < 0 ? undefined : Math.round(ms);
 };
 
 /** Parses exactly what Go accepts, to milliseconds that may be negative or fractional. */
-export const goDurationMsFrom = (text: string): number | undefined =>
+export const parseGoDurationMs = (text: string): number | undefined =>
   text.includes('d') ? undefined : parse(text);
 
 /** Formats milliseconds as Go does, to the microsecond: `1.5s`, `250ms`, `80µs`. */
-export const goDurationText = (ms: number): string => {
+export const formatGoDuration = (ms: number): string => {
   const microseconds = Math.round(ms * 1000);
   if (microseconds === 0) return '0s';
   if (microseconds < 1000) return `${microseconds}µs`;

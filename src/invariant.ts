@@ -9,10 +9,10 @@ export class InvariantError extends Error {
 /**
  * Stops the process when `condition` is false.
  *
- * @param sentence what must hold, as a statement of fact ("commitIndex never decreases")
+ * @param description what must hold, as a statement of fact ("commitIndex never decreases")
  */
-export function invariant(condition: boolean, sentence: string): asserts condition {
-  if (!condition) throw new InvariantError(`broken invariant: ${sentence}`);
+export function invariant(condition: boolean, description: string): asserts condition {
+  if (!condition) throw new InvariantError(`broken invariant: ${description}`);
 }
 
 /** Ends a `switch` over a discriminated union, so that a new variant is a compile error. */

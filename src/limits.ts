@@ -3,9 +3,7 @@
 const kib = 1024;
 const mib = 1024 * kib;
 
-/**
- * Largest frame between processes of one node and between nodes: an 8 MiB batch and its envelope.
- */
+/** Largest frame between processes or nodes: an 8 MiB batch and its envelope. */
 export const frameBytesMax = 16 * mib;
 /** Largest command, forwarded request or response. Leaves space in a frame for the envelope. */
 export const payloadBytesMax = 15 * mib;
@@ -74,9 +72,7 @@ export const connectionsUnauthenticatedMax = 2048;
 
 /** Time allowed for a TLS handshake. */
 export const handshakeTimeoutMs = 5000;
-/**
- * Extra time for an overdue handshake: after a pause, the peer's response may be waiting unread.
- */
+/** Extra time for an overdue handshake: after a pause, the response may be waiting unread. */
 export const handshakeGraceMs = 1000;
 
 /**

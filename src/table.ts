@@ -3,7 +3,7 @@
 type Rows = readonly (readonly string[])[];
 
 /** One line per row, with left-aligned columns two spaces apart and no trailing spaces. */
-export const tableLines = (rows: Rows): string[] => {
+export const formatTableLines = (rows: Rows): string[] => {
   const widths: number[] = [];
   for (const row of rows) {
     for (const [column, cell] of row.entries())
@@ -17,8 +17,8 @@ export const tableLines = (rows: Rows): string[] => {
   );
 };
 
-/** {@link tableLines} as text, with a newline after each row. */
-export const tableText = (rows: Rows): string =>
-  tableLines(rows)
+/** {@link formatTableLines} as text, with a newline after each row. */
+export const formatTable = (rows: Rows): string =>
+  formatTableLines(rows)
     .map((line) => `${line}\n`)
     .join('');

@@ -5,50 +5,50 @@ import { Slab } from '#slab.ts';
 import { fc } from './seeded-fast-check.ts';
 
 test('a freed slot is reused, and live values never share one', () => {
-  const places = new Slab<string>();
-  const [one, other] = [places.put('one'), places.put('other')];
-  assert.notEqual(one, other);
-  assert.equal(places.take(one), 'one');
-  assert.equal(places.take(one), undefined, 'it is gone');
-  assert.equal(places.put('third'), one);
-  assert.deepEqual([places.at(one), places.at(other), places.size], ['third', 'other', 2]);
+  const slab = new Slab<string>();
+  const [first, second] = [slab.put('one'), slab.put('other')];
+  assert.notEqual(first, second);
+  assert.equal(slab.take(first), 'one');
+  assert.equal(slab.take(first), undefined, 'the slot is already free');
+  assert.equal(slab.put('third'), first);
+  assert.deepEqual([slab.at(first), slab.at(second), slab.size], ['third', 'other', 2]);
 });
 
 test('any sequence of put and take matches a Map', () => {
   fc.assert(
     fc.property(fc.array(fc.nat(30), { maxLength: 200 }), (steps) => {
-      const places = new Slab<object>();
+      const slab = new Slab<object>();
       const expected = new Map<number, object>();
       for (const step of steps) {
         if (step % 2 === 0) {
-          const thing = {};
-          const place = places.put(thing);
-          assert.ok(!expected.has(place));
-          expected.set(place, thing);
+          const value = {};
+          const slot = slab.put(value);
+          assert.ok(!expected.has(slot));
+          expected.set(slot, value);
         } else {
-          assert.equal(places.take(step), expected.get(step));
+          assert.equal(slab.take(step), expected.get(step));
           expected.delete(step);
         }
       }
-      const found = new Map<number, object>();
-      places.forEach((thing, place) => {
-        found.set(place, thing);
+      const actual = new Map<number, object>();
+      slab.forEach((value, slot) => {
+        actual.set(slot, value);
       });
-      assert.equal(places.size, expected.size);
-      assert.equal(found.size, expected.size);
-      for (const [place, thing] of expected) assert.equal(found.get(place), thing);
+      assert.equal(slab.size, expected.size);
+      assert.equal(actual.size, expected.size);
+      for (const [slot, value] of expected) assert.equal(actual.get(slot), value);
     }),
   );
 });
 
 test('values may be removed during iteration', () => {
-  const places = new Slab<number>();
-  for (let at = 0; at < 10; at++) places.put(at);
-  const seen: number[] = [];
-  places.forEach((thing, place) => {
-    seen.push(thing);
-    places.take(place);
-    places.take(9);
+  const slab = new Slab<number>();
+  for (let value = 0; value < 10; value++) slab.put(value);
+  const visited: number[] = [];
+  slab.forEach((value, slot) => {
+    visited.push(value);
+    slab.take(slot);
+    slab.take(9);
   });
-  assert.deepEqual([seen.length, places.size], [9, 0]);
+  assert.deepEqual([visited.length, slab.size], [9, 0]);
 });

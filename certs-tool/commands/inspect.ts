@@ -11,7 +11,7 @@ import { encodePem, type PemBlock, parsePem } from '#certs-tool/x509/der.ts';
 import { keyPinOf, privateKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
-import { tableLines } from '#table.ts';
+import { formatTableLines } from '#table.ts';
 import { authorityDirectoryFrom, authorityOption, type Command } from './command.ts';
 
 export const list: Command = {
@@ -31,7 +31,7 @@ export const list: Command = {
     });
     return {
       data: rows,
-      lines: tableLines(
+      lines: formatTableLines(
         rows.map((row) => [
           row.serial,
           row.state,

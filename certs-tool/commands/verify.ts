@@ -13,7 +13,7 @@ import type { Machine } from '#certs-tool/system.ts';
 import { type ParsedCertificate, parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { parsePem } from '#certs-tool/x509/der.ts';
 import { dayMs } from '#certs-tool/x509/profile.ts';
-import { durationMsOf } from '#duration.ts';
+import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { type Command, type CommandInput, type Report, usageError } from './command.ts';
 
@@ -206,7 +206,7 @@ const depthMax = 3;
 
 const warnMs = (input: CommandInput): number => {
   const text = input.text('warn') ?? warnDefault;
-  const ms = durationMsOf(text);
+  const ms = parseDurationMs(text);
   if (ms === undefined) {
     throw usageError(`--warn must be a duration such as 30d or 12h, not ${text}`, input.command);
   }

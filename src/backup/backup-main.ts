@@ -18,20 +18,20 @@ interface Chunks {
   close(): void;
 }
 
-/** The same after optional compression. */
+/** The content after optional compression. */
 interface Output {
   readonly bytes: number | undefined;
   next(): Promise<Buffer | undefined>;
   close(): void;
 }
 
-let chunks: Output | undefined;
+let output: Output | undefined;
 /** Awaited before exit, so that a copy in progress can be removed. */
 let opening: Promise<void> | undefined;
 
 const channel = serveJob(async () => {
   await opening;
-  chunks?.close();
+  output?.close();
 });
 
 lowerPriority();
@@ -42,7 +42,7 @@ const sourceOf = ({ directory, prefix }: BackupJob) => ({
   ...systemEffects,
 });
 
-const fileChunks = async (request: BackupJob): Promise<Chunks> => {
+const openFileChunks = async (request: BackupJob): Promise<Chunks> => {
   const backup = await makeBackup(sourceOf(request), request.vacuum);
   let position = 0;
   return {
@@ -81,7 +81,7 @@ const open = async (request: BackupJob): Promise<Output> => {
 };
 
 const openUncompressed = async (request: BackupJob): Promise<Chunks> => {
-  if (request.format === 'file') return fileChunks(request);
+  if (request.format === 'file') return openFileChunks(request);
   const dump = await makeDump(sourceOf(request), request.tables);
   return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };
 };
@@ -89,8 +89,8 @@ const openUncompressed = async (request: BackupJob): Promise<Chunks> => {
 channel.serve(beginBackup, (request, reply) => {
   opening = open(request).then(
     (opened) => {
-      chunks = opened;
-      reply({ kind: 'begun', bytes: opened.bytes });
+      output = opened;
+      reply({ kind: 'started', bytes: opened.bytes });
     },
     (error: unknown) => {
       reply(failureOf(error));
@@ -99,7 +99,7 @@ channel.serve(beginBackup, (request, reply) => {
 });
 
 channel.serve(nextChunk, (_request, reply) => {
-  const next = async (): Promise<Buffer | undefined> => chunks?.next();
+  const next = async (): Promise<Buffer | undefined> => output?.next();
   next().then(
     (bytes) => reply(bytes === undefined ? { kind: 'end' } : { kind: 'bytes', bytes }),
     (error: unknown) => reply(failureOf(error)),

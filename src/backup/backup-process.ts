@@ -19,7 +19,7 @@ export interface Backup {
   readonly ended: Promise<unknown>;
 }
 
-async function* chunksFrom(job: Job): AsyncIterableIterator<Buffer> {
+async function* readChunks(job: Job): AsyncIterableIterator<Buffer> {
   try {
     for (;;) {
       const chunk = await job.call(nextChunk, undefined);
@@ -55,7 +55,7 @@ export const openBackup = async (request: BackupRequest): Promise<Backup> => {
   const ended = job.ended.then(() => removeLeftovers(request.directory, prefix));
   try {
     const { bytes } = await job.call(beginBackup, { ...request, prefix });
-    return { bytes, chunks: chunksFrom(job), release: job.release, ended };
+    return { bytes, chunks: readChunks(job), release: job.release, ended };
   } catch (error) {
     job.release();
     throw error;

@@ -24,7 +24,7 @@ export interface BackupJob extends BackupRequest {
 
 /** `bytes` is the total size, if it is known in advance. */
 export type BackupStarted =
-  | { readonly kind: 'begun'; readonly bytes: number | undefined }
+  | { readonly kind: 'started'; readonly bytes: number | undefined }
   | JobFailure;
 
 export type BackupChunk =
@@ -33,26 +33,26 @@ export type BackupChunk =
   | JobFailure;
 
 /** The tag in the first byte of an encoded chunk. */
-const [bytesFollow, endFollows, failureFollows] = [0, 1, 2];
+const [bytesTag, endTag, failureTag] = [0, 1, 2];
 
 const chunkCodec: ChannelCodec<BackupChunk> = {
   encode: (chunk) => {
     switch (chunk.kind) {
       case 'bytes':
-        return Buffer.concat([Buffer.of(bytesFollow), chunk.bytes]);
+        return Buffer.concat([Buffer.of(bytesTag), chunk.bytes]);
       case 'end':
-        return Buffer.of(endFollows);
+        return Buffer.of(endTag);
       case 'failed':
-        return Buffer.concat([Buffer.of(failureFollows), Buffer.from(JSON.stringify(chunk))]);
+        return Buffer.concat([Buffer.of(failureTag), Buffer.from(JSON.stringify(chunk))]);
       default:
         return unreachable(chunk);
     }
   },
   decode: (frame) => {
-    const rest = frame.subarray(1);
-    if (frame[0] === bytesFollow) return { kind: 'bytes', bytes: Buffer.from(rest) };
-    if (frame[0] === endFollows) return { kind: 'end' };
-    return JSON.parse(rest.toString('utf8')) as JobFailure;
+    const payload = frame.subarray(1);
+    if (frame[0] === bytesTag) return { kind: 'bytes', bytes: Buffer.from(payload) };
+    if (frame[0] === endTag) return { kind: 'end' };
+    return JSON.parse(payload.toString('utf8')) as JobFailure;
   },
 };
 

@@ -22,34 +22,35 @@ export interface FetchedContent extends FileContent {
   readonly bytes: number;
 }
 
-const invalid = (reason: string): CodedError =>
+const invalidBackupError = (reason: string): CodedError =>
   new CodedError('backup_invalid', `the backup ${reason}`, {
     hint: 'Use another backup. To list them, run stockade backups --store FILE.',
   });
 
 /** Passes chunks through, and throws if their size or digest differs from the manifest. */
-export async function* verified(
+export async function* verifyChunks(
   chunks: AsyncIterable<Buffer>,
-  { bytes: wanted, sha256 }: Pick<Manifest, 'bytes' | 'sha256'>,
+  { bytes: expectedBytes, sha256 }: Pick<Manifest, 'bytes' | 'sha256'>,
 ): AsyncGenerator<Buffer> {
   const hash = createHash('sha256');
   let bytes = 0;
   for await (const chunk of chunks) {
     bytes += chunk.length;
-    if (bytes > wanted) throw invalid('is longer than its manifest says');
+    if (bytes > expectedBytes) throw invalidBackupError('is longer than its manifest says');
     hash.update(chunk);
     yield chunk;
   }
-  if (bytes !== wanted) throw invalid(`has ${bytes} bytes, its manifest says ${wanted}`);
-  if (hash.digest('hex') !== sha256) throw invalid('is corrupt: its digest differs');
+  if (bytes !== expectedBytes)
+    throw invalidBackupError(`has ${bytes} bytes, its manifest says ${expectedBytes}`);
+  if (hash.digest('hex') !== sha256) throw invalidBackupError('is corrupt: its digest differs');
 }
 
 /** Decompresses the stream if it starts with the gzip signature. */
-export async function* uncompressed(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+export async function* decompressIfGzip(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const iterator = chunks[Symbol.asyncIterator]();
   const first = await iterator.next();
   if (first.done === true) return;
-  const all = async function* (): AsyncGenerator<Buffer> {
+  const allChunks = async function* (): AsyncGenerator<Buffer> {
     yield first.value;
     for (;;) {
       const next = await iterator.next();
@@ -57,8 +58,8 @@ export async function* uncompressed(chunks: AsyncIterable<Buffer>): AsyncGenerat
       yield next.value;
     }
   };
-  if (isGzip(first.value)) yield* gunzipped(all());
-  else yield* all();
+  if (isGzip(first.value)) yield* gunzipped(allChunks());
+  else yield* allChunks();
 }
 
 const writeChunks = async (
@@ -73,7 +74,7 @@ const writeChunks = async (
   try {
     for await (const chunk of chunks) {
       if (bytesMax !== undefined && bytes + chunk.length > bytesMax) {
-        throw invalid('holds a larger database than its manifest says');
+        throw invalidBackupError('holds a larger database than its manifest says');
       }
       if (bytes >= nextCheckBytes) {
         requireDiskSpace(dirname(path), spaceCheckBytes, files);
@@ -84,7 +85,7 @@ const writeChunks = async (
     }
   } catch (error) {
     if (error instanceof Error && 'code' in error && String(error.code).startsWith('Z_')) {
-      throw invalid(`cannot be uncompressed: ${error.message}`);
+      throw invalidBackupError(`cannot be uncompressed: ${error.message}`);
     }
     throw error;
   } finally {
@@ -108,11 +109,11 @@ export const fetchChunks = async (
 ): Promise<FetchedContent> => {
   const file = files.create(path);
   try {
-    const source = manifest === undefined ? chunks : verified(chunks, manifest);
+    const source = manifest === undefined ? chunks : verifyChunks(chunks, manifest);
     const encrypted =
       manifest === undefined ? identities.length > 0 : manifest.recipients !== undefined;
     const bytes = await writeChunks(
-      uncompressed(encrypted ? decrypt(source, identities) : source),
+      decompressIfGzip(encrypted ? decrypt(source, identities) : source),
       file,
       path,
       manifest?.databaseBytes,
@@ -120,7 +121,7 @@ export const fetchChunks = async (
     );
     const content = contentOfFile(path, true);
     if (manifest !== undefined && content.digest !== manifest.content) {
-      throw invalid('does not match its source database: its content hash differs');
+      throw invalidBackupError('does not match its source database: its content hash differs');
     }
     return { ...content, bytes };
   } catch (error) {
@@ -130,7 +131,7 @@ export const fetchChunks = async (
 };
 
 /** Verifies an uncompressed file without copying it. @throws CodedError `backup_invalid` */
-export const contentInPlace = (path: string): FileContent => contentOfFile(path);
+export const verifyInPlace = (path: string): FileContent => contentOfFile(path);
 
 /** A backup that was copied to a local file. */
 export interface FetchedBackup extends FetchedContent {
@@ -145,12 +146,12 @@ export interface FetchedBackup extends FetchedContent {
  */
 export const fetchBackup = async (
   store: BackupStore,
-  wanted: string | undefined,
+  backupName: string | undefined,
   path: string,
   files: FileSystem,
   identities: readonly string[] = [],
 ): Promise<FetchedBackup> => {
-  const { name } = selectBackup(await store.list(), wanted, store.description);
+  const { name } = selectBackup(await store.list(), backupName, store.description);
   const manifest = await readManifest(store, name);
   const content = await fetchChunks(store.get(name), manifest, path, files, identities);
   return { name, manifest, ...content };

@@ -1,7 +1,7 @@
 // Limits of the webhook.
 
 /** How much the sender reads at a time. A single entry can have up to 3 MiB. */
-export const aheadBytesMax = 1024 * 1024;
+export const readAheadBytesMax = 1024 * 1024;
 
 /** How much of a response is read. Its body is not used. */
 export const responseBytesMax = 64 * 1024;
@@ -13,7 +13,7 @@ export const secretBytesMax = 4096;
 export const failuresBeforeAlarm = 3;
 
 /** The delay before a failed sender process is restarted. */
-export const restartPauseMs = 1000;
+export const restartDelayMs = 1000;
 
 /** How long a released sender process has to exit before it is killed. */
 export const senderGraceMs = 2000;

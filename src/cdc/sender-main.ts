@@ -20,13 +20,14 @@ channel.serve(startSender, ({ directory, node, webhook }, reply) => {
     const { files, clock } = systemEffects;
     const client = new WebhookClient(webhook, files, () => clock.wallMs());
     let reader: ChangeReader | undefined;
-    const opened = (): ChangeReader | undefined => (reader ??= ChangeReader.open(directory, files));
+    const getReader = (): ChangeReader | undefined =>
+      (reader ??= ChangeReader.open(directory, files));
     const sender = new Sender({
       node,
       settings: webhook,
       signal: cancellation.signal,
-      highWater: opened()?.highWater() ?? 0,
-      read: (after, bytesMax) => opened()?.read({ after, bytesMax }),
+      highWater: getReader()?.highWater() ?? 0,
+      read: (after, bytesMax) => getReader()?.read({ after, bytesMax }),
       post: (body) => client.post(body),
       wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
       onState: (state) => {
@@ -34,7 +35,7 @@ channel.serve(startSender, ({ directory, node, webhook }, reply) => {
       },
     });
     reply({ error: '' });
-    // A rejection ends the process. The node logs that and starts another.
+    // A rejection makes the process exit. The node logs that and starts another.
     void sender.run();
   } catch (error) {
     reply({ error: error instanceof Error ? error.message : String(error) });

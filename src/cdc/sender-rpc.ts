@@ -17,7 +17,7 @@ export interface SenderState {
   /** Totals since the process started. */
   readonly sent: { readonly requests: number; readonly events: number };
   readonly failures: number;
-  readonly failuresInRow: number;
+  readonly consecutiveFailures: number;
   /** The error of the last attempt; empty after a success. */
   readonly problem: string;
 }

@@ -13,7 +13,7 @@ import { responseBytesMax, secretBytesMax } from './limits.ts';
 /** Shorter keys can be guessed. */
 const signatureKeyLengthMin = 32;
 
-const secretFrom = (path: string, files: FileSystem): string | undefined => {
+const readSecret = (path: string, files: FileSystem): string | undefined => {
   if (path === '') return undefined;
   const text = readPrivateFile(path, secretBytesMax, files).toString('utf8').trim();
   if (text !== '' && !/[^\x21-\x7e]/.test(text)) return text;
@@ -25,7 +25,7 @@ const secretFrom = (path: string, files: FileSystem): string | undefined => {
 /** Enough for a long certificate chain. */
 const pemBytesMax = 65_536;
 
-const pemFrom = (path: string, files: FileSystem): string | undefined => {
+const readPem = (path: string, files: FileSystem): string | undefined => {
   if (path === '') return undefined;
   const file = files.open(path, 'read-through-link');
   try {
@@ -49,24 +49,29 @@ export class WebhookClient {
     const { tls, signatureKeyFile, bearerFile } = settings;
     this.#settings = settings;
     this.#wallMs = wallMs;
-    this.#signatureKey = secretFrom(signatureKeyFile, files);
+    this.#signatureKey = readSecret(signatureKeyFile, files);
     if ((this.#signatureKey?.length ?? signatureKeyLengthMin) < signatureKeyLengthMin) {
       throw new CodedError('config_invalid', `the key in ${signatureKeyFile} is too short`, {
         hint: `Use at least ${signatureKeyLengthMin} characters: openssl rand -hex 32.`,
       });
     }
-    this.#bearer = secretFrom(bearerFile, files);
+    this.#bearer = readSecret(bearerFile, files);
     const key = tls.key === '' ? undefined : readPrivateFile(tls.key, pemBytesMax, files);
     const options = {
-      ca: pemFrom(tls.ca, files),
-      cert: pemFrom(tls.certificate, files),
+      ca: readPem(tls.ca, files),
+      cert: readPem(tls.certificate, files),
       key: key?.toString('utf8'),
       servername: tls.serverName === '' ? undefined : tls.serverName,
     };
-    const given = Object.fromEntries(
+    const tlsOptions = Object.fromEntries(
       Object.entries(options).filter(([, value]) => value !== undefined),
     );
-    this.#agent = new Agent({ keepAlive: true, maxSockets: 1, minVersion: 'TLSv1.2', ...given });
+    this.#agent = new Agent({
+      keepAlive: true,
+      maxSockets: 1,
+      minVersion: 'TLSv1.2',
+      ...tlsOptions,
+    });
   }
 
   /** Resolves to an error message, or undefined for a 2xx response. */
@@ -79,15 +84,15 @@ export class WebhookClient {
         url.protocol === 'https:'
           ? secureRequest(url, { ...options, agent: this.#agent })
           : plainHttp.request(url, options);
-      const end = (problem: string | undefined): void => {
+      const finish = (problem: string | undefined): void => {
         clearTimeout(timer);
         resolve(problem);
       };
       const timer = setTimeout(() => {
-        end(`no response within ${transmitTimeoutMs} ms`);
+        finish(`no response within ${transmitTimeoutMs} ms`);
         request.destroy();
       }, transmitTimeoutMs);
-      request.on('error', (error) => end(error.message === '' ? String(error) : error.message));
+      request.on('error', (error) => finish(error.message === '' ? String(error) : error.message));
       request.on('response', (response: IncomingMessage) => {
         let bytes = 0;
         response.on('data', (chunk: Buffer) => {
@@ -97,7 +102,7 @@ export class WebhookClient {
         response.on('error', () => undefined);
         const { statusCode = 0 } = response;
         response.on('close', () =>
-          end(
+          finish(
             statusCode >= 200 && statusCode < 300
               ? undefined
               : `the receiver returned ${statusCode}`,

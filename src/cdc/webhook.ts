@@ -17,7 +17,7 @@ import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
-import { failuresBeforeAlarm, restartPauseMs, senderGraceMs } from './limits.ts';
+import { failuresBeforeAlarm, restartDelayMs, senderGraceMs } from './limits.ts';
 import { type SenderState, senderState, startSender } from './sender-rpc.ts';
 
 export interface WebhookOptions {
@@ -56,7 +56,7 @@ export class Webhook {
   #highWater = 0;
   #state: SenderState | undefined;
   /** The totals of previous sender processes. */
-  readonly #before = { requests: 0, events: 0, failures: 0 };
+  readonly #previousTotals = { requests: 0, events: 0, failures: 0 };
 
   constructor(options: WebhookOptions) {
     this.#options = options;
@@ -98,11 +98,11 @@ export class Webhook {
   samples(): readonly Sample[] {
     if (this.#options.webhook === undefined) return [];
     const { requests, events, failures } = this.#totals();
-    const leads = this.#sender !== undefined;
-    const behind = Math.max(0, this.#options.appliedIndex() - this.#highWater);
+    const isSending = this.#sender !== undefined;
+    const lagEntries = Math.max(0, this.#options.appliedIndex() - this.#highWater);
     const values = {
       stockade_cdc_high_water_index: this.#highWater,
-      ...(leads ? { stockade_cdc_lag_entries: behind } : {}),
+      ...(isSending ? { stockade_cdc_lag_entries: lagEntries } : {}),
       stockade_cdc_requests_total: requests,
       stockade_cdc_events_total: events,
       stockade_cdc_failures_total: failures,
@@ -118,9 +118,9 @@ export class Webhook {
   #totals(): { readonly requests: number; readonly events: number; readonly failures: number } {
     const { requests = 0, events = 0 } = this.#state?.sent ?? {};
     return {
-      requests: this.#before.requests + requests,
-      events: this.#before.events + events,
-      failures: this.#before.failures + (this.#state?.failures ?? 0),
+      requests: this.#previousTotals.requests + requests,
+      events: this.#previousTotals.events + events,
+      failures: this.#previousTotals.failures + (this.#state?.failures ?? 0),
     };
   }
 
@@ -138,10 +138,10 @@ export class Webhook {
     const { self, memberNames, transport } = this.#options;
     const payload = Buffer.alloc(markBytes);
     payload.writeBigUInt64LE(BigInt(this.#highWater));
-    const links = transport();
+    const peers = transport();
     for (const name of memberNames()) {
-      if (name === self || !isNodeName(name) || !links.isUp(name)) continue;
-      links.call(name, peerCalls.changesSent, payload, broadcastTimeoutMs, () => undefined);
+      if (name === self || !isNodeName(name) || !peers.isUp(name)) continue;
+      peers.call(name, peerCalls.changesSent, payload, broadcastTimeoutMs, () => undefined);
     }
   }
 
@@ -167,8 +167,8 @@ export class Webhook {
       onClose: () => {
         if (this.#sender !== sender) return;
         log.error('the webhook sender exited; restarting it');
-        this.#restartMs = this.#options.monotonicMs() + restartPauseMs;
-        this.#forget();
+        this.#restartMs = this.#options.monotonicMs() + restartDelayMs;
+        this.#detachSender();
       },
     });
     const sender = { release: createChildCloser(child, channel, senderGraceMs) };
@@ -180,8 +180,8 @@ export class Webhook {
       if (this.#sender !== sender || response.kind === 'gone' || response.reply.error === '')
         return;
       this.#options.alarms.raise('cdc_failed', `changes are not posted: ${response.reply.error}`);
-      this.#restartMs = this.#options.monotonicMs() + restartPauseMs;
-      this.#forget();
+      this.#restartMs = this.#options.monotonicMs() + restartDelayMs;
+      this.#detachSender();
       sender.release();
     });
   }
@@ -191,7 +191,7 @@ export class Webhook {
     this.#state = state;
     this.#advanceMark(state.highWater);
     if (state.problem === '') alarms.clear('cdc_failed');
-    else if (state.failuresInRow >= failuresBeforeAlarm) {
+    else if (state.consecutiveFailures >= failuresBeforeAlarm) {
       alarms.raise(
         'cdc_failed',
         `changes cannot be posted: ${state.problem}; see docs/guides/change-capture.md`,
@@ -200,9 +200,9 @@ export class Webhook {
   }
 
   /** Drops the current sender and keeps its counters. */
-  #forget(): void {
+  #detachSender(): void {
     const totals = this.#totals();
-    Object.assign(this.#before, totals);
+    Object.assign(this.#previousTotals, totals);
     this.#state = undefined;
     this.#sender = undefined;
   }
@@ -210,7 +210,7 @@ export class Webhook {
   #stopSender(): void {
     const sender = this.#sender;
     if (sender === undefined) return;
-    this.#forget();
+    this.#detachSender();
     this.#options.alarms.clear('cdc_failed');
     sender.release();
   }
@@ -225,10 +225,10 @@ export interface OpenWebhookOptions
 
 /** Returns undefined if change capture is disabled. */
 export const openWebhook = (options: OpenWebhookOptions): Webhook | undefined => {
-  const { config, supervisor, transport, ...others } = options;
+  const { config, supervisor, transport, ...rest } = options;
   if (config.cdc === undefined) return undefined;
   return new Webhook({
-    ...others,
+    ...rest,
     directory: config.node.data,
     webhook: config.cdc.webhook,
     saveMark: (index) => supervisor.noteHighWater(index),

@@ -17,7 +17,7 @@ import {
 } from '#server/recovery/new-epoch.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
-import { tableText } from '#table.ts';
+import { formatTable } from '#table.ts';
 import type { Command, CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 
@@ -239,4 +239,4 @@ const rowOf = (node: StoppedNode): readonly string[] => {
 
 /** One row per directory. `committed` is the last commit index that the node persisted. */
 const directoriesText = (nodes: readonly StoppedNode[]): string =>
-  tableText([headings, ...nodes.map(rowOf)]).trimEnd();
+  formatTable([headings, ...nodes.map(rowOf)]).trimEnd();

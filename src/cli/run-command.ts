@@ -2,13 +2,13 @@
 
 import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError } from '#errors.ts';
-import { refuseWeakening } from '#server/environment.ts';
+import { requireSafeEnvironment } from '#server/environment.ts';
 import type { Command, CommandInput } from './command.ts';
 
 const onlyOwner = 0o077;
 
 const run = async (input: CommandInput): Promise<number> => {
-  refuseWeakening(processEnvironment());
+  requireSafeEnvironment(processEnvironment());
   if (input.text('config') === '') {
     throw new CodedError('usage', '--config is missing', {
       hint: 'Specify the configuration file: stockade run --config node.yaml',

@@ -65,7 +65,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
       startWatchdog({
         environment: processEnvironment(),
         pid: process.pid,
-        turns: () => node.turns,
+        turns: () => node.tickCount,
         feed: () => void notify('WATCHDOG=1'),
       }),
     );

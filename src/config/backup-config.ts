@@ -1,6 +1,6 @@
 // Validates the settings for scheduled backups and for the restore at cluster creation.
 
-import { durationMsOf } from '#duration.ts';
+import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 
 /** Scheduled backups. */
@@ -29,7 +29,7 @@ const invalid = (message: string, hint: string): CodedError =>
 
 /** Returns undefined if backups are off. @throws CodedError `config_invalid` */
 export const backupConfigFrom = (text: (key: string) => string): BackupConfig | undefined => {
-  const intervalMs = durationMsOf(text('backup.auto.interval'));
+  const intervalMs = parseDurationMs(text('backup.auto.interval'));
   const storeFile = text('backup.auto.store');
   if (intervalMs === undefined && storeFile === '') return undefined;
   if (intervalMs === undefined || storeFile === '') {
@@ -46,7 +46,7 @@ export const backupConfigFrom = (text: (key: string) => string): BackupConfig | 
     readBack: text('backup.auto.readBack') === 'true',
     keep: {
       count: Number(text('backup.auto.keep')),
-      ageMs: durationMsOf(text('backup.auto.keepFor')),
+      ageMs: parseDurationMs(text('backup.auto.keepFor')),
     },
   };
 };

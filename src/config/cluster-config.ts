@@ -1,5 +1,5 @@
 // Validates the settings for discovery, bootstrap and membership.
-import { durationMsOf } from '#duration.ts';
+import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 import { isWildcardAddress } from './own-addresses.ts';
@@ -67,8 +67,8 @@ export const clusterConfigFrom = (
     leaveOnStop: text('cluster.leaveOnStop') === 'true',
     replicaWrites: text('cluster.replicaWrites') === 'true',
     reap: {
-      voterMs: durationMsOf(text('cluster.reap.voter')),
-      readReplicaMs: durationMsOf(text('cluster.reap.readReplica')),
+      voterMs: parseDurationMs(text('cluster.reap.voter')),
+      readReplicaMs: parseDurationMs(text('cluster.reap.readReplica')),
     },
   };
 };

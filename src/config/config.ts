@@ -6,7 +6,7 @@ import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { addressRangeFrom } from '#auth/addresses.ts';
 import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
 import { settingsIn } from '#db/storage/cluster-settings.ts';
-import { durationMsOf } from '#duration.ts';
+import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { type UserField, userFields } from '#identity/certificate-uri.ts';
 import { isLoopbackAddress } from '#identity/loopback.ts';
@@ -204,8 +204,8 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
     db: {
       foreignKeys: text('db.foreignKeys') === 'true',
       maintenance: {
-        vacuum: durationMsOf(text('db.autoVacuum')),
-        optimize: durationMsOf(text('db.autoOptimize')),
+        vacuum: parseDurationMs(text('db.autoVacuum')),
+        optimize: parseDurationMs(text('db.autoOptimize')),
       },
       readers: integer('db.readers'),
       statementDeadlineMs: integer('db.statementDeadlineMs'),
@@ -349,7 +349,7 @@ const validateValue = (setting: Setting, text: string, base: string): string => 
       throw invalid(`${key} is ${JSON.stringify(text)}`, `Use an integer from ${min} to ${max}.`);
     }
     case 'duration': {
-      const ms = durationMsOf(text);
+      const ms = parseDurationMs(text);
       const [min, max] = [setting.min ?? 0, setting.max ?? Number.MAX_SAFE_INTEGER];
       if (text === durationOff || (ms !== undefined && ms >= min && ms <= max)) return text;
       throw invalid(

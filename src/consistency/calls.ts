@@ -15,7 +15,7 @@ export interface ConsistencyCall<Request, Reply> {
 }
 
 /** Whether the peer accepted the request. */
-export interface Done {
+export interface Acknowledgement {
   readonly done: boolean;
 }
 
@@ -25,7 +25,7 @@ export interface CheckId {
 }
 
 /** One node's result of a content check. Without `content`, `reason` explains the failure. */
-export interface HashedPart {
+export interface HashResult {
   readonly content: ContentHash | undefined;
   readonly reason: string;
 }
@@ -41,15 +41,17 @@ const digestLength = 64;
 const reasonLengthMax = 1000;
 /** Far above any real schema. */
 const tablesMax = 100_000;
-const tableNameMax = 10_000;
+const tableNameLengthMax = 10_000;
 /** A report names every member a few times. */
-const reportMax = 4 * 1024 * 1024;
+const reportLengthMax = 4 * 1024 * 1024;
 
 const readId = (fields: JsonFields): CheckId => ({ id: fields.text('id', idLength) });
-const readDone = (fields: JsonFields): Done => ({ done: fields.flag('done') });
+const readAcknowledgement = (fields: JsonFields): Acknowledgement => ({
+  done: fields.flag('done'),
+});
 
 const readTable = (fields: JsonFields): TableHash => ({
-  name: fields.text('name', tableNameMax),
+  name: fields.text('name', tableNameLengthMax),
   rows: fields.count('rows'),
   digest: fields.text('digest', digestLength),
 });
@@ -66,14 +68,14 @@ const readContent = (fields: JsonFields): ContentHash => ({
 });
 
 /** Leader to all members: start a reader for this content check. */
-export const prepareCheck: ConsistencyCall<CheckId, Done> = {
+export const prepareCheck: ConsistencyCall<CheckId, Acknowledgement> = {
   method: peerCalls.prepareCheck,
   readRequest: readId,
-  readReply: readDone,
+  readReply: readAcknowledgement,
 };
 
 /** Leader to all members: return the hash when it is ready. */
-export const collectCheck: ConsistencyCall<CheckId, HashedPart> = {
+export const collectCheck: ConsistencyCall<CheckId, HashResult> = {
   method: peerCalls.collectCheck,
   readRequest: readId,
   readReply: (fields) => ({
@@ -85,21 +87,21 @@ export const collectCheck: ConsistencyCall<CheckId, HashedPart> = {
 /** Leader to a follower whose data differs: stop serving it. */
 export const requestQuarantine: ConsistencyCall<
   { readonly reason: string; readonly index: number },
-  Done
+  Acknowledgement
 > = {
   method: peerCalls.requestQuarantine,
   readRequest: (fields) => ({
     reason: fields.text('reason', reasonLengthMax),
     index: fields.count('index'),
   }),
-  readReply: readDone,
+  readReply: readAcknowledgement,
 };
 
 /** Follower to leader: send a snapshot even if the log would suffice. */
-export const requestSnapshot: ConsistencyCall<Record<string, never>, Done> = {
+export const requestSnapshot: ConsistencyCall<Record<string, never>, Acknowledgement> = {
   method: peerCalls.requestSnapshot,
   readRequest: () => ({}),
-  readReply: readDone,
+  readReply: readAcknowledgement,
 };
 
 /** Follower to leader: return the `/consistency` report, optionally after a new check. */
@@ -109,7 +111,7 @@ export const requestReport: ConsistencyCall<
 > = {
   method: peerCalls.requestReport,
   readRequest: (fields) => ({ check: fields.flag('check'), waitMs: fields.count('waitMs') }),
-  readReply: (fields) => ({ report: fields.text('report', reportMax) }),
+  readReply: (fields) => ({ report: fields.text('report', reportLengthMax) }),
 };
 
 /** Follower to leader: return the digests of these entries, omitting compacted ones. */

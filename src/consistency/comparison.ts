@@ -1,6 +1,11 @@
 // Compares the outcome chains that followers report in heartbeat replies, and decides by majority
 // which replicas have diverged.
-import { type ChainMark, type Compared, OutcomeMarks, type OutcomeNote } from './outcome-chain.ts';
+import {
+  type ChainComparison,
+  type ChainMark,
+  OutcomeMarks,
+  type OutcomeNote,
+} from './outcome-chain.ts';
 
 /** The last reported state of a follower. */
 interface FollowerState {
@@ -30,22 +35,22 @@ export class Comparison {
 
   /** Records a follower's report. */
   record(name: string, { appliedIndex, marks, quarantined }: OutcomeNote): void {
-    const known = this.#followers.get(name) ?? {
+    const follower = this.#followers.get(name) ?? {
       marks: new OutcomeMarks(),
       appliedIndex: 0,
       quarantined: false,
     };
     // The follower has installed a snapshot, so its earlier marks no longer apply.
-    if (known.quarantined && !quarantined) known.marks.forget();
-    known.marks.forgetAfter(appliedIndex);
-    for (const mark of marks) known.marks.add(mark);
-    known.appliedIndex = appliedIndex;
-    known.quarantined = quarantined;
-    this.#followers.set(name, known);
+    if (follower.quarantined && !quarantined) follower.marks.clear();
+    follower.marks.truncateAfter(appliedIndex);
+    for (const mark of marks) follower.marks.add(mark);
+    follower.appliedIndex = appliedIndex;
+    follower.quarantined = quarantined;
+    this.#followers.set(name, follower);
   }
 
   /** Drops the followers' reports, which may be stale after a change of term. */
-  forgetOthers(): void {
+  clearFollowers(): void {
     this.#followers.clear();
   }
 
@@ -59,11 +64,11 @@ export class Comparison {
   }
 
   /** Finds the replicas that differ, ignoring those already in quarantine. */
-  result(self: string, voters: readonly string[], all: readonly string[]): ComparisonResult {
+  result(self: string, voters: readonly string[], members: readonly string[]): ComparisonResult {
     return compareReplicas({
       self,
       voters,
-      others: all.filter((name) => name !== self && !this.isQuarantined(name)),
+      others: members.filter((name) => name !== self && !this.isQuarantined(name)),
       relation: (left, right) => this.#relation(self, left, right),
     });
   }
@@ -77,14 +82,14 @@ export class Comparison {
       return { ...own, agrees: true, quarantined: false };
     }
     const follower = this.#followers.get(name);
-    const compared: Compared = follower?.marks.compare(this.own) ?? { kind: 'unknown' };
-    const index = compared.kind === 'unknown' ? 0 : compared.index;
+    const comparison: ChainComparison = follower?.marks.compare(this.own) ?? { kind: 'unknown' };
+    const index = comparison.kind === 'unknown' ? 0 : comparison.index;
     return {
       id: name,
       appliedIndex: follower?.appliedIndex ?? 0,
       index,
       chain: follower?.marks.at(index) ?? '',
-      agrees: compared.kind === 'unknown' ? undefined : compared.kind === 'same',
+      agrees: comparison.kind === 'unknown' ? undefined : comparison.kind === 'same',
       quarantined: follower?.quarantined ?? false,
     };
   }
@@ -128,13 +133,15 @@ export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult =>
   const different = others.filter((other) => relation(self, other) === 'different');
   if (different.length === 0) return { kind: 'agree' };
   const quorum = Math.floor(voters.length / 2) + 1;
-  const withLeader = voters.filter(
+  const agreeingCount = voters.filter(
     (voter) => voter === self || relation(self, voter) === 'same',
   ).length;
-  if (withLeader >= quorum) return { kind: 'followers-differ', nodes: different };
-  const against = different.filter((name) => voters.includes(name));
-  for (const name of against) {
-    const group = against.filter((other) => other === name || relation(name, other) === 'same');
+  if (agreeingCount >= quorum) return { kind: 'followers-differ', nodes: different };
+  const differingVoters = different.filter((name) => voters.includes(name));
+  for (const name of differingVoters) {
+    const group = differingVoters.filter(
+      (other) => other === name || relation(name, other) === 'same',
+    );
     if (group.length >= quorum) return { kind: 'leader-differs', nodes: group };
   }
   return { kind: 'no-majority', nodes: different };

@@ -1,7 +1,6 @@
 // Detects replicas that have diverged. Statement outcomes are compared through heartbeat replies,
-// and full content periodically or on request. This module connects the directory's parts to the
-// node. Raft's safety does not depend on it: at worst it stops reads, transfers leadership or
-// installs the leader's snapshot.
+// and full content periodically or on request. Raft's safety does not depend on this module: at
+// worst it stops reads, transfers leadership or installs the leader's snapshot.
 
 import { Buffer } from 'node:buffer';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
@@ -33,10 +32,10 @@ import { ContentHasher } from './content-hasher.ts';
 import { callTimeoutMs, digestEntriesMax, hashMsMax, tickMs } from './limits.ts';
 import { LostHistory } from './lost-history.ts';
 import { decodeNote, encodeNote } from './outcome-chain.ts';
-import { Policy } from './policy.ts';
+import { DivergencePolicy } from './policy.ts';
 import { Quarantine } from './quarantine.ts';
-import { reportText } from './report.ts';
-import { digestsOf, Stall } from './stall.ts';
+import { formatReport } from './report.ts';
+import { readEntryDigests, StallDetector } from './stall.ts';
 
 export interface ConsistencyCheckerOptions {
   readonly self: NodeName;
@@ -56,7 +55,7 @@ export interface ConsistencyCheckerOptions {
   /** Processes Raft's pending output. */
   readonly drain: () => void;
   /** Called when the node's readiness may have changed. */
-  readonly changed: () => void;
+  readonly onReadinessChanged: () => void;
 }
 
 /** A replica's applied index and its outcome chain there. */
@@ -70,7 +69,7 @@ const hourMs = 3_600_000;
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
 /** Whether the periodic content check is due. Never, if `hours` is 0. */
-export const checkIsDue = (checkedMs: number, nowMs: number, hours: number): boolean =>
+export const isCheckDue = (checkedMs: number, nowMs: number, hours: number): boolean =>
   hours > 0 && nowMs - checkedMs >= hours * hourMs;
 
 /** Runs on every node. The leader compares; followers report and obey quarantine orders. */
@@ -83,16 +82,17 @@ export class ConsistencyChecker {
   readonly #options: ConsistencyCheckerOptions;
   readonly #comparison = new Comparison();
   readonly #hasher: ContentHasher;
-  readonly #policy: Policy;
-  readonly #stall: Stall;
+  readonly #policy: DivergencePolicy;
+  readonly #stall: StallDetector;
   readonly #timer: NodeJS.Timeout;
   #term = -1;
-  #isUnfit = false;
-  /** Orders up to this index concern data that was since repaired, and are ignored. */
-  #knownWrong = -1;
-  #content: CheckReport | undefined;
+  /** `canServe` at the last tick. */
+  #couldServe = true;
+  /** Quarantine orders up to this index are ignored, because that data has been repaired. */
+  #repairedThroughIndex = -1;
+  #contentReport: CheckReport | undefined;
   #contentError = '';
-  #checking: Promise<void> | undefined;
+  #runningCheck: Promise<void> | undefined;
 
   constructor(options: ConsistencyCheckerOptions) {
     this.#options = options;
@@ -103,11 +103,19 @@ export class ConsistencyChecker {
     const { alarms } = this;
     this.quarantine = new Quarantine({ directory, ...effects, wallMs, alarms, log });
     const { quarantine } = this;
-    const members = (): readonly string[] => this.#names().all;
-    this.history = new LostHistory({ self, raft, alarms, members, memory: quarantine });
+    const members = (): readonly string[] => this.#memberNames().all;
+    this.history = new LostHistory({ self, raft, alarms, members, storedState: quarantine });
     this.#hasher = new ContentHasher(directory, effects.files);
     const comparison = this.#comparison;
-    this.#policy = new Policy({ self, raft, transport, comparison, quarantine, alarms, drain });
+    this.#policy = new DivergencePolicy({
+      self,
+      raft,
+      transport,
+      comparison,
+      quarantine,
+      alarms,
+      drain,
+    });
     const feed = {
       get stalledMs() {
         return options.feed().stalledMs;
@@ -122,23 +130,32 @@ export class ConsistencyChecker {
         return options.feed().stuckAt;
       },
     };
-    this.#stall = new Stall({ feed, log: consensus.log, transport, quarantine, alarms, diskError });
+    this.#stall = new StallDetector({
+      feed,
+      log: consensus.log,
+      transport,
+      quarantine,
+      alarms,
+      diskError,
+    });
     this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
   /** Whether this node may serve reads and writes. */
-  get isFit(): boolean {
-    return this.quarantine.mark === undefined && !this.#stall.isStalled && !this.history.isHere;
+  get canServe(): boolean {
+    return (
+      this.quarantine.mark === undefined && !this.#stall.isStalled && !this.history.affectsThisNode
+    );
   }
 
   /** Whether this replica is known to have diverged. */
-  get differs(): boolean {
-    return this.quarantine.mark !== undefined || this.#policy.differsItself;
+  get hasDiverged(): boolean {
+    return this.quarantine.mark !== undefined || this.#policy.isDivergedLeader;
   }
 
   /** The reason to refuse proposals, if there is one. */
-  get closed(): BackendRefusal | undefined {
-    if (this.differs) {
+  get writeRefusal(): BackendRefusal | undefined {
+    if (this.hasDiverged) {
       return refused('not_ready', 'this replica differs from the others; try again');
     }
     if (this.#stall.isStalled) {
@@ -152,13 +169,13 @@ export class ConsistencyChecker {
   }
 
   /** Called when a writer has started, possibly on a different database. */
-  started(index: number, chain: string): void {
-    if (this.quarantine.mark !== undefined) this.#knownWrong = Math.max(index, this.outcomes.index);
-    this.#comparison.own.forget();
+  onWriterStarted(index: number, chain: string): void {
+    if (this.quarantine.mark !== undefined)
+      this.#repairedThroughIndex = Math.max(index, this.outcomes.index);
+    this.#comparison.own.clear();
     this.#comparison.own.add({ index, chain });
-    this.quarantine.replaced();
-    // The check's entry may be in the snapshot or already applied, so apply would never pause
-    // there.
+    this.quarantine.onWriterStarted();
+    // A prepared check cannot finish if its entry is in the snapshot or already applied.
     this.#hasher.close();
   }
 
@@ -166,14 +183,14 @@ export class ConsistencyChecker {
   applied({ appliedIndex, outcomeChain, marks, replaced, mismatches }: AppliedBatch): void {
     // Keep serving, because the leader may be the faulty node. The outcome chains differ from here
     // on, so the majority decides after the next heartbeats.
-    if (mismatches.length > 0 && !this.differs) {
+    if (mismatches.length > 0 && !this.hasDiverged) {
       this.#options.log.error(
         { index: mismatches[0] },
         'an entry had a different outcome here than on its leader',
       );
     }
     this.mismatches += mismatches.length;
-    if (replaced) this.quarantine.moved();
+    if (replaced) this.quarantine.onGenerationChanged();
     const { own } = this.#comparison;
     for (const { index, chain } of marks) own.add({ index, chain: hex(chain) });
     own.add({ index: appliedIndex, chain: hex(outcomeChain) });
@@ -185,7 +202,7 @@ export class ConsistencyChecker {
   }
 
   /** Called when apply has paused at the entry of a content check. */
-  paused(index: LogIndex, resume: () => void): void {
+  onApplyPaused(index: LogIndex, resume: () => void): void {
     this.#hasher.begin(index, resume);
   }
 
@@ -214,31 +231,31 @@ export class ConsistencyChecker {
   ): boolean {
     const { consensus } = this.#options;
     const { softState } = consensus.raft;
-    const leads = softState.role === 'leader';
+    const isLeader = softState.role === 'leader';
     const isFromLeader = softState.leader === nodeId(from);
     const done = (isDone: boolean) => Promise.resolve({ done: isDone });
     return (
       serveCall(prepareCheck, method, payload, reply, async ({ id }) => ({
         done: isFromLeader && (await this.#hasher.prepare(id)),
       })) ||
-      serveCall(collectCheck, method, payload, reply, ({ id }) => this.#collected(id)) ||
+      serveCall(collectCheck, method, payload, reply, ({ id }) => this.#collectHash(id)) ||
       serveCall(requestQuarantine, method, payload, reply, ({ reason, index }) => {
-        const isNew = index > this.#knownWrong && !this.history.isHere;
+        const isNew = index > this.#repairedThroughIndex && !this.history.affectsThisNode;
         if (isFromLeader && isNew) this.#beginQuarantine(reason, index);
         return done(isFromLeader);
       }) ||
       serveCall(requestSnapshot, method, payload, reply, () => {
-        const canSend = leads && this.isFit;
+        const canSend = isLeader && this.canServe;
         if (canSend) this.#options.sendSnapshot(from);
         return done(canSend);
       }) ||
       serveCall(requestReport, method, payload, reply, async ({ check, waitMs }) => ({
-        report: leads ? await this.#ownReport(check, waitMs) : '',
+        report: isLeader ? await this.#createReport(check, waitMs) : '',
       })) ||
       serveCall(requestDigests, method, payload, reply, async ({ from: first, through }) => ({
         entries:
-          leads && through - first < digestEntriesMax
-            ? await digestsOf(consensus.log, first, through, this.quarantine.suspectIndex)
+          isLeader && through - first < digestEntriesMax
+            ? await readEntryDigests(consensus.log, first, through, this.quarantine.suspectIndex)
             : [],
         appliedIndex: this.outcomes.index,
       }))
@@ -250,7 +267,7 @@ export class ConsistencyChecker {
     const { consensus, transport } = this.#options;
     const { role, leader } = consensus.raft.softState;
     if (role === 'leader') {
-      return { kind: 'report', report: await this.#ownReport(check, waitMs) };
+      return { kind: 'report', report: await this.#createReport(check, waitMs) };
     }
     if (leader === undefined || !isNodeName(leader)) {
       return refused('no_leader', 'there is no leader');
@@ -269,9 +286,13 @@ export class ConsistencyChecker {
     return { kind: 'report', report: response.report };
   }
 
-  /** Called when the leader finds its database damaged. It steps down if another voter can lead. */
-  damaged(recipient: string): void {
-    this.#policy.stepDownIfPossible(this.#names().voters, recipient, this.outcomes.index);
+  /**
+   * Steps down, if another voter can lead, after the leader has found its database damaged.
+   *
+   * @param recipient the follower whose snapshot revealed the damage, or empty
+   */
+  onDatabaseDamaged(recipient: string): void {
+    this.#policy.stepDownIfPossible(this.#memberNames().voters, recipient, this.outcomes.index);
   }
 
   stop(): void {
@@ -292,29 +313,29 @@ export class ConsistencyChecker {
 
   #beginQuarantine(reason: string, index: number): void {
     this.quarantine.begin(reason, index);
-    this.#options.changed();
+    this.#options.onReadinessChanged();
   }
 
-  async #collected(id: string) {
-    const part = await this.#hasher.collect(id);
-    if (part.content !== undefined) this.quarantine.checked();
-    return part;
+  async #collectHash(id: string) {
+    const result = await this.#hasher.collect(id);
+    if (result.content !== undefined) this.quarantine.recordCheck();
+    return result;
   }
 
   #tick(): void {
     const { consensus, effects } = this.#options;
     const { role, term, leader } = consensus.raft.softState;
-    if (term !== this.#term) this.#comparison.forgetOthers();
+    if (term !== this.#term) this.#comparison.clearFollowers();
     this.#term = term;
-    const leads = role === 'leader';
-    this.#stall.tick(leads ? undefined : leader);
-    this.quarantine.keep();
+    const isLeader = role === 'leader';
+    this.#stall.tick(isLeader ? undefined : leader);
+    this.quarantine.saveMark();
     this.history.tick();
-    if (leads) this.#tickAsLeader();
+    if (isLeader) this.#tickAsLeader();
     else {
       this.#policy.tickAsFollower();
-      this.#content = undefined;
-      if (leader !== undefined && isNodeName(leader) && !this.history.isHere) {
+      this.#contentReport = undefined;
+      if (leader !== undefined && isNodeName(leader) && !this.history.affectsThisNode) {
         if (
           this.quarantine.shouldRequestSnapshot(effects.clock.monotonicMs(), this.outcomes.index)
         ) {
@@ -322,20 +343,20 @@ export class ConsistencyChecker {
         }
       }
     }
-    if (this.isFit !== this.#isUnfit) return;
-    this.#isUnfit = !this.isFit;
-    this.#options.changed();
+    if (this.canServe === this.#couldServe) return;
+    this.#couldServe = this.canServe;
+    this.#options.onReadinessChanged();
   }
 
   #tickAsLeader(): void {
     const { consensus, self } = this.#options;
     const { stuckThrough } = this.#stall;
-    const { all, voters } = this.#names();
+    const { all, voters } = this.#memberNames();
     if (this.quarantine.mark !== undefined) {
       this.#policy.transferLeadership(voters);
     } else if (stuckThrough !== undefined) {
-      const past = (name: string) => this.#comparison.appliedIndexOf(name) >= stuckThrough;
-      this.#policy.transferLeadership(voters.filter(past));
+      const isPastStall = (name: string) => this.#comparison.appliedIndexOf(name) >= stuckThrough;
+      this.#policy.transferLeadership(voters.filter(isPastStall));
     } else {
       const result = this.#comparison.result(self, voters, all);
       this.#policy.tick(result, consensus.raft.commitIndex);
@@ -343,7 +364,7 @@ export class ConsistencyChecker {
     }
   }
 
-  #names(): { readonly all: readonly string[]; readonly voters: readonly string[] } {
+  #memberNames(): { readonly all: readonly string[]; readonly voters: readonly string[] } {
     const { consensus, members } = this.#options;
     const all = members.all.map(({ name }) => name);
     return { all, voters: [...votingNames(consensus.raft.membership)] };
@@ -352,66 +373,66 @@ export class ConsistencyChecker {
   #maybeCheck(): void {
     const { checkHours, effects } = this.#options;
     // A new cluster runs its first check after one full interval.
-    if (this.quarantine.checkedMs === 0) this.quarantine.checked();
-    if (checkIsDue(this.quarantine.checkedMs, effects.clock.wallMs(), checkHours)) {
-      this.quarantine.checked();
+    if (this.quarantine.checkedMs === 0) this.quarantine.recordCheck();
+    if (isCheckDue(this.quarantine.checkedMs, effects.clock.wallMs(), checkHours)) {
+      this.quarantine.recordCheck();
       void this.#check();
     }
   }
 
   /** Starts a content check, or joins the running one. */
   #check(): Promise<void> {
-    this.#checking ??= this.#runCheck().finally(() => {
-      this.#checking = undefined;
+    this.#runningCheck ??= this.#runCheck().finally(() => {
+      this.#runningCheck = undefined;
     });
-    return this.#checking;
+    return this.#runningCheck;
   }
 
   async #runCheck(): Promise<void> {
     const { self, consensus, transport, effects, drain, log } = this.#options;
     const { raft } = consensus;
     const { term } = raft.softState;
-    const end = await checkContent({
+    const check = await checkContent({
       self,
       raft,
       transport,
       drain,
       random: effects.random,
       hasher: this.#hasher,
-      members: () => this.#names(),
+      members: () => this.#memberNames(),
       wallMs: () => effects.clock.wallMs(),
     });
-    this.#contentError = end.kind === 'failed' ? end.reason : '';
-    if (end.kind === 'failed') {
-      log.warn({ reason: end.reason }, 'a content check was not finished');
+    this.#contentError = check.kind === 'failed' ? check.reason : '';
+    if (check.kind === 'failed') {
+      log.warn({ reason: check.reason }, 'content check failed');
       return;
     }
-    const { index, tookMs, result } = end.report;
-    log.info({ index, tookMs, result: result.kind }, 'a content check ended');
-    this.quarantine.checked();
-    this.#content = end.report;
-    if (raft.softState.term === term) this.#policy.act('content', result, index);
+    const { index, tookMs, result } = check.report;
+    log.info({ index, tookMs, result: result.kind }, 'content check finished');
+    this.quarantine.recordCheck();
+    this.#contentReport = check.report;
+    if (raft.softState.term === term) this.#policy.handleResult('content', result, index);
   }
 
-  async #ownReport(check: boolean, waitMs: number): Promise<string> {
+  async #createReport(check: boolean, waitMs: number): Promise<string> {
     const { self, consensus } = this.#options;
     if (check) {
       let timer: NodeJS.Timeout | undefined;
-      const late = new Promise((resolve) => {
+      const timeout = new Promise((resolve) => {
         timer = setTimeout(resolve, Math.min(waitMs, hashMsMax));
       });
-      await Promise.race([this.#check(), late]);
+      await Promise.race([this.#check(), timeout]);
       clearTimeout(timer);
     }
-    const { all, voters } = this.#names();
-    return reportText({
+    const { all, voters } = this.#memberNames();
+    return formatReport({
       leader: self,
       term: consensus.raft.softState.term,
       outcomes: this.#comparison.result(self, voters, all),
       compared: all.map((name) => this.#comparison.describe(self, name)),
-      content: this.#content,
+      content: this.#contentReport,
       contentError: this.#contentError,
-      running: this.#checking !== undefined,
+      running: this.#runningCheck !== undefined,
     });
   }
 }

@@ -6,7 +6,7 @@ import { isNodeName } from '#identity/names.ts';
 import type { Random } from '#io/random.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Transport } from '#transport/transport.ts';
-import { callPeer, collectCheck, type HashedPart, prepareCheck } from './calls.ts';
+import { callPeer, collectCheck, type HashResult, prepareCheck } from './calls.ts';
 import { type ComparisonResult, compareReplicas } from './comparison.ts';
 import type { ContentHasher } from './content-hasher.ts';
 import { hashMsMax, prepareMsMax, tablesReportedMax } from './limits.ts';
@@ -68,47 +68,47 @@ export const checkContent = async (options: ContentCheckOptions): Promise<CheckR
     }),
   ]);
   if (prepared[0] !== true) return { kind: 'failed', reason: 'the local reader did not start' };
-  const proposed = raft.proposeBarrier(Buffer.from(id, 'hex'));
+  const proposal = raft.proposeBarrier(Buffer.from(id, 'hex'));
   drain();
-  if (proposed.kind === 'refused') {
-    return { kind: 'failed', reason: `the entry was refused: ${proposed.refusal.kind}` };
+  if (proposal.kind === 'refused') {
+    return { kind: 'failed', reason: `the entry was refused: ${proposal.refusal.kind}` };
   }
-  const parts = new Map<string, HashedPart>();
+  const hashes = new Map<string, HashResult>();
   await Promise.all([
-    hasher.collect(id).then((part) => parts.set(self, part)),
+    hasher.collect(id).then((hash) => hashes.set(self, hash)),
     ...others.map(async (name) => {
       const response = isNodeName(name)
         ? await callPeer(transport, name, collectCheck, { id }, hashMsMax)
         : undefined;
-      parts.set(name, response ?? { content: undefined, reason: 'it did not respond' });
+      hashes.set(name, response ?? { content: undefined, reason: 'it did not respond' });
     }),
   ]);
-  const own = parts.get(self);
-  const report = reportOf(self, voters, parts, proposed.index);
-  if (own?.content === undefined && report.result.kind === 'agree') {
-    return { kind: 'failed', reason: own?.reason ?? '' };
+  const leaderHash = hashes.get(self);
+  const report = compareHashes(self, voters, hashes, proposal.index);
+  if (leaderHash?.content === undefined && report.result.kind === 'agree') {
+    return { kind: 'failed', reason: leaderHash?.reason ?? '' };
   }
   return { kind: 'report', report: { ...report, startedMs, tookMs: wallMs() - startedMs } };
 };
 
 /** Compares the members' hashes at `index`. */
-export const reportOf = (
+export const compareHashes = (
   self: string,
   voters: readonly string[],
-  parts: ReadonlyMap<string, HashedPart>,
+  hashes: ReadonlyMap<string, HashResult>,
   index: number,
 ): Pick<CheckReport, 'index' | 'result' | 'nodes'> => {
   const contentOf = (name: string) => {
-    const content = parts.get(name)?.content;
+    const content = hashes.get(name)?.content;
     return content?.appliedIndex === index ? content : undefined;
   };
-  const own = contentOf(self);
+  const leaderHash = contentOf(self);
   // A damaged replica differs from any readable one. If all are damaged, none can repair another.
-  const isDamaged = (name: string): boolean => indicatesCorruption(parts.get(name)?.reason ?? '');
-  const found = compareReplicas({
+  const isDamaged = (name: string): boolean => indicatesCorruption(hashes.get(name)?.reason ?? '');
+  const comparison = compareReplicas({
     self,
     voters,
-    others: [...parts.keys()].filter((name) => name !== self),
+    others: [...hashes.keys()].filter((name) => name !== self),
     relation: (left, right) => {
       const [a, b] = [contentOf(left), contentOf(right)];
       if (a !== undefined && b !== undefined) return a.digest === b.digest ? 'same' : 'different';
@@ -117,21 +117,21 @@ export const reportOf = (
     },
   });
   // The only voter is a majority by itself, but not for data that it cannot read.
-  const isLeaderUnreadable = own === undefined && found.kind === 'followers-differ';
+  const isLeaderUnreadable = leaderHash === undefined && comparison.kind === 'followers-differ';
   const result: ComparisonResult = isLeaderUnreadable
-    ? { kind: 'no-majority', nodes: found.nodes }
-    : found;
-  const nodes = [...parts].sort(byName).map(([id, part]): CheckedNode => {
+    ? { kind: 'no-majority', nodes: comparison.nodes }
+    : comparison;
+  const nodes = [...hashes].sort(byName).map(([id, hash]): CheckedNode => {
     const content = contentOf(id);
-    const unhashed = isDamaged(id) ? false : undefined;
-    const isCompared = content !== undefined && own !== undefined;
+    const agreesWithoutHash = isDamaged(id) ? false : undefined;
+    const isCompared = content !== undefined && leaderHash !== undefined;
     return {
       id,
       digest: content?.digest ?? '',
       rows: content?.rows ?? 0,
-      agrees: isCompared ? content.digest === own.digest : unhashed,
-      differingTables: isCompared ? tablesThatDiffer(content, own) : [],
-      error: content === undefined ? part.reason || 'it was at a different log index' : '',
+      agrees: isCompared ? content.digest === leaderHash.digest : agreesWithoutHash,
+      differingTables: isCompared ? tablesThatDiffer(content, leaderHash) : [],
+      error: content === undefined ? hash.reason || 'it was at a different log index' : '',
     };
   });
   return { index, result, nodes };
@@ -140,12 +140,12 @@ export const reportOf = (
 const byName = ([left]: readonly [string, unknown], [right]: readonly [string, unknown]): number =>
   left < right ? -1 : 1;
 
-type Tables = Pick<NonNullable<HashedPart['content']>, 'tables'>;
+type Tables = Pick<NonNullable<HashResult['content']>, 'tables'>;
 
-const tablesThatDiffer = (there: Tables, here: Tables): readonly string[] => {
-  const digests = new Map(here.tables.map(({ name, digest }) => [name, digest]));
-  const names = there.tables.map(({ name }) => name);
+const tablesThatDiffer = (follower: Tables, leader: Tables): readonly string[] => {
+  const digests = new Map(leader.tables.map(({ name, digest }) => [name, digest]));
+  const names = follower.tables.map(({ name }) => name);
   const missing = [...digests.keys()].filter((name) => !names.includes(name));
-  const changed = there.tables.filter(({ name, digest }) => digests.get(name) !== digest);
+  const changed = follower.tables.filter(({ name, digest }) => digests.get(name) !== digest);
   return [...changed.map(({ name }) => name), ...missing].slice(0, tablesReportedMax);
 };

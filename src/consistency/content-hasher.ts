@@ -5,62 +5,62 @@ import { databaseSizes } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
 import { hashContent, type ReaderStart, snapshotOpen } from '#workers/reader/reader-rpc.ts';
-import type { HashedPart } from './calls.ts';
-import { hashedLogBytesMax, hashMsMax, pauseMsMax, preparedMsMax, tickMs } from './limits.ts';
+import type { HashResult } from './calls.ts';
+import { entryWaitMsMax, hashingWalBytesMax, hashMsMax, pauseMsMax, tickMs } from './limits.ts';
 
 /** One check that this node takes part in. */
 interface Check {
   readonly id: string;
   readonly reader: ReaderProcess;
   readonly ready: Promise<boolean>;
-  readonly part: Promise<HashedPart>;
-  readonly finish: (part: HashedPart) => void;
+  readonly hash: Promise<HashResult>;
+  readonly finish: (hash: HashResult) => void;
   readonly timer: NodeJS.Timeout;
-  begun: boolean;
+  isHashing: boolean;
 }
 
-const failed = (reason: string): HashedPart => ({ content: undefined, reason });
+const failure = (reason: string): HashResult => ({ content: undefined, reason });
 
 /** Hashes the local database for one check at a time. */
 export class ContentHasher {
-  readonly #start: ReaderStart;
+  readonly #readerOptions: ReaderStart;
   readonly #files: FileSystem;
   #check: Check | undefined;
 
   /** Reads the database in this data directory. */
   constructor(directory: string, files: FileSystem) {
     this.#files = files;
-    this.#start = { directory, doubleQuotedStrings: false };
+    this.#readerOptions = { directory, doubleQuotedStrings: false };
   }
 
   /** Starts the reader, cancelling any earlier check. Resolves to whether it is ready. */
   prepare(id: string): Promise<boolean> {
     this.close();
     const ready = Promise.withResolvers<boolean>();
-    const part = Promise.withResolvers<HashedPart>();
-    const finish = (result: HashedPart): void => {
+    const hash = Promise.withResolvers<HashResult>();
+    const finish = (result: HashResult): void => {
       clearTimeout(timer);
       reader.kill();
       ready.resolve(false);
-      part.resolve(result);
+      hash.resolve(result);
     };
-    const reader = startReaderProcess(this.#start, {
+    const reader = startReaderProcess(this.#readerOptions, {
       onReady: () => ready.resolve(true),
-      onFailed: (reason) => finish(failed(reason)),
-      onEnded: () => finish(failed('the reader ended')),
+      onFailed: (reason) => finish(failure(reason)),
+      onExit: () => finish(failure('the reader exited')),
     });
     const timer = setTimeout(
-      () => finish(failed('the entry of the check was not applied in time')),
-      preparedMsMax,
+      () => finish(failure('the entry of the check was not applied in time')),
+      entryWaitMsMax,
     );
     this.#check = {
       id,
       reader,
       finish,
       timer,
-      begun: false,
+      isHashing: false,
       ready: ready.promise,
-      part: part.promise,
+      hash: hash.promise,
     };
     return ready.promise;
   }
@@ -68,56 +68,57 @@ export class ContentHasher {
   /** Whether a barrier entry's data identifies the prepared check. */
   isAwaited(data: Uint8Array): boolean {
     const check = this.#check;
-    if (check === undefined || check.begun || data.length === 0) return false;
+    if (check === undefined || check.isHashing || data.length === 0) return false;
     return Buffer.from(data).toString('hex') === check.id;
   }
 
   /** Starts hashing while apply is paused at `index`. Calls `resume` when apply may continue. */
   begin(index: number, resume: () => void): void {
     const check = this.#check;
-    if (check === undefined || check.begun) {
+    if (check === undefined || check.isHashing) {
       resume();
       return;
     }
-    check.begun = true;
+    check.isHashing = true;
     clearTimeout(check.timer);
-    const pause = setTimeout(() => {
-      check.finish(failed('the read transaction did not open in time'));
+    const pauseTimer = setTimeout(() => {
+      check.finish(failure('the read transaction did not open in time'));
       resume();
     }, pauseMsMax);
-    const deadline = setTimeout(() => check.finish(failed('hashing took too long')), hashMsMax);
-    const watch = setInterval(() => {
+    const deadline = setTimeout(() => check.finish(failure('hashing took too long')), hashMsMax);
+    const walTimer = setInterval(() => {
       if (this.#isWalTooLarge())
-        check.finish(failed('the write-ahead log grew too large during the check'));
+        check.finish(failure('the write-ahead log grew too large during the check'));
     }, tickMs);
-    void check.part.then(() => clearInterval(watch));
+    void check.hash.then(() => clearInterval(walTimer));
     const resumeApply = (): void => {
-      clearTimeout(pause);
+      clearTimeout(pauseTimer);
       resume();
     };
     check.reader.channel.on(snapshotOpen, resumeApply);
     check.reader.channel.call(hashContent, undefined, (response) => {
       resumeApply();
       clearTimeout(deadline);
-      if (response.kind === 'gone') check.finish(failed('the reader ended'));
-      else if (response.reply.kind === 'failed') check.finish(failed(response.reply.reason));
+      if (response.kind === 'gone') check.finish(failure('the reader exited'));
+      else if (response.reply.kind === 'failed') check.finish(failure(response.reply.reason));
       else if (response.reply.content.appliedIndex !== index) {
-        check.finish(failed('the reader saw a different log index'));
+        check.finish(failure('the reader saw a different log index'));
       } else check.finish({ content: response.reply.content, reason: '' });
     });
   }
 
   /** Resolves when the check has ended. */
-  collect(id: string): Promise<HashedPart> {
-    if (this.#check?.id !== id) return Promise.resolve(failed('it was not prepared here'));
-    return this.#check.part;
+  collect(id: string): Promise<HashResult> {
+    if (this.#check?.id !== id)
+      return Promise.resolve(failure('the check was not prepared on this node'));
+    return this.#check.hash;
   }
 
   /** Whether the WAL has grown too large because the read transaction prevents its reset. */
   #isWalTooLarge(): boolean {
     try {
-      const { databaseBytes, logBytes } = databaseSizes(this.#start.directory, this.#files);
-      return logBytes > Math.max(hashedLogBytesMax, databaseBytes);
+      const { databaseBytes, logBytes } = databaseSizes(this.#readerOptions.directory, this.#files);
+      return logBytes > Math.max(hashingWalBytesMax, databaseBytes);
     } catch {
       // The database is being replaced, which ends the check.
       return false;
@@ -126,7 +127,7 @@ export class ContentHasher {
 
   /** Cancels the current check. */
   close(): void {
-    this.#check?.finish(failed('the check was cancelled'));
+    this.#check?.finish(failure('the check was cancelled'));
     this.#check = undefined;
   }
 }

@@ -32,13 +32,13 @@ export const digestEntriesMax = 1024;
 /** The time allowed for starting the reader of a content check. */
 export const prepareMsMax = 10_000;
 /** How long that reader waits for the check's entry. */
-export const preparedMsMax = 30_000;
+export const entryWaitMsMax = 30_000;
 /** The longest pause of apply. Opening the read transaction normally takes a millisecond. */
 export const pauseMsMax = 2000;
 /** Enough to hash a billion rows at the measured 571 rows per millisecond. */
 export const hashMsMax = 30 * 60_000;
 /** Hashing is cancelled when the WAL exceeds both this size and that of the database. */
-export const hashedLogBytesMax = 256 * 1024 * 1024;
+export const hashingWalBytesMax = 256 * 1024 * 1024;
 /** The most differing tables reported per node. */
 export const tablesReportedMax = 100;
 /** The timeout of ordinary peer calls. */

@@ -12,60 +12,58 @@ export interface LostHistoryOptions {
   readonly alarms: Alarms;
   /** The names of all members. */
   readonly members: () => readonly string[];
-  /**
-   * Persistent: after a restart, a leader with a compacted log would not reveal the conflict again.
-   */
-  readonly memory: { missingIndex: number };
+  /** Kept on disk, because a leader with a compacted log would not reveal the conflict again. */
+  readonly storedState: { missingIndex: number };
 }
 
 const advice = 'see "A node was started from an old copy" in docs/guides/recovery.md';
-const undecided = `this node has stopped serving until an operator chooses a history: ${advice}`;
+const conflictAdvice = `this node has stopped serving until an operator chooses a history: ${advice}`;
 
 /** Maintains the alarm `history_lost`. */
 export class LostHistory {
   readonly #options: LostHistoryOptions;
   /** The commit index at which this node has recovered. */
-  #missing: number | undefined;
+  #missingIndex: number | undefined;
   /** Followers that have lost entries; tracked while this node is the leader. */
   readonly #affectedFollowers = new Set<string>();
 
   constructor(options: LostHistoryOptions) {
     this.#options = options;
-    if (options.memory.missingIndex === 0) return;
-    this.#missing = options.memory.missingIndex;
+    if (options.storedState.missingIndex === 0) return;
+    this.#missingIndex = options.storedState.missingIndex;
     options.alarms.raise(
       'history_lost',
-      `the committed history of this node differs from the leader's; ${undecided}`,
+      `the committed history of this node differs from the leader's; ${conflictAdvice}`,
     );
   }
 
   /** Whether this node's own history differs from the cluster's. */
-  get isHere(): boolean {
-    return this.#missing !== undefined;
+  get affectsThisNode(): boolean {
+    return this.#missingIndex !== undefined;
   }
 
   /** Handles an alarm from Raft. Returns false if it is not about lost history. */
   onAlarm(alarm: CoreAlarm): boolean {
     const { self, raft, alarms } = this.#options;
     if (alarm.kind === 'committed-entry-contradicted') {
-      if (this.#options.memory.missingIndex > 0) return true;
-      this.#missing = Math.max(this.#missing ?? 0, raft.commitIndex + 1);
-      this.#options.memory.missingIndex = this.#missing;
+      if (this.#options.storedState.missingIndex > 0) return true;
+      this.#missingIndex = Math.max(this.#missingIndex ?? 0, raft.commitIndex + 1);
+      this.#options.storedState.missingIndex = this.#missingIndex;
       alarms.raise(
         'history_lost',
-        `entry ${alarm.index} is committed here but differs on the leader ${alarm.node}: a data directory was restored from a copy, or a recovery discarded these entries; ${undecided}`,
+        `entry ${alarm.index} is committed here but differs on the leader ${alarm.node}: a data directory was restored from a copy, or a recovery discarded these entries; ${conflictAdvice}`,
       );
       return true;
     }
     if (alarm.kind !== 'acknowledged-entries-lost') return false;
     const { node, acknowledged, lastIndex } = alarm;
-    const what = `acknowledged entries up to ${acknowledged} and has them up to ${lastIndex}`;
+    const loss = `acknowledged entries up to ${acknowledged} and has them up to ${lastIndex}`;
     if (node === self) {
-      this.#missing = acknowledged;
-      alarms.raise('history_lost', `this node ${what}; it has stopped serving: ${advice}`);
+      this.#missingIndex = acknowledged;
+      alarms.raise('history_lost', `this node ${loss}; it has stopped serving: ${advice}`);
     } else {
       this.#affectedFollowers.add(node);
-      alarms.raise('history_lost', `${node} ${what}; replication to it has stopped: ${advice}`);
+      alarms.raise('history_lost', `${node} ${loss}; replication to it has stopped: ${advice}`);
     }
     return true;
   }
@@ -73,14 +71,14 @@ export class LostHistory {
   /** Clears the alarm once its cause is gone. Called once a second. */
   tick(): void {
     const { raft, alarms, members } = this.#options;
-    const leads = raft.softState.role === 'leader';
+    const isLeader = raft.softState.role === 'leader';
     // A leader's history is authoritative, and nothing could commit unless it serves.
-    if (leads || raft.commitIndex >= (this.#missing ?? 0)) this.#missing = undefined;
-    if (this.#missing === undefined) this.#options.memory.missingIndex = 0;
-    const names = leads ? members() : [];
+    if (isLeader || raft.commitIndex >= (this.#missingIndex ?? 0)) this.#missingIndex = undefined;
+    if (this.#missingIndex === undefined) this.#options.storedState.missingIndex = 0;
+    const names = isLeader ? members() : [];
     for (const name of this.#affectedFollowers)
       if (!names.includes(name)) this.#affectedFollowers.delete(name);
-    if (this.#missing === undefined && this.#affectedFollowers.size === 0)
+    if (this.#missingIndex === undefined && this.#affectedFollowers.size === 0)
       alarms.clear('history_lost');
   }
 }

@@ -1,6 +1,7 @@
-// Samples of a node's outcome chain, and the note that carries them in heartbeat replies. Samples
-// are kept for the latest batches and for every 256th entry, so that nodes at different indexes
-// still have one in common.
+// The outcome chain is a running hash of the results of all applied entries. This module keeps
+// samples of it (marks), and encodes the note that carries them in heartbeat replies. Marks are
+// kept for the latest batches and for every 256th entry, so that nodes at different indexes still
+// have one in common.
 import { outcomeMarkStride } from '#db/storage/outcome-chain.ts';
 import { CodedError } from '#errors.ts';
 import { OutcomeNoteSchema } from '#protocol/generated/peer_pb.js';
@@ -14,64 +15,64 @@ export interface ChainMark {
 }
 
 /** The comparison of two chains at their last common index. */
-export type Compared =
+export type ChainComparison =
   | { readonly kind: 'unknown' }
   | { readonly kind: 'same' | 'different'; readonly index: number };
 
-const put = (marks: ChainMark[], mark: ChainMark, max: number): void => {
-  const at = marks.findLastIndex(({ index }) => index <= mark.index);
-  const known = marks[at]?.index === mark.index;
-  marks.splice(known ? at : at + 1, known ? 1 : 0, mark);
+const insertMark = (marks: ChainMark[], mark: ChainMark, max: number): void => {
+  const position = marks.findLastIndex(({ index }) => index <= mark.index);
+  const exists = marks[position]?.index === mark.index;
+  marks.splice(exists ? position : position + 1, exists ? 1 : 0, mark);
   if (marks.length > max) marks.shift();
 };
 
 /** A bounded set of samples of one node's chain. */
 export class OutcomeMarks {
   #strides: ChainMark[] = [];
-  #ends: ChainMark[] = [];
+  #batchEnds: ChainMark[] = [];
 
   /** Adds a mark, replacing any at the same index. */
   add(mark: ChainMark): void {
-    if (mark.index % outcomeMarkStride === 0) put(this.#strides, mark, strideMarksMax);
-    else put(this.#ends, mark, endMarksMax);
+    if (mark.index % outcomeMarkStride === 0) insertMark(this.#strides, mark, strideMarksMax);
+    else insertMark(this.#batchEnds, mark, endMarksMax);
   }
 
   /** Drops all marks, after the database was replaced. */
-  forget(): void {
+  clear(): void {
     this.#strides = [];
-    this.#ends = [];
+    this.#batchEnds = [];
   }
 
   /** Drops the marks after `appliedIndex`. */
-  forgetAfter(appliedIndex: number): void {
+  truncateAfter(appliedIndex: number): void {
     const isBefore = ({ index }: ChainMark): boolean => index <= appliedIndex;
     this.#strides = this.#strides.filter(isBefore);
-    this.#ends = this.#ends.filter(isBefore);
+    this.#batchEnds = this.#batchEnds.filter(isBefore);
   }
 
   /** The newest mark; undefined when there is none. */
   get last(): ChainMark | undefined {
-    const [stride, end] = [this.#strides.at(-1), this.#ends.at(-1)];
+    const [stride, end] = [this.#strides.at(-1), this.#batchEnds.at(-1)];
     if (stride === undefined || end === undefined) return stride ?? end;
     return stride.index > end.index ? stride : end;
   }
 
   /** The marks to send to the leader: the latest batch end and the latest strides. */
   get reported(): readonly ChainMark[] {
-    return [...this.#ends.slice(-1), ...this.#strides.slice(1 - noteMarksMax)];
+    return [...this.#batchEnds.slice(-1), ...this.#strides.slice(1 - noteMarksMax)];
   }
 
   /** The chain at an index. */
   at(index: number): string | undefined {
-    const marks = index % outcomeMarkStride === 0 ? this.#strides : this.#ends;
+    const marks = index % outcomeMarkStride === 0 ? this.#strides : this.#batchEnds;
     return marks.find((mark) => mark.index === index)?.chain;
   }
 
   /** Compares at the last common index. */
-  compare(other: OutcomeMarks): Compared {
-    let last: Compared = { kind: 'unknown' };
+  compare(other: OutcomeMarks): ChainComparison {
+    let last: ChainComparison = { kind: 'unknown' };
     let lastIndex = -1;
-    for (const { index, chain } of [...this.#strides, ...this.#ends]) {
+    for (const { index, chain } of [...this.#strides, ...this.#batchEnds]) {
       const otherChain = other.at(index);
       if (otherChain === undefined || index <= lastIndex) continue;
       lastIndex = index;

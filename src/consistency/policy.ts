@@ -11,7 +11,7 @@ import type { Comparison, ComparisonResult } from './comparison.ts';
 import { callTimeoutMs, ticksUntilConfirmed, ticksUntilLeaderStops } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
-export interface PolicyOptions {
+export interface DivergencePolicyOptions {
   readonly self: string;
   readonly raft: Pick<Raft, 'membership' | 'followers' | 'transferLeadership'>;
   readonly transport: Pick<Transport, 'call' | 'isUp'>;
@@ -23,35 +23,37 @@ export interface PolicyOptions {
 }
 
 /** What was compared. */
-export type Compared = 'outcomes' | 'content';
+export type CheckKind = 'outcomes' | 'content';
 
-interface Order {
+interface QuarantineOrder {
   readonly reason: string;
   readonly index: number;
 }
 
-const alarmOf = { outcomes: 'outcomes_differ', content: 'content_differs' } as const;
-const whatOf = { outcomes: 'the outcome of its statements', content: 'its content' } as const;
+const alarmNames = { outcomes: 'outcomes_differ', content: 'content_differs' } as const;
+const descriptions = { outcomes: 'the outcome of its statements', content: 'its content' } as const;
 
-export class Policy {
-  readonly #options: PolicyOptions;
+export class DivergencePolicy {
+  readonly #options: DivergencePolicyOptions;
   /** Quarantine orders that followers have not yet acknowledged. */
-  readonly #orders = new Map<string, Order>();
+  readonly #orders = new Map<string, QuarantineOrder>();
   /** Set while this node is a diverged leader. It enters quarantine after stepping down. */
-  #ownFault: (Order & { readonly candidates: readonly string[]; ticks: number }) | undefined;
-  #lastSeen = '';
+  #ownFault:
+    | (QuarantineOrder & { readonly candidates: readonly string[]; ticks: number })
+    | undefined;
+  #lastResultKey = '';
   #ticks = 0;
 
-  constructor(options: PolicyOptions) {
+  constructor(options: DivergencePolicyOptions) {
     this.#options = options;
   }
 
   /** Called once a second on the leader, with the current comparison of outcomes. */
   tick(result: ComparisonResult, index: number): void {
-    const seen = JSON.stringify(result);
-    this.#ticks = seen === this.#lastSeen ? this.#ticks + 1 : 1;
-    this.#lastSeen = seen;
-    if (this.#ticks >= ticksUntilConfirmed) this.act('outcomes', result, index);
+    const resultKey = JSON.stringify(result);
+    this.#ticks = resultKey === this.#lastResultKey ? this.#ticks + 1 : 1;
+    this.#lastResultKey = resultKey;
+    if (this.#ticks >= ticksUntilConfirmed) this.handleResult('outcomes', result, index);
     for (const [name, order] of this.#orders) void this.#send(name, order);
     this.#resign();
   }
@@ -69,34 +71,34 @@ export class Policy {
   }
 
   /** Whether this node is a diverged leader that has yet to step down. */
-  get differsItself(): boolean {
+  get isDivergedLeader(): boolean {
     return this.#ownFault !== undefined;
   }
 
   /** Updates the alarm and schedules quarantines. */
-  act(what: Compared, result: ComparisonResult, index: number): void {
+  handleResult(check: CheckKind, result: ComparisonResult, index: number): void {
     const { alarms, self } = this.#options;
     if (result.kind === 'agree') {
-      alarms.clear(alarmOf[what]);
+      alarms.clear(alarmNames[check]);
       return;
     }
     const names = result.nodes.join(', ');
-    const reason = `${whatOf[what]} up to entry ${index} differs from the majority`;
+    const reason = `${descriptions[check]} up to entry ${index} differs from the majority`;
     if (result.kind === 'followers-differ') {
       alarms.raise(
-        alarmOf[what],
+        alarmNames[check],
         `${names}: ${reason}; it serves no reads until it has a snapshot`,
       );
       for (const name of result.nodes) this.#orders.set(name, { reason, index });
     } else if (result.kind === 'leader-differs') {
       alarms.raise(
-        alarmOf[what],
-        `${self} leads, and ${reason}; transferring leadership to ${names}`,
+        alarmNames[check],
+        `${self} (the leader): ${reason}; transferring leadership to ${names}`,
       );
       this.#ownFault ??= { reason, index, candidates: result.nodes, ticks: 0 };
     } else {
       alarms.raise(
-        alarmOf[what],
+        alarmNames[check],
         `${names} and ${self} differ up to entry ${index}, and there is no majority, so no node is quarantined; see "Replicas differ" in docs/guides/recovery.md`,
       );
     }
@@ -107,17 +109,15 @@ export class Policy {
     const { raft, comparison } = this.#options;
     // If all replicas had the same damage, they would otherwise stop serving one by one.
     if ([recipient, ...voters].some((name) => comparison.isQuarantined(name))) return;
-    const fit = raft.followers.filter(
+    const eligible = raft.followers.filter(
       ({ node, needsSnapshot }) => node !== recipient && !needsSnapshot,
     );
-    const candidates = voters.filter((name) => fit.some(({ node }) => node === name));
+    const candidates = voters.filter((name) => eligible.some(({ node }) => node === name));
     if (this.#successorAmong(candidates) === undefined) return;
     this.#ownFault ??= { reason: 'its database is damaged', index, candidates, ticks: 0 };
   }
 
-  /**
-   * Transfers leadership to the most up-to-date candidate that is reachable and not quarantined.
-   */
+  /** Picks the most up-to-date candidate that is reachable and not quarantined. */
   transferLeadership(candidates: readonly string[]): void {
     const { raft, drain } = this.#options;
     const successor = this.#successorAmong(candidates);
@@ -144,7 +144,7 @@ export class Policy {
     }
   }
 
-  async #send(name: string, order: Order): Promise<void> {
+  async #send(name: string, order: QuarantineOrder): Promise<void> {
     const { transport, comparison } = this.#options;
     if (!isNodeName(name) || !transport.isUp(name)) return;
     const response = comparison.isQuarantined(name)

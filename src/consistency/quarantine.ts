@@ -1,4 +1,4 @@
-// The quarantine of a diverged node. It serves no reads or writes, still votes and logs, and
+// The quarantine of a diverged node. It serves no reads or writes, still takes part in Raft, and
 // requests a snapshot at most once an hour. A mark stored with the database preserves the state
 // across restarts until a snapshot replaces it. If the mark cannot be written, the quarantine holds
 // in memory.
@@ -75,21 +75,21 @@ export class Quarantine {
     if (this.#mark !== undefined) return;
     this.#mark = { reason, index, sinceMs: this.#options.wallMs() };
     this.#isMarkUnsaved = true;
-    this.keep();
+    this.saveMark();
     this.#updateAlarm();
   }
 
   /** Writes the mark if it is not on disk yet. Called once a second. */
-  keep(): void {
+  saveMark(): void {
     const mark = this.#mark;
     if (mark === undefined || !this.#isMarkUnsaved) return;
-    this.#isMarkUnsaved = !this.#write(() =>
+    this.#isMarkUnsaved = !this.#tryWrite(() =>
       writeQuarantine(this.#options.directory, mark, this.#options),
     );
   }
 
   /** Called before a snapshot that ends at `repairedIndex` replaces the database. */
-  snapshotTaken(repairedIndex: number): void {
+  onSnapshotAccepted(repairedIndex: number): void {
     this.#isSnapshotPending = true;
     if (this.#mark !== undefined) this.#updateState({ repairedIndex });
   }
@@ -100,21 +100,20 @@ export class Quarantine {
   }
 
   /** Copies the mark to the new generation after a vacuum or a load. */
-  moved(): void {
+  onGenerationChanged(): void {
     this.#isMarkUnsaved = this.#mark !== undefined;
-    this.keep();
+    this.saveMark();
   }
 
   /** Called when the database may have been replaced. Only a snapshot ends the quarantine. */
-  replaced(): void {
+  onWriterStarted(): void {
     if (!this.#isSnapshotPending) {
-      this.moved();
+      this.onGenerationChanged();
       return;
     }
     this.#isSnapshotPending = false;
     const { directory, files, wallMs } = this.#options;
-    // Recorded only now, so that a snapshot lost in a crash does not count against the hourly
-    // limit.
+    // Recorded late, so that a snapshot lost in a crash does not count against the hourly limit.
     if (this.#mark !== undefined) this.#updateState({ repairedMs: wallMs() });
     this.#mark = readQuarantine(directory, files);
     this.#isMarkUnsaved = false;
@@ -132,7 +131,7 @@ export class Quarantine {
   }
 
   /** Records the end of a content check. */
-  checked(): void {
+  recordCheck(): void {
     this.#updateState({ checkedMs: this.#options.wallMs() });
   }
 
@@ -162,7 +161,7 @@ export class Quarantine {
     else {
       alarms.raise(
         'quarantined',
-        `this node serves no reads: ${this.#mark.reason}; it gets a snapshot of the leader's data, at most once an hour`,
+        `this node serves no reads: ${this.#mark.reason}; it will install a snapshot of the leader's data, at most once an hour`,
       );
     }
   }
@@ -171,10 +170,10 @@ export class Quarantine {
     this.#state = { ...this.#state, ...change };
     const content = Buffer.from(`${JSON.stringify({ version: formatVersion, ...this.#state })}\n`);
     const path = join(this.#options.directory, fileName);
-    this.#write(() => writeFileAtomically({ path, content }, this.#options));
+    this.#tryWrite(() => writeFileAtomically({ path, content }, this.#options));
   }
 
-  #write(write: () => void): boolean {
+  #tryWrite(write: () => void): boolean {
     try {
       write();
       this.#lastWriteFailed = false;

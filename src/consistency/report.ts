@@ -22,7 +22,7 @@ const resultNames = {
   'no-majority': 'no_majority',
 } as const;
 
-const comparedObject = (node: ComparedNode): Record<string, unknown> => ({
+const comparedNodeJson = (node: ComparedNode): Record<string, unknown> => ({
   id: node.id,
   applied_index: node.appliedIndex,
   index: node.index,
@@ -31,7 +31,7 @@ const comparedObject = (node: ComparedNode): Record<string, unknown> => ({
   quarantined: node.quarantined,
 });
 
-const checkedObject = (node: CheckedNode): Record<string, unknown> => ({
+const checkedNodeJson = (node: CheckedNode): Record<string, unknown> => ({
   id: node.id,
   digest: node.digest,
   rows: node.rows,
@@ -41,12 +41,12 @@ const checkedObject = (node: CheckedNode): Record<string, unknown> => ({
 });
 
 /** Returns the JSON body. */
-export const reportText = (sources: ReportSources): string => {
+export const formatReport = (sources: ReportSources): string => {
   const { leader, term, outcomes, compared, content, contentError, running } = sources;
   return JSON.stringify({
     leader,
     term,
-    outcomes: { result: resultNames[outcomes.kind], nodes: compared.map(comparedObject) },
+    outcomes: { result: resultNames[outcomes.kind], nodes: compared.map(comparedNodeJson) },
     content:
       content === undefined
         ? null
@@ -55,7 +55,7 @@ export const reportText = (sources: ReportSources): string => {
             at: new Date(content.startedMs).toISOString(),
             took_ms: content.tookMs,
             result: resultNames[content.result.kind],
-            nodes: content.nodes.map(checkedObject),
+            nodes: content.nodes.map(checkedNodeJson),
           },
     content_error: contentError,
     running,

@@ -15,7 +15,7 @@ import { callPeer, type EntryDigest, requestDigests } from './calls.ts';
 import { callTimeoutMs, digestEntriesMax, stallMs } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
-export interface StallOptions {
+export interface StallDetectorOptions {
   readonly feed: Pick<ApplyFeed, 'stalledMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt'>;
   readonly log: Pick<DurableLog, 'read'>;
   readonly transport: Pick<Transport, 'call'>;
@@ -31,17 +31,14 @@ const giveUpFactor = 20;
 
 const digestBytesMax = 1024 * 1024;
 
-/**
- * An entry must be seen on this many consecutive ticks, so that a suspended machine raises no
- * alarm.
- */
+/** Consecutive ticks that must see the same entry, so that a suspend raises no alarm. */
 const ticksMin = 3;
 
 /**
  * Returns the digests of as many log entries as one read yields. Those up to `suspectIndex` are
  * empty and match nothing: a peer stalled there may hold the same bad entry and needs a snapshot.
  */
-export const digestsOf = async (
+export const readEntryDigests = async (
   log: Pick<DurableLog, 'read'>,
   from: number,
   through: number,
@@ -58,14 +55,14 @@ export const digestsOf = async (
 };
 
 /** Maintains the alarm `apply_stalled`. */
-export class Stall {
-  readonly #options: StallOptions;
+export class StallDetector {
+  readonly #options: StallDetectorOptions;
   #comparing = false;
   /** The next entry to apply at the last tick. `#ticks` counts how often it was seen. */
-  #next: LogIndex | undefined;
+  #nextIndex: LogIndex | undefined;
   #ticks = 0;
 
-  constructor(options: StallOptions) {
+  constructor(options: StallDetectorOptions) {
     this.#options = options;
   }
 
@@ -78,14 +75,12 @@ export class Stall {
     return this.isStalled ? this.#options.feed.stuckAt?.through : undefined;
   }
 
-  /**
-   * Updates the alarm and, on a stalled follower, compares with the leader. Called once a second.
-   */
+  /** Called once a second. Updates the alarm; a stalled follower also queries the leader. */
   tick(leader: string | undefined): void {
     const { alarms, feed } = this.#options;
     const next = feed.stuckAt?.from;
-    this.#ticks = next !== undefined && next === this.#next ? this.#ticks + 1 : 1;
-    this.#next = next;
+    this.#ticks = next !== undefined && next === this.#nextIndex ? this.#ticks + 1 : 1;
+    this.#nextIndex = next;
     const stuck = this.isStalled ? feed.stuckAt : undefined;
     if (stuck === undefined) {
       alarms.clear('apply_stalled');
@@ -99,17 +94,17 @@ export class Stall {
   #alarmMessage({ from, through, suspects }: StuckEntries): string {
     const diskError = this.#options.diskError();
     if (indicatesCorruption(diskError)) {
-      return `the database of this node is damaged: ${diskError}; it votes and logs, and gets a snapshot from a leader that is past this; ${damageAdvice}`;
+      return `the database of this node is damaged: ${diskError}; it still takes part in consensus, and will install a snapshot from a leader that has applied the entry; ${damageAdvice}`;
     }
     if (diskError !== '') {
-      return `this machine cannot write its database: ${diskError}; this node votes and logs, but serves no requests until a retry succeeds; check its disk`;
+      return `this machine cannot write its database: ${diskError}; this node still takes part in consensus, but serves no requests until a retry succeeds; check its disk`;
     }
-    const [first, ...more] = suspects;
-    const which =
-      first === undefined || more.length > 0
-        ? `one of the entries ${first ?? from} to ${more.at(-1) ?? through}`
+    const [first, ...others] = suspects;
+    const entries =
+      first === undefined || others.length > 0
+        ? `one of the entries ${first ?? from} to ${others.at(-1) ?? through}`
         : `entry ${first}`;
-    return `${which} is committed and is not applied: this node votes and logs, but serves no requests until it is; if it never ends, see "An entry that never ends" in docs/guides/recovery.md`;
+    return `${entries} is committed and is not applied: this node still takes part in consensus, but serves no requests until then; if this persists, see "An entry that never ends" in docs/guides/recovery.md`;
   }
 
   async #compare(leader: string, from: number, through: number): Promise<void> {
@@ -117,25 +112,27 @@ export class Stall {
     const { log, transport, quarantine } = this.#options;
     if (quarantine.mark !== undefined) return;
     this.#comparing = true;
-    const [theirs, ours] = await Promise.all([
+    const [leaderReply, localDigests] = await Promise.all([
       callPeer(transport, leader, requestDigests, { from, through }, callTimeoutMs),
-      digestsOf(log, from, through),
+      readEntryDigests(log, from, through),
     ]);
     this.#comparing = false;
-    const digests = new Map(theirs?.entries.map(({ index, digest }) => [index, digest]));
-    const other = ours.find(({ index, digest }) => (digests.get(index) ?? digest) !== digest);
-    if (other !== undefined && this.isStalled) {
+    const digests = new Map(leaderReply?.entries.map(({ index, digest }) => [index, digest]));
+    const mismatch = localDigests.find(
+      ({ index, digest }) => (digests.get(index) ?? digest) !== digest,
+    );
+    if (mismatch !== undefined && this.isStalled) {
       quarantine.begin(
-        `entry ${other.index} of its log differs from that of the leader`,
-        other.index,
+        `entry ${mismatch.index} of its log differs from that of the leader`,
+        mismatch.index,
       );
     } else if (
       indicatesCorruption(this.#options.diskError()) &&
-      (theirs?.appliedIndex ?? 0) >= through
+      (leaderReply?.appliedIndex ?? 0) >= through
     ) {
       quarantine.begin('its database is damaged', from);
-    } else if (this.#shouldGiveUp && (theirs?.appliedIndex ?? 0) >= through) {
-      quarantine.begin(`it does not finish entry ${from}, which the leader has applied`, from);
+    } else if (this.#shouldGiveUp && (leaderReply?.appliedIndex ?? 0) >= through) {
+      quarantine.begin(`it cannot finish entry ${from}, which the leader has applied`, from);
     }
   }
 

@@ -7,7 +7,7 @@ import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { peerCertificateIdentity } from '#tls/material.ts';
-import { identityFileName, identityText } from './identity-file.ts';
+import { formatIdentity, identityFileName } from './identity-file.ts';
 import { readPublicText } from './node-files.ts';
 import { openPeerMaterial } from './tls-material.ts';
 
@@ -35,6 +35,6 @@ export const maybeCreateIdentity = ({ node, peer }: NodeConfig, effects: NodeEff
   // A wrong certificate must not leave its identity behind.
   openPeerMaterial(peer, identity, effects);
   makeDirectory(node.data, files);
-  const content = Buffer.from(identityText(identity));
+  const content = Buffer.from(formatIdentity(identity));
   writeFileAtomically({ path: join(node.data, identityFileName), content }, effects);
 };

@@ -8,24 +8,25 @@ import { invariant } from '#invariant.ts';
 import { type Term, term } from '#raft/types.ts';
 
 const epochTerms = 2 ** 32;
-const electedFrom = 2 ** 31;
-const ranksOfElected = 2 ** 30;
+const electionTermsOffset = 2 ** 31;
+const electionRanksOffset = 2 ** 30;
 
+/** Maps the terms of an epoch, in order, into the first half of the next. Undefined if too high. */
 const rankOf = (lastTerm: number): number | undefined => {
   const offset = lastTerm % epochTerms;
-  if (lastTerm < epochTerms || offset < electedFrom) {
-    return offset < ranksOfElected ? offset : undefined;
+  if (lastTerm < epochTerms || offset < electionTermsOffset) {
+    return offset < electionRanksOffset ? offset : undefined;
   }
-  const rank = ranksOfElected + offset - electedFrom;
-  return rank < electedFrom ? rank : undefined;
+  const rank = electionRanksOffset + offset - electionTermsOffset;
+  return rank < electionTermsOffset ? rank : undefined;
 };
 
 /** The epoch of a term: 0 until the first recovery. */
-export const epochOf = (itsTerm: number): number => Math.floor(itsTerm / epochTerms);
+export const epochOf = (raftTerm: number): number => Math.floor(raftTerm / epochTerms);
 
 /** Whether an entry of this term was written by a recovery, not by a leader. */
-export const isRecoveryTerm = (itsTerm: number): boolean =>
-  epochOf(itsTerm) > 0 && itsTerm % epochTerms < electedFrom;
+export const isRecoveryTerm = (raftTerm: number): boolean =>
+  epochOf(raftTerm) > 0 && raftTerm % epochTerms < electionTermsOffset;
 
 /**
  * The term of the recovery entry for a log that ends in `lastTerm`. Undefined if the log already
@@ -34,23 +35,23 @@ export const isRecoveryTerm = (itsTerm: number): boolean =>
 export const recoveryTermAfter = (lastTerm: Term): Term | undefined => {
   const rank = rankOf(lastTerm);
   if (rank === undefined) return undefined;
-  const begin = (epochOf(lastTerm) + 1) * epochTerms;
+  const epochStart = (epochOf(lastTerm) + 1) * epochTerms;
   invariant(
-    Number.isSafeInteger(begin + epochTerms),
+    Number.isSafeInteger(epochStart + epochTerms),
     'the terms of an epoch must be safe integers',
   );
-  return term(begin + rank);
+  return term(epochStart + rank);
 };
 
 /** The term of a recovered node before its first election. */
 export const firstTermOf = (recoveryTerm: Term): Term =>
-  term(epochOf(recoveryTerm) * epochTerms + electedFrom);
+  term(epochOf(recoveryTerm) * epochTerms + electionTermsOffset);
 
 /** Cold-start terms count the seconds since 1 January 2026 UTC. */
 const originMs = Date.UTC(2026, 0, 1);
 
 /** Lasts until 2057. A later clock is ignored, because elections need the remaining ranks. */
-const clockedTermsMax = ranksOfElected - 2 ** 26;
+const clockTermsMax = electionRanksOffset - 2 ** 26;
 
 /**
  * The lowest term in which a node campaigns if it starts and finds no leader. Data directories
@@ -60,7 +61,7 @@ const clockedTermsMax = ranksOfElected - 2 ** 26;
  */
 export const termFloorAt = (ownTerm: Term, wallMs: number): Term => {
   const seconds = Math.floor((wallMs - originMs) / 1000);
-  if (seconds < 0 || seconds > clockedTermsMax) return ownTerm;
+  if (seconds < 0 || seconds > clockTermsMax) return ownTerm;
   return term((epochOf(ownTerm) === 0 ? 0 : firstTermOf(ownTerm)) + seconds);
 };
 
@@ -84,5 +85,5 @@ export const isReachableTerm = (
   const epochMax = lastTerm === 0 ? missedRecoveriesMax : epochOf(lastTerm) + 1;
   if (epoch > Math.max(epochMax, epochOf(ownTerm)) || isRecoveryTerm(peerTerm)) return false;
   const first = epoch === 0 ? 0 : firstTermOf(term(peerTerm));
-  return peerTerm <= Math.max(first + clockedTermsMax, lastTerm) + missedElectionsMax + extraTerms;
+  return peerTerm <= Math.max(first + clockTermsMax, lastTerm) + missedElectionsMax + extraTerms;
 };

@@ -33,19 +33,20 @@ export interface DirectoryIdentity {
   readonly hasLog: boolean;
 }
 
-const foreign = (path: string, reason: string): CodedError =>
+const invalidFileError = (path: string, reason: string): CodedError =>
   new CodedError('data_directory_foreign', `${path} cannot be used: ${reason}`, {
     hint: 'Point node.data to the directory that `stockade init`, `join` or `up` made for this node.',
   });
 
-const objectFrom = (path: string, text: string): Record<string, unknown> => {
+const parseVersionedObject = (path: string, text: string): Record<string, unknown> => {
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch {
-    throw foreign(path, 'it is not JSON');
+    throw invalidFileError(path, 'it is not JSON');
   }
-  if (typeof value !== 'object' || value === null) throw foreign(path, 'it is not an object');
+  if (typeof value !== 'object' || value === null)
+    throw invalidFileError(path, 'it is not an object');
   const fields: Record<string, unknown> = { ...value };
   if (fields['version'] !== formatVersion) {
     throw new CodedError(
@@ -59,45 +60,46 @@ const objectFrom = (path: string, text: string): Record<string, unknown> => {
   return fields;
 };
 
-const textOf = (path: string, fields: Record<string, unknown>, key: string): string => {
+const requireString = (path: string, fields: Record<string, unknown>, key: string): string => {
   const value = fields[key];
-  if (typeof value !== 'string') throw foreign(path, `${key} must be a string`);
+  if (typeof value !== 'string') throw invalidFileError(path, `${key} must be a string`);
   return value;
 };
 
 /** The text of identity.json. */
-export const identityText = (identity: DirectoryIdentity): string =>
+export const formatIdentity = (identity: DirectoryIdentity): string =>
   `${JSON.stringify({ version: formatVersion, ...identity }, null, 2)}\n`;
 
 /** @throws CodedError `data_directory_foreign` if the file is invalid */
-export const identityFrom = (path: string, text: string): DirectoryIdentity => {
-  const fields = objectFrom(path, text);
+export const parseIdentity = (path: string, text: string): DirectoryIdentity => {
+  const fields = parseVersionedObject(path, text);
   return {
-    name: nodeNameFrom(textOf(path, fields, 'name')),
-    cluster: clusterIdFrom(textOf(path, fields, 'cluster')),
-    store: storeIdFrom(textOf(path, fields, 'store')),
+    name: nodeNameFrom(requireString(path, fields, 'name')),
+    cluster: clusterIdFrom(requireString(path, fields, 'cluster')),
+    store: storeIdFrom(requireString(path, fields, 'store')),
     hasLog: fields['hasLog'] === true,
   };
 };
 
 /** The text of bootstrap.json or seeds.json. Both list only voters. */
-export const memberListText = (members: readonly MemberRecord[]): string =>
+export const formatMemberList = (members: readonly MemberRecord[]): string =>
   `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
 
 /** @throws CodedError `data_directory_foreign` if the file is invalid */
-export const memberListFrom = (path: string, text: string): readonly MemberRecord[] => {
-  const { members } = objectFrom(path, text);
-  if (!Array.isArray(members) || members.length === 0) throw foreign(path, 'it lists no members');
+export const parseMemberList = (path: string, text: string): readonly MemberRecord[] => {
+  const { members } = parseVersionedObject(path, text);
+  if (!Array.isArray(members) || members.length === 0)
+    throw invalidFileError(path, 'it lists no members');
   return members.map((member: unknown): MemberRecord => {
     if (typeof member !== 'object' || member === null)
-      throw foreign(path, 'a member is not an object');
+      throw invalidFileError(path, 'a member is not an object');
     const fields: Record<string, unknown> = { ...member };
     return {
-      name: nodeNameFrom(textOf(path, fields, 'name')),
-      storeId: storeIdFrom(textOf(path, fields, 'storeId')),
-      keyPin: textOf(path, fields, 'keyPin'),
-      peerAddress: textOf(path, fields, 'peerAddress'),
-      apiUrl: textOf(path, fields, 'apiUrl'),
+      name: nodeNameFrom(requireString(path, fields, 'name')),
+      storeId: storeIdFrom(requireString(path, fields, 'storeId')),
+      keyPin: requireString(path, fields, 'keyPin'),
+      peerAddress: requireString(path, fields, 'peerAddress'),
+      apiUrl: requireString(path, fields, 'apiUrl'),
     };
   });
 };

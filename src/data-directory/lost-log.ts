@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { type DirectoryIdentity, identityFileName, identityText } from './identity-file.ts';
+import { type DirectoryIdentity, formatIdentity, identityFileName } from './identity-file.ts';
 
 /** Whether the data directory contains any log segments. */
 export const hasSegments = (dataDirectory: string, files: FileSystem): boolean => {
@@ -37,6 +37,6 @@ export const recordLogExists = (
   effects: { readonly files: FileSystem; readonly random: Random },
 ): void => {
   if (identity.hasLog) return;
-  const content = Buffer.from(identityText({ ...identity, hasLog: true }));
+  const content = Buffer.from(formatIdentity({ ...identity, hasLog: true }));
   writeFileAtomically({ path: join(dataDirectory, identityFileName), content }, effects);
 };

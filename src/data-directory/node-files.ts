@@ -11,17 +11,17 @@ import type { MemberRecord } from '#protocol/member.ts';
 import {
   bootstrapFileName,
   type DirectoryIdentity,
+  formatMemberList,
   identityFileName,
-  identityFrom,
-  memberListFrom,
-  memberListText,
+  parseIdentity,
+  parseMemberList,
   type seedsFileName,
 } from './identity-file.ts';
 
 /** Far larger than any certificate chain or member list. */
 const fileBytesMax = 1024 * 1024;
 
-const missingFileError = (path: string, cause: unknown): CodedError => {
+const readError = (path: string, cause: unknown): CodedError => {
   const code = systemErrorCode(cause);
   if (code === 'ENOENT') {
     return new CodedError('config_invalid', `there is no ${path}`, {
@@ -44,7 +44,7 @@ const withFileErrors = <T>(path: string, read: () => T): T => {
     return read();
   } catch (error) {
     if (error instanceof CodedError) throw error;
-    throw missingFileError(path, error);
+    throw readError(path, error);
   }
 };
 
@@ -74,7 +74,7 @@ export const readDirectoryIdentity = (directory: string, files: FileSystem): Dir
   }
   requirePrivate(directory, status);
   const path = join(directory, identityFileName);
-  return identityFrom(path, readPrivateText(path, files));
+  return parseIdentity(path, readPrivateText(path, files));
 };
 
 /** Like `readDirectoryIdentity`, but also checks the node name. */
@@ -104,7 +104,7 @@ export const readMemberList = (
 ): readonly MemberRecord[] | undefined => {
   const path = join(directory, name);
   if (files.status(path) === undefined) return undefined;
-  return memberListFrom(path, readPrivateText(path, files));
+  return parseMemberList(path, readPrivateText(path, files));
 };
 
 /** Writes a member list in the data directory, atomically and durably. */
@@ -114,7 +114,7 @@ export const writeMemberList = (
   members: readonly MemberRecord[],
   effects: { readonly files: FileSystem; readonly random: Random },
 ): void => {
-  const content = Buffer.from(memberListText(members));
+  const content = Buffer.from(formatMemberList(members));
   writeFileAtomically({ path: join(directory, name), content }, effects);
 };
 

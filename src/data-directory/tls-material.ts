@@ -9,7 +9,7 @@ import type { DirectoryIdentity } from './identity-file.ts';
 import { readPrivateText, readPublicText } from './node-files.ts';
 
 /** Keys must be private, certificates may be read by anyone. */
-const readFileOf =
+const createFileReader =
   (keyPath: string, { files }: NodeEffects): ReadFile =>
   (path) =>
     path === keyPath ? readPrivateText(path, files) : readPublicText(path, files);
@@ -21,7 +21,7 @@ export const openPeerMaterial = (
   effects: NodeEffects,
 ): ReloadableMaterial<PeerMaterial> =>
   reloadableMaterial(() =>
-    loadPeerMaterial(peer, readFileOf(peer.key, effects), identity, effects.clock.wallMs()),
+    loadPeerMaterial(peer, createFileReader(peer.key, effects), identity, effects.clock.wallMs()),
   );
 
 /** Loads the API's TLS material. @throws CodedError naming the invalid file */
@@ -30,5 +30,5 @@ export const openHttpsMaterial = (
   effects: NodeEffects,
 ): ReloadableMaterial<HttpsMaterial> =>
   reloadableMaterial(() =>
-    loadHttpsMaterial(http, readFileOf(http.key, effects), effects.clock.wallMs()),
+    loadHttpsMaterial(http, createFileReader(http.key, effects), effects.clock.wallMs()),
   );

@@ -2,7 +2,7 @@
 // and unknown keys are ignored. A flag is true if present, even as `?pretty=false`. Durations use
 // Go's syntax. Every known parameter is validated on every route.
 
-import { goDurationMsFrom } from '#duration.ts';
+import { parseGoDurationMs } from '#duration.ts';
 import type { Level } from '#protocol/forward.ts';
 import { queryKeysMax } from './limits.ts';
 
@@ -131,7 +131,7 @@ const readParameters = (query: string): Parameters | string => {
   if (fault !== undefined) return fault;
   const durationMs = (key: string, otherwise: number): number => {
     const text = values.get(key);
-    return Math.max(0, text === undefined ? otherwise : (goDurationMsFrom(text) ?? otherwise));
+    return Math.max(0, text === undefined ? otherwise : (parseGoDurationMs(text) ?? otherwise));
   };
   const waitMs = (key: string, otherwise: number): number =>
     Math.min(durationMs(key, otherwise), timeoutMsMax);
@@ -216,7 +216,7 @@ const isInteger = (text: string): boolean =>
 const faultIn = (values: ReadonlyMap<string, string>): string | undefined => {
   for (const key of durationKeys) {
     const text = values.get(key);
-    if (text !== undefined && goDurationMsFrom(text) === undefined) {
+    if (text !== undefined && parseGoDurationMs(text) === undefined) {
       return `${key} is not a valid duration`;
     }
   }

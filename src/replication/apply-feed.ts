@@ -22,7 +22,7 @@ const frameEntriesMax = 1024;
  * A new writer receives this many entries one per frame, so that an entry that never finishes can
  * be identified by its index.
  */
-const singleEntries = frameEntriesMax;
+const singleEntryFrames = frameEntriesMax;
 /** Applying an entry may take this many times the leader's CPU time before it counts as late. */
 const slownessFactor = 5;
 
@@ -166,9 +166,7 @@ export class ApplyFeed {
     this.pump();
   }
 
-  /**
-   * The next entries were executed here: the writer only has to commit them. `committed` follows.
-   */
+  /** The writer has executed these entries and only has to commit them. Call `committed` next. */
   commitExecuted(entries: readonly Entry[]): void {
     invariant(
       entries[0]?.index === this.#sentIndex + 1,
@@ -218,10 +216,10 @@ export class ApplyFeed {
     }
   }
 
-  #sendFrame(writer: ApplyingWriter, found: readonly Entry[]): void {
-    const pause = found.findIndex((entry) => this.#events.pausesAfter(entry));
-    const entries = pause < 0 ? found : found.slice(0, pause + 1);
-    if (pause >= 0) this.#pausedAfter = found[pause]?.index;
+  #sendFrame(writer: ApplyingWriter, candidates: readonly Entry[]): void {
+    const pausePosition = candidates.findIndex((entry) => this.#events.pausesAfter(entry));
+    const entries = pausePosition < 0 ? candidates : candidates.slice(0, pausePosition + 1);
+    if (pausePosition >= 0) this.#pausedAfter = candidates[pausePosition]?.index;
     this.#sentToWriter += entries.length;
     const last = entries.at(-1);
     if (last === undefined) return;
@@ -240,7 +238,7 @@ export class ApplyFeed {
       if (this.#appliedIndex === this.#pausedAfter) this.#reportPause(this.#pausedAfter);
       this.pump();
     };
-    if (found === this.#executed) {
+    if (candidates === this.#executed) {
       this.#executed = undefined;
       writer.commit(done);
       return;
@@ -253,15 +251,15 @@ export class ApplyFeed {
   }
 
   get #sendsSingly(): boolean {
-    return this.#sentToWriter < singleEntries;
+    return this.#sentToWriter < singleEntryFrames;
   }
 
   /** Ignores the in-flight limits, to avoid reading the same entries from disk twice. */
   #sendLoaded(writer: ApplyingWriter, entries: readonly Entry[]): void {
-    for (let at = 0; at < entries.length && this.#pausedAfter === undefined; ) {
-      const count = this.#sendsSingly ? 1 : entries.length - at;
-      this.#sendFrame(writer, entries.slice(at, at + count));
-      at += count;
+    for (let offset = 0; offset < entries.length && this.#pausedAfter === undefined; ) {
+      const count = this.#sendsSingly ? 1 : entries.length - offset;
+      this.#sendFrame(writer, entries.slice(offset, offset + count));
+      offset += count;
     }
   }
 
@@ -277,23 +275,23 @@ export class ApplyFeed {
     if (this.#loading) return;
     this.#loading = true;
     const writerNumber = this.#writerNumber;
-    const loaded = this.#log.read(from, frameEntriesBytesMax).then((entries) => {
+    const loading = this.#log.read(from, frameEntriesBytesMax).then((entries) => {
       this.#loading = false;
       const next = indexAfter(this.#sentIndex);
       // During the read, the writer may have been replaced or the core may have loaded the entries.
       if (writerNumber === this.#writerNumber && next === from && this.#writer !== undefined) {
-        const wanted = entries.filter(
+        const committedEntries = entries.filter(
           (entry) => entry.index >= next && entry.index <= this.#commitIndex,
         );
         invariant(
-          wanted[0]?.index === next,
+          committedEntries[0]?.index === next,
           'committed entries must stay in the log until they are applied',
         );
-        if (this.#executed === undefined) this.#sendLoaded(this.#writer, wanted);
+        if (this.#executed === undefined) this.#sendLoaded(this.#writer, committedEntries);
       }
       this.pump();
     });
-    loaded.catch((error: unknown) => {
+    loading.catch((error: unknown) => {
       this.#loading = false;
       this.#events.onFailed(error instanceof Error ? error : new Error(String(error)));
     });

@@ -5,10 +5,10 @@ import type { ApplyFeed } from './apply-feed.ts';
 
 export interface CatchUpContext {
   readonly lastIndex: () => number;
-  readonly leadsOrIsAlone: () => boolean;
+  readonly isLeaderOrAlone: () => boolean;
   readonly feed: Pick<ApplyFeed, 'appliedIndex' | 'overdueMs'>;
   /** Whether a writer is running and its disk is healthy. */
-  readonly writerIsWell: () => boolean;
+  readonly isWriterHealthy: () => boolean;
 }
 
 export class CatchUp {
@@ -23,10 +23,10 @@ export class CatchUp {
 
   /** Whether the database may lack writes that this node acknowledged before it started. */
   get isBehind(): boolean {
-    const { lastIndex, leadsOrIsAlone, feed, writerIsWell } = this.#context;
+    const { lastIndex, isLeaderOrAlone, feed, isWriterHealthy } = this.#context;
     this.#index = Math.min(this.#index, lastIndex());
-    if (feed.appliedIndex >= this.#index || !leadsOrIsAlone()) return false;
+    if (feed.appliedIndex >= this.#index || !isLeaderOrAlone()) return false;
     // An entry that never finishes must not block reads forever.
-    return !(feed.overdueMs > visibleWaitMs / 2 && writerIsWell());
+    return !(feed.overdueMs > visibleWaitMs / 2 && isWriterHealthy());
   }
 }

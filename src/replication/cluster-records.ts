@@ -10,7 +10,7 @@ import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 import type { Entry, LogIndex, Term } from '#raft/types.ts';
 
 /** A cluster record and the position of its entry. */
-export interface PlacedRecord {
+export interface LoggedRecord {
   readonly index: LogIndex;
   /** The entry's term. Undefined for the record read from the database, which is committed. */
   readonly term: Term | undefined;
@@ -19,7 +19,7 @@ export interface PlacedRecord {
 
 /** Records from the committed one to the latest in the log, oldest first. */
 export class ClusterRecords {
-  #records: PlacedRecord[];
+  #records: LoggedRecord[];
 
   /** @param encoded the record in the database at `appliedIndex`; empty if there is none */
   constructor(appliedIndex: LogIndex, encoded: Uint8Array) {
@@ -28,34 +28,34 @@ export class ClusterRecords {
   }
 
   /** The newest record in the log, committed or not. */
-  get latest(): PlacedRecord {
+  get latest(): LoggedRecord {
     return this.#at(-1);
   }
 
   /** The newest record known to be committed. */
-  get committed(): PlacedRecord {
+  get committed(): LoggedRecord {
     return this.#at(0);
   }
 
   /** The term of a configuration entry at or after the committed one. */
   termAt(index: LogIndex): Term | undefined {
-    return this.#records.find((placed) => placed.index === index)?.term;
+    return this.#records.find((entry) => entry.index === index)?.term;
   }
 
   /** Call with entries as they are appended. Returns whether the latest record changed. */
   appended(entries: readonly Entry[]): boolean {
     const [first] = entries;
     if (first === undefined) return false;
-    const before = this.latest;
+    const previous = this.latest;
     // Drop truncated records. The committed one is never truncated.
     while (this.latest.index >= first.index && this.#records.length > 1) this.#records.pop();
     for (const entry of entries) if (entry.kind === 'configuration') this.#add(entry);
-    return this.latest !== before;
+    return this.latest !== previous;
   }
 
   /** Advances the commit index. Returns whether the committed record changed. */
   committedTo(index: LogIndex): boolean {
-    const position = this.#records.findLastIndex((placed) => placed.index <= index);
+    const position = this.#records.findLastIndex((entry) => entry.index <= index);
     if (position <= 0) return false;
     this.#records.splice(0, position);
     return true;
@@ -68,9 +68,9 @@ export class ClusterRecords {
     this.#records.push({ index, term, record });
   }
 
-  #at(position: number): PlacedRecord {
-    const placed = this.#records.at(position);
-    invariant(placed !== undefined, 'at least one cluster record must exist');
-    return placed;
+  #at(position: number): LoggedRecord {
+    const entry = this.#records.at(position);
+    invariant(entry !== undefined, 'at least one cluster record must exist');
+    return entry;
   }
 }

@@ -21,7 +21,7 @@ import type { RaftStart } from '#raft/raft-state.ts';
 import { type Entry, indexZero, logIndex, nodeId, term, termZero } from '#raft/types.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { ClusterRecords } from './cluster-records.ts';
-import { requireLogOfDatabase, startPlanOf } from './raft-start.ts';
+import { planRaftStart, requireLogCoversDatabase } from './raft-start.ts';
 
 /** Heartbeat and election timeouts are counted in ticks. */
 const tickMs = 25;
@@ -70,7 +70,7 @@ export interface ConsensusOptions {
 /** @throws CodedError `log_damaged`, `storage_failed` when the log cannot be used */
 export const openConsensus = async (options: ConsensusOptions): Promise<Consensus> => {
   const { config, identity, files, random } = options;
-  let durable: (sequence: number) => void = () => undefined;
+  let onDurable: (sequence: number) => void = () => undefined;
   requireLog(config.node.data, identity, files);
   const log = await openDurableLog(
     {
@@ -79,7 +79,7 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
       recentBytesMax,
     },
     {
-      onDurable: (sequence) => durable(sequence),
+      onDurable: (sequence) => onDurable(sequence),
       onSynced: options.onSynced,
       onDiskFull: options.onDiskFull,
       onFailed: options.onFailed,
@@ -90,9 +90,9 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
     async () => {
       recordLogExists(config.node.data, identity, { files, random });
       const consensus = await openCore(options, log, (listener) => {
-        durable = listener;
+        onDurable = listener;
       });
-      durable = options.onDurable;
+      onDurable = options.onDurable;
       return consensus;
     },
   );
@@ -105,16 +105,19 @@ const openCore = async (
 ): Promise<Consensus> => {
   const { config, identity, random } = options;
   const database = await options.database(log.recovered);
-  requireLogOfDatabase(log.recovered, database);
-  const plan = startPlanOf(log.recovered, database);
-  const empty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
-  const create = empty ? options.bootstrap : undefined;
-  const start = create === undefined ? plan.start : bootstrapped(create, config, plan.start);
-  const first = create === undefined ? plan.append : firstAppend(start);
-  if (first !== undefined) {
+  requireLogCoversDatabase(log.recovered, database);
+  const plan = planRaftStart(log.recovered, database);
+  const isLogEmpty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
+  const initialMembers = isLogEmpty ? options.bootstrap : undefined;
+  const start =
+    initialMembers === undefined
+      ? plan.start
+      : createBootstrapState(initialMembers, config, plan.start);
+  const initialAppend = initialMembers === undefined ? plan.append : firstAppend(start);
+  if (initialAppend !== undefined) {
     await new Promise<void>((resolve) => {
       subscribeDurable(resolve);
-      log.append(0, first);
+      log.append(0, initialAppend);
     });
   }
   const encoded = Buffer.from(database.clusterRecord, 'base64');
@@ -166,7 +169,7 @@ const firstEntry = (members: readonly MemberRecord[], { db }: NodeConfig): Entry
   }),
 });
 
-const bootstrapped = (
+const createBootstrapState = (
   members: readonly MemberRecord[],
   config: NodeConfig,
   start: RaftStart,

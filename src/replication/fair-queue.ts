@@ -1,4 +1,4 @@
-// The leader's write queue: one queue per user, served in turns.
+// The leader's write queue: one queue per user, served round robin.
 //
 // Writer time above `freeMs` for one request is that user's debt. While other users are writing, a
 // user waits three times the debt, and so takes at most a quarter of the writer with slow writes.
@@ -37,13 +37,13 @@ export interface QueuedWrite {
   readonly onLost?: (reason: WriteRefusal) => void;
   /** The writer has already crashed once while executing this request. */
   crashed?: boolean;
-  /** The longest time that it has waited for one running write. */
-  excusedMs?: number;
+  /** Added to the deadline: the longest time that the request has waited for one running write. */
+  extensionMs?: number;
 }
 
-/** Notes that a request has waited this long for one running write; see `FairQueue.expire`. */
-export const excuse = (write: QueuedWrite, ms: number): void => {
-  write.excusedMs = Math.max(write.excusedMs ?? 0, ms);
+/** Records that a request has waited `ms` for one running write; see `FairQueue.expire`. */
+export const extendDeadline = (write: QueuedWrite, ms: number): void => {
+  write.extensionMs = Math.max(write.extensionMs ?? 0, ms);
 };
 
 interface Block {
@@ -70,7 +70,7 @@ export class FairQueue {
   /** Bounded by the users of the auth file. */
   readonly #users = new Map<string, UserQueue>();
   /** Users with waiting requests, in round-robin order. */
-  readonly #turns = new Set<UserQueue>();
+  readonly #rotation = new Set<UserQueue>();
   readonly #fingerprint: (request: WriteRequest) => string;
   #size = 0;
   #bytes = 0;
@@ -87,28 +87,28 @@ export class FairQueue {
   /** Adds a request at the end of its user's queue; false if that is full. */
   push(write: QueuedWrite): boolean {
     const user = this.#user(write.request.user);
-    const full =
+    const isFull =
       user.writes.length >= userRequestsMax ||
       user.bytes >= userBytesMax ||
       this.#bytes >= totalBytesMax;
-    if (full) return false;
+    if (isFull) return false;
     user.lastWriteMs = write.queuedMs;
     user.writes.push(write);
-    this.#count(user, write, 1);
+    this.#updateTotals(user, write, 1);
     return true;
   }
 
   /** Returns requests to the heads of their queues. Their users keep the turns they had. */
   putBack(writes: readonly QueuedWrite[]): void {
     if (writes.length === 0) return;
-    const others = [...this.#turns];
-    this.#turns.clear();
-    for (const { request } of writes) this.#turns.add(this.#user(request.user));
-    for (const user of others) this.#turns.add(user);
+    const others = [...this.#rotation];
+    this.#rotation.clear();
+    for (const { request } of writes) this.#rotation.add(this.#user(request.user));
+    for (const user of others) this.#rotation.add(user);
     for (const write of writes.toReversed()) {
       const user = this.#user(write.request.user);
       user.writes.unshift(write);
-      this.#count(user, write, 1);
+      this.#updateTotals(user, write, 1);
     }
   }
 
@@ -117,13 +117,13 @@ export class FairQueue {
     const batch: QueuedWrite[] = [];
     let bytes = 0;
     // A user that is added again is visited again, after the others.
-    for (const user of this.#turns) {
+    for (const user of this.#rotation) {
       const write = user.writes[0];
       if (write === undefined || this.#isPaused(user, nowMs)) continue;
       if (batch[0] !== undefined && !canShare(batch[0], write)) break;
       user.writes.shift();
-      this.#turns.delete(user);
-      this.#count(user, write, -1);
+      this.#rotation.delete(user);
+      this.#updateTotals(user, write, -1);
       batch.push(write);
       bytes += write.request.command.length;
       if (batch.length >= batchRequestsMax || bytes >= batchBytesMax) break;
@@ -133,25 +133,25 @@ export class FairQueue {
 
   /** Removes and returns the requests that match. */
   remove(matches: (write: QueuedWrite) => boolean): QueuedWrite[] {
-    return [...this.#turns].flatMap((user) => {
+    return [...this.#rotation].flatMap((user) => {
       const removed = user.writes.filter(matches);
       if (removed.length > 0) user.writes = user.writes.filter((write) => !matches(write));
-      for (const write of removed) this.#count(user, write, -1);
+      for (const write of removed) this.#updateTotals(user, write, -1);
       return removed;
     });
   }
 
   /**
-   * Removes and returns the requests that have waited too long. The longest write before each does
-   * not count, so that a migration delays other writes but does not fail them.
+   * Removes and returns the requests that have waited too long. A request's longest wait for a
+   * single write does not count, so that a migration delays other writes but does not fail them.
    *
    * @param runningMs how long the current write has been running
    */
   expire(nowMs: number, runningMs: number): QueuedWrite[] {
     return this.remove((write) => {
       const waitedMs = nowMs - write.queuedMs;
-      excuse(write, Math.min(waitedMs, runningMs));
-      return waitedMs - (write.excusedMs ?? 0) > write.request.deadlineMs;
+      extendDeadline(write, Math.min(waitedMs, runningMs));
+      return waitedMs - (write.extensionMs ?? 0) > write.request.deadlineMs;
     });
   }
 
@@ -161,7 +161,7 @@ export class FairQueue {
     const user = this.#user(name);
     const untilMs = Math.max(user.pausedUntilMs, nowMs) + debtFactor * (wallMs - freeMs);
     user.pausedUntilMs = Math.min(untilMs, nowMs + pauseMsMax);
-    if (this.#turns.delete(user)) this.#turns.add(user);
+    if (this.#rotation.delete(user)) this.#rotation.add(user);
   }
 
   /** Refuses this SQL for its user for 10 s, and twice as long each time it is killed again. */
@@ -179,12 +179,12 @@ export class FairQueue {
   blocked(request: WriteRequest, nowMs: number): WriteRefusal | undefined {
     const { blocks } = this.#user(request.user);
     if (blocks.size === 0) return undefined;
-    let anyInForce = false;
+    let hasActiveBlock = false;
     for (const [key, { untilMs }] of blocks) {
-      anyInForce ||= untilMs > nowMs;
+      hasActiveBlock ||= untilMs > nowMs;
       if (nowMs > untilMs + blockMsMax) blocks.delete(key);
     }
-    const block = anyInForce ? blocks.get(this.#keyOf(request)) : undefined;
+    const block = hasActiveBlock ? blocks.get(this.#keyOf(request)) : undefined;
     if (block === undefined || block.untilMs <= nowMs) return undefined;
     const seconds = Math.ceil((block.untilMs - nowMs) / 1000);
     return refused(
@@ -208,12 +208,12 @@ export class FairQueue {
     return false;
   }
 
-  #count(user: UserQueue, { request }: QueuedWrite, sign: 1 | -1): void {
+  #updateTotals(user: UserQueue, { request }: QueuedWrite, sign: 1 | -1): void {
     this.#size += sign;
     this.#bytes += sign * request.command.length;
     user.bytes += sign * request.command.length;
-    if (user.writes.length > 0) this.#turns.add(user);
-    else this.#turns.delete(user);
+    if (user.writes.length > 0) this.#rotation.add(user);
+    else this.#rotation.delete(user);
   }
 
   #user(name: string): UserQueue {

@@ -21,7 +21,7 @@ export interface Ages {
 }
 
 /** An upper bound of the commit index at a point in time. */
-interface Mark {
+interface CommitMark {
   readonly index: number;
   readonly atMs: number;
 }
@@ -33,14 +33,14 @@ export class LeaderContact {
   #checkedMs: number | undefined;
   #ignoreUntilMs = never;
   #contactMs = never;
-  #newest: Mark = { index: 0, atMs: never };
+  #newest: CommitMark = { index: 0, atMs: never };
   /** Not replaced until reached, so that a node that always lags a little still makes progress. */
-  #awaited: Mark = this.#newest;
+  #awaited: CommitMark = this.#newest;
   #reachedMs = never;
   /** The term of the leader that this node caught up with after its start. */
-  #returnTerm = 0;
+  #catchUpTerm = 0;
   #appliedTerm = 0;
-  #leadership: Mark & { readonly term: number } = { term: 0, index: 0, atMs: never };
+  #leadership: CommitMark & { readonly term: number } = { term: 0, index: 0, atMs: never };
 
   constructor(options: LeaderContactOptions) {
     this.#options = options;
@@ -60,12 +60,14 @@ export class LeaderContact {
     const { leader, term } = this.#options.raft.softState;
     for (const message of messages) {
       if (message.from !== leader || message.term !== term) continue;
-      if (this.#reachedMs === never) this.#returnTerm = term;
+      if (this.#reachedMs === never) this.#catchUpTerm = term;
       if (message.kind === 'append') {
         // A busy leader repeats an old commit index until its next tick.
-        this.#mark(message.commitIndex > this.#newest.index ? message.commitIndex : undefined);
+        this.#recordContact(
+          message.commitIndex > this.#newest.index ? message.commitIndex : undefined,
+        );
       }
-      if (message.kind === 'heartbeat') this.#mark(message.leaderCommitIndex);
+      if (message.kind === 'heartbeat') this.#recordContact(message.leaderCommitIndex);
     }
   }
 
@@ -73,7 +75,7 @@ export class LeaderContact {
   ages(appliedIndex: number): Ages {
     const { raft } = this.#options;
     const { role, term } = raft.softState;
-    const nowMs = role === 'leader' ? this.#mark(raft.commitIndex) : this.#now();
+    const nowMs = role === 'leader' ? this.#recordContact(raft.commitIndex) : this.#now();
     if (role === 'leader' && term !== this.#leadership.term) {
       this.#leadership = { term, index: raft.lastIndex, atMs: nowMs };
     }
@@ -100,14 +102,14 @@ export class LeaderContact {
   }
 
   /** A leader has reported its commit index, and this node has not caught up since it started. */
-  get isReturning(): boolean {
+  get isCatchingUp(): boolean {
     // A new leader's commit index is too low until an entry of its term commits (dissertation 6.4).
-    if (this.#appliedTerm < this.#returnTerm) return true;
+    if (this.#appliedTerm < this.#catchUpTerm) return true;
     return this.#newest.atMs !== never && this.#reachedMs === never;
   }
 
   /** Records leader contact, and the commit index if there is one. Returns the time. */
-  #mark(index: number | undefined): number {
+  #recordContact(index: number | undefined): number {
     const atMs = this.#now();
     if (atMs < this.#ignoreUntilMs && this.#contactMs !== never) return atMs;
     this.#contactMs = atMs;

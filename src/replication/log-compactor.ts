@@ -21,7 +21,7 @@ const databaseShare = 1 / 4;
 const segmentsMin = 4;
 
 /** Byte offsets sampled per `trailingBytes`. Bounds memory to a few hundred samples. */
-const notesPerWindow = 64;
+const samplesPerWindow = 64;
 
 /** Minimum entries between compactions, each of which costs a database sync. */
 const stepEntriesMin = 1000;
@@ -47,7 +47,7 @@ export interface LogCompactorOptions {
   readonly suspectIndex: () => number;
 }
 
-interface Note {
+interface OffsetSample {
   readonly index: number;
   /** The total size of the entries applied since startup, up to and including this one. */
   readonly bytes: number;
@@ -56,12 +56,12 @@ interface Note {
 export class LogCompactor {
   readonly #options: LogCompactorOptions;
   /** In ascending order, from startup or the last compaction. */
-  #notes: Note[];
+  #samples: OffsetSample[];
   #appliedIndex: number;
   #appliedBytes = 0;
   #compactedIndex: number;
-  #sinceEntries = 0;
-  #sinceBytes = 0;
+  #entriesSinceCompaction = 0;
+  #bytesSinceCompaction = 0;
   #isQuerying = false;
   /** Commands applied since startup or the last requested snapshot. */
   #commands = 0;
@@ -71,7 +71,7 @@ export class LogCompactor {
     this.#options = options;
     this.#compactedIndex = compactedIndex;
     this.#appliedIndex = appliedIndex;
-    this.#notes = [{ index: appliedIndex, bytes: 0 }];
+    this.#samples = [{ index: appliedIndex, bytes: 0 }];
   }
 
   /** The last discarded entry. */
@@ -86,17 +86,18 @@ export class LogCompactor {
       if (index <= this.#appliedIndex) continue;
       this.#appliedIndex = index;
       this.#appliedBytes += data.length + entryOverheadBytes;
-      this.#sinceEntries += 1;
+      this.#entriesSinceCompaction += 1;
       if (kind === 'command') this.#commands += 1;
-      this.#sinceBytes += data.length + entryOverheadBytes;
+      this.#bytesSinceCompaction += data.length + entryOverheadBytes;
     }
     this.compactSuspectEntries(this.#appliedIndex);
-    const last = this.#notes.at(-1);
-    if (last === undefined || this.#appliedBytes - last.bytes >= trailingBytes / notesPerWindow) {
-      this.#notes.push({ index: this.#appliedIndex, bytes: this.#appliedBytes });
+    const last = this.#samples.at(-1);
+    if (last === undefined || this.#appliedBytes - last.bytes >= trailingBytes / samplesPerWindow) {
+      this.#samples.push({ index: this.#appliedIndex, bytes: this.#appliedBytes });
     }
     const stepEntries = Math.max(stepEntriesMin, Math.floor(trailingEntries / 8));
-    if (this.#sinceEntries >= stepEntries || this.#sinceBytes >= segmentBytes) void this.#compact();
+    if (this.#entriesSinceCompaction >= stepEntries || this.#bytesSinceCompaction >= segmentBytes)
+      void this.#compact();
   }
 
   /**
@@ -116,7 +117,7 @@ export class LogCompactor {
   restarted(index: LogIndex): void {
     this.#compactedIndex = index;
     this.#appliedIndex = index;
-    this.#notes = [{ index, bytes: this.#appliedBytes }];
+    this.#samples = [{ index, bytes: this.#appliedBytes }];
   }
 
   /**
@@ -134,8 +135,8 @@ export class LogCompactor {
   async #compact(): Promise<void> {
     if (this.#isQuerying) return;
     this.#isQuerying = true;
-    this.#sinceEntries = 0;
-    this.#sinceBytes = 0;
+    this.#entriesSinceCompaction = 0;
+    this.#bytesSinceCompaction = 0;
     const durable = await this.#options.durableIndex().catch(() => 0);
     this.#isQuerying = false;
     this.#compactTo(durable, this.#options.trailingEntries);
@@ -145,7 +146,7 @@ export class LogCompactor {
     const index = Math.min(durable, this.#discardableIndex(trailingEntries));
     if (index <= this.#compactedIndex) return;
     this.#compactedIndex = index;
-    this.#notes = this.#notes.filter((note) => note.index >= index);
+    this.#samples = this.#samples.filter((sample) => sample.index >= index);
     // Tell the core first, so that it does not request entries that are being deleted.
     this.#options.raft.compacted(logIndex(index));
     this.#options.log.compact(logIndex(index));
@@ -154,17 +155,17 @@ export class LogCompactor {
   /** The highest index that is no longer needed, or exceeds the hard limit. */
   #discardableIndex(trailingEntries: number): number {
     const { raft, trailingBytes, heldIndex } = this.#options;
-    const outside = Math.max(
+    const windowStartIndex = Math.max(
       this.#appliedIndex - trailingEntries,
-      this.#beforeNewest(this.#windowBytes()),
+      this.#indexBeforeLastBytes(this.#windowBytes()),
     );
-    let needed = heldIndex() ?? Number.POSITIVE_INFINITY;
+    let neededIndex = heldIndex() ?? Number.POSITIVE_INFINITY;
     for (const { match, isActive, needsSnapshot } of raft.followers) {
-      if (isActive && !needsSnapshot && match < needed) needed = match;
+      if (isActive && !needsSnapshot && match < neededIndex) neededIndex = match;
     }
     return Math.max(
-      Math.min(outside, needed),
-      this.#beforeNewest(neededBytesFactor * trailingBytes),
+      Math.min(windowStartIndex, neededIndex),
+      this.#indexBeforeLastBytes(neededBytesFactor * trailingBytes),
     );
   }
 
@@ -182,7 +183,9 @@ export class LogCompactor {
   }
 
   /** The last sampled index that is followed by at least `bytes`, or 0. */
-  #beforeNewest(bytes: number): number {
-    return this.#notes.findLast((note) => this.#appliedBytes - note.bytes >= bytes)?.index ?? 0;
+  #indexBeforeLastBytes(bytes: number): number {
+    return (
+      this.#samples.findLast((sample) => this.#appliedBytes - sample.bytes >= bytes)?.index ?? 0
+    );
   }
 }

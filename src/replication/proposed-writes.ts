@@ -28,15 +28,15 @@ interface ProposedWrite extends EntryId {
   readonly expiresMs: number;
 }
 
-const replaced = refused('leadership_lost', 'another leader took over; nothing was applied');
+const entryReplaced = refused('leadership_lost', 'another leader took over; nothing was applied');
 
-const unknown: WriteRefusal = {
-  ...replaced,
+const outcomeUnknown: WriteRefusal = {
+  ...entryReplaced,
   message: 'another leader took over; whether the write was applied is not known',
   applied: 'unknown',
 };
 
-const expired: WriteRefusal = {
+const timedOut: WriteRefusal = {
   ...refused('timeout', 'the request timed out; whether it is applied is not known'),
   applied: 'unknown',
 };
@@ -63,7 +63,9 @@ export class ProposedWrites {
 
   /** `renderBits` for an entry that is applied from the log; 0 if its outcome is not needed. */
   renderOf({ index, term }: EntryId): number {
-    const write = this.#writes.find((one) => one.index === index && one.term === term);
+    const write = this.#writes.find(
+      (candidate) => candidate.index === index && candidate.term === term,
+    );
     return write === undefined || write.outcome !== undefined ? 0 : write.render;
   }
 
@@ -73,11 +75,14 @@ export class ProposedWrites {
     if (first === undefined || last === undefined) return;
     this.#settle(({ index, term, outcome }) => {
       // Terms never decrease along the log.
-      if (index > last.index) return term < last.term ? replaced : undefined;
+      if (index > last.index) return term < last.term ? entryReplaced : undefined;
       const entry = entries[index - first.index];
-      if (entry === undefined) return unknown;
-      if (entry.term !== term) return replaced;
-      return replyWith(index, outcome ?? outcomes.find((one) => one.index === index)?.outcome);
+      if (entry === undefined) return outcomeUnknown;
+      if (entry.term !== term) return entryReplaced;
+      return replyWith(
+        index,
+        outcome ?? outcomes.find((candidate) => candidate.index === index)?.outcome,
+      );
     });
   }
 
@@ -85,17 +90,17 @@ export class ProposedWrites {
   reopened(last: EntryId): void {
     this.#settle(({ index, term, outcome }) => {
       if (index > last.index) return undefined;
-      return term === last.term ? replyWith(index, outcome) : unknown;
+      return term === last.term ? replyWith(index, outcome) : outcomeUnknown;
     });
   }
 
-  /** This node will not apply the entries up to `index`, or not in time. */
+  /** Reports an unknown outcome for entries up to `index`, which will not be applied in time. */
   giveUp(index: number): void {
-    this.#settle((write) => (write.index <= index ? unknown : undefined));
+    this.#settle((write) => (write.index <= index ? outcomeUnknown : undefined));
   }
 
   expire(nowMs: number): void {
-    this.#settle(({ expiresMs }) => (nowMs > expiresMs ? expired : undefined));
+    this.#settle(({ expiresMs }) => (nowMs > expiresMs ? timedOut : undefined));
   }
 
   #settle(replyTo: (write: ProposedWrite) => WriteReply | undefined): void {

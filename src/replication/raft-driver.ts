@@ -26,7 +26,7 @@ export interface DriverEvents {
   readonly onFailed: (error: Error) => void;
 }
 
-interface Held {
+interface PendingSync {
   readonly sequence: number;
   readonly messages: Message[];
 }
@@ -37,9 +37,9 @@ export class RaftDriver {
   readonly #transport: Pick<Transport, 'send'>;
   readonly #events: DriverEvents;
   /** Messages that wait for a sync, oldest first. */
-  readonly #held: Held[] = [];
+  readonly #pendingSyncs: PendingSync[] = [];
   #scheduled = false;
-  #turns = 0;
+  #tickCount = 0;
   #stopped = false;
   #commitIndex: LogIndex;
   #softState: SoftState;
@@ -72,27 +72,27 @@ export class RaftDriver {
     this.#scheduled = false;
     if (this.#stopped) return;
     try {
-      while (this.#raft.hasReady()) this.#take(this.#raft.ready());
+      while (this.#raft.hasReady()) this.#handleReady(this.#raft.ready());
     } catch (error) {
       this.#fail(error);
     }
   }
 
   /** Handles one timer tick. The core's clock advances only if `shouldTick` is set. */
-  turn(shouldTick: boolean): void {
+  tick(shouldTick: boolean): void {
     if (shouldTick) this.#raft.tick();
     this.drain();
-    this.#turns += 1;
+    this.#tickCount += 1;
   }
 
   /** The oldest append that is not yet durable, if any. */
-  get waitsFor(): number | undefined {
-    return this.#held[0]?.sequence;
+  get pendingAppend(): number | undefined {
+    return this.#pendingSyncs[0]?.sequence;
   }
 
-  /** The number of completed calls of {@link turn}. */
-  get turns(): number {
-    return this.#turns;
+  /** The number of completed calls of {@link tick}. */
+  get tickCount(): number {
+    return this.#tickCount;
   }
 
   /** The log reports that everything up to `sequence` is on disk. */
@@ -104,9 +104,10 @@ export class RaftDriver {
       this.#fail(error);
       return;
     }
-    while (this.#held[0] !== undefined && this.#held[0].sequence <= sequence) {
-      const held = this.#held.shift();
-      if (held !== undefined && held.messages.length > 0) this.#transport.send(held.messages);
+    while (this.#pendingSyncs[0] !== undefined && this.#pendingSyncs[0].sequence <= sequence) {
+      const pending = this.#pendingSyncs.shift();
+      if (pending !== undefined && pending.messages.length > 0)
+        this.#transport.send(pending.messages);
     }
     if (this.#snapshotSequence !== undefined && this.#snapshotSequence <= sequence) {
       this.#snapshotSequence = undefined;
@@ -132,7 +133,7 @@ export class RaftDriver {
     this.#stopped = true;
   }
 
-  #take(ready: Ready): void {
+  #handleReady(ready: Ready): void {
     if (ready.messagesNow.length > 0) this.#transport.send(ready.messagesNow);
     if (ready.mustSync) this.#persist(ready);
     else this.#sendAfterSync(ready.messagesAfterSync);
@@ -151,7 +152,7 @@ export class RaftDriver {
   }
 
   #persist(ready: Ready): void {
-    this.#held.push({ sequence: ready.sequence, messages: [...ready.messagesAfterSync] });
+    this.#pendingSyncs.push({ sequence: ready.sequence, messages: [...ready.messagesAfterSync] });
     if (ready.snapshot !== undefined) {
       this.#snapshotSequence = ready.sequence;
       this.#events.onSnapshot(ready.snapshot);
@@ -168,7 +169,7 @@ export class RaftDriver {
   /** A message that needs no sync of its own may still depend on one in progress. */
   #sendAfterSync(messages: readonly Message[]): void {
     if (messages.length === 0) return;
-    const last = this.#held.at(-1);
+    const last = this.#pendingSyncs.at(-1);
     if (last === undefined) this.#transport.send(messages);
     else last.messages.push(...messages);
   }

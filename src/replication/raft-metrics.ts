@@ -6,9 +6,9 @@ import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 
 /** Uncommitted batches beyond this number are not timed. */
-const timedMax = 1024;
+const pendingBatchesMax = 1024;
 
-interface Timed {
+interface PendingBatch {
   readonly lastIndex: LogIndex;
   readonly atMs: number;
 }
@@ -17,11 +17,11 @@ export class RaftMetrics {
   readonly #nowMs: () => number;
   readonly #syncs = new Histogram();
   readonly #commits = new Histogram();
-  #timed: Timed[] = [];
+  #pendingBatches: PendingBatch[] = [];
   #role: Role = 'follower';
   #leader: string | undefined;
   #campaigns = 0;
-  #won = 0;
+  #electionsWon = 0;
   #leaderChanges = 0;
   #lastSyncSeconds = 0;
 
@@ -36,7 +36,7 @@ export class RaftMetrics {
   }
 
   roleChanged({ role, leader }: SoftState): void {
-    if (role === 'leader' && this.#role !== 'leader') this.#won += 1;
+    if (role === 'leader' && this.#role !== 'leader') this.#electionsWon += 1;
     const isCampaigning = role === 'candidate' || role === 'pre-candidate';
     // A successful PreVote and the election that follows count as one campaign.
     if (isCampaigning && this.#role !== 'candidate' && this.#role !== 'pre-candidate')
@@ -45,32 +45,37 @@ export class RaftMetrics {
       this.#leaderChanges += 1;
       this.#leader = leader;
     }
-    if (role !== 'leader') this.#timed = [];
+    if (role !== 'leader') this.#pendingBatches = [];
     this.#role = role;
   }
 
   appended(entries: readonly Entry[]): void {
     const last = entries.at(-1);
-    if (this.#role !== 'leader' || last === undefined || this.#timed.length >= timedMax) return;
-    this.#timed.push({ lastIndex: last.index, atMs: this.#nowMs() });
+    if (
+      this.#role !== 'leader' ||
+      last === undefined ||
+      this.#pendingBatches.length >= pendingBatchesMax
+    )
+      return;
+    this.#pendingBatches.push({ lastIndex: last.index, atMs: this.#nowMs() });
   }
 
   committed(index: LogIndex): void {
-    while (this.#timed[0] !== undefined && this.#timed[0].lastIndex <= index) {
-      const timed = this.#timed.shift();
-      if (timed !== undefined) this.#commits.observe((this.#nowMs() - timed.atMs) / 1000);
+    while (this.#pendingBatches[0] !== undefined && this.#pendingBatches[0].lastIndex <= index) {
+      const batch = this.#pendingBatches.shift();
+      if (batch !== undefined) this.#commits.observe((this.#nowMs() - batch.atMs) / 1000);
     }
   }
 
   samples(): readonly Sample[] {
-    const counted = {
+    const values = {
       stockade_raft_campaigns_total: this.#campaigns,
-      stockade_raft_elections_won_total: this.#won,
+      stockade_raft_elections_won_total: this.#electionsWon,
       stockade_raft_leader_changes_total: this.#leaderChanges,
       stockade_log_last_sync_seconds: this.#lastSyncSeconds,
     };
     return [
-      ...Object.entries(counted).map(([name, value]) => ({ name, labels: {}, value })),
+      ...Object.entries(values).map(([name, value]) => ({ name, labels: {}, value })),
       ...this.#syncs.samples('stockade_log_sync_duration_seconds'),
       ...this.#commits.samples('stockade_raft_commit_duration_seconds'),
     ];

@@ -25,7 +25,7 @@ const termAt = (log: RecoveredLog, index: number): Term | undefined => {
 };
 
 /** @throws CodedError `log_damaged` if entries are missing between the database and the log */
-export const startPlanOf = (
+export const planRaftStart = (
   log: RecoveredLog,
   database: Pick<OpenWriter, 'appliedIndex' | 'appliedTerm' | 'membership'>,
 ): StartPlan => {
@@ -39,7 +39,7 @@ export const startPlanOf = (
     );
   }
   if (termAt(log, appliedIndex) === database.appliedTerm) {
-    const later = log.configurationEntries.filter(({ index }) => index > appliedIndex);
+    const unappliedEntries = log.configurationEntries.filter(({ index }) => index > appliedIndex);
     return {
       append: undefined,
       start: {
@@ -55,7 +55,7 @@ export const startPlanOf = (
         recentEntries: log.recentEntries,
         appliedIndex,
         membership,
-        configurationEntries: later,
+        configurationEntries: unappliedEntries,
       },
     };
   }
@@ -91,7 +91,7 @@ export const startPlanOf = (
  *
  * @throws CodedError `log_damaged`
  */
-export const requireLogOfDatabase = (
+export const requireLogCoversDatabase = (
   log: RecoveredLog,
   database: Pick<OpenWriter, 'appliedIndex' | 'appliedTerm' | 'membership' | 'generation'>,
 ): void => {

@@ -12,9 +12,9 @@ interface GatedRead {
 }
 
 /** Receives a refusal, or nothing if the read may begin. */
-type Passed = (refusal?: BackendRefusal) => void;
+type GateCallback = (refusal?: BackendRefusal) => void;
 
-const behind = refused(
+const notCaughtUp = refused(
   'not_ready',
   'this node has not applied its latest writes yet; try again, or read at level none',
 );
@@ -23,25 +23,25 @@ export class ReadGate {
   #isOpen = false;
   #isOverdue = false;
   /** Set from when the first read waits until the gate opens. */
-  #stopClock: (() => void) | undefined;
-  #waiting: { readonly read: GatedRead; readonly passed: Passed }[] = [];
+  #cancelTimeout: (() => void) | undefined;
+  #waiting: { readonly read: GatedRead; readonly done: GateCallback }[] = [];
 
   update(isCatchingUp: boolean): void {
     this.#isOpen = !isCatchingUp;
-    if (isCatchingUp || this.#stopClock === undefined) return;
-    this.#stopClock();
-    this.#stopClock = undefined;
+    if (isCatchingUp || this.#cancelTimeout === undefined) return;
+    this.#cancelTimeout();
+    this.#cancelTimeout = undefined;
     this.#isOverdue = false;
     this.#release();
   }
 
-  /** Calls `passed` once, synchronously if the gate is open. */
-  pass(read: GatedRead, passed: Passed): void {
-    if (this.#isOpen) passed();
-    else if (this.#isOverdue) passed(read.mayBeStale ? undefined : behind);
+  /** Calls `done` once, synchronously if the gate is open. */
+  pass(read: GatedRead, done: GateCallback): void {
+    if (this.#isOpen) done();
+    else if (this.#isOverdue) done(read.mayBeStale ? undefined : notCaughtUp);
     else {
-      this.#waiting.push({ read, passed });
-      this.#stopClock ??= awakeTimeout(visibleWaitMs, () => {
+      this.#waiting.push({ read, done });
+      this.#cancelTimeout ??= awakeTimeout(visibleWaitMs, () => {
         this.#isOverdue = true;
         this.#release();
       });
@@ -50,13 +50,13 @@ export class ReadGate {
 
   /** Refuses the waiting reads of a request; false if there are none. */
   cancel(requestId: string): boolean {
-    const ended = this.#waiting.filter(({ read }) => read.requestId === requestId);
+    const cancelled = this.#waiting.filter(({ read }) => read.requestId === requestId);
     this.#waiting = this.#waiting.filter(({ read }) => read.requestId !== requestId);
-    for (const { passed } of ended) passed(refused('killed', 'the request was ended'));
-    return ended.length > 0;
+    for (const { done } of cancelled) done(refused('killed', 'the request was cancelled'));
+    return cancelled.length > 0;
   }
 
   #release(): void {
-    for (const { read, passed } of this.#waiting.splice(0)) this.pass(read, passed);
+    for (const { read, done } of this.#waiting.splice(0)) this.pass(read, done);
   }
 }

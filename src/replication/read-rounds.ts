@@ -5,35 +5,35 @@ import { backendRefusalOf, refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ReadState } from '#raft/ready.ts';
 
-type Done = (reply: ReadIndexReply) => void;
+type ReadIndexCallback = (reply: ReadIndexReply) => void;
 
 export class ReadRounds {
   readonly #raft: Raft;
-  #collecting: Done[] = [];
-  readonly #rounds = new Map<number, readonly Done[]>();
+  #nextRound: ReadIndexCallback[] = [];
+  readonly #rounds = new Map<number, readonly ReadIndexCallback[]>();
   #nextContext = 1;
   #scheduled = false;
-  readonly #afterRound: () => void;
+  readonly #onRoundStarted: () => void;
 
-  /** `afterRound` is called when a round starts, so that the driver sends its messages. */
-  constructor(raft: Raft, afterRound: () => void) {
+  /** `onRoundStarted` is called when a round starts, so that the driver sends its messages. */
+  constructor(raft: Raft, onRoundStarted: () => void) {
     this.#raft = raft;
-    this.#afterRound = afterRound;
+    this.#onRoundStarted = onRoundStarted;
   }
 
   /** Obtains the index that must be applied before a read is linearizable. */
-  request(done: Done): void {
-    this.#collecting.push(done);
+  request(done: ReadIndexCallback): void {
+    this.#nextRound.push(done);
     this.#schedule();
   }
 
   /** Completes the requests of finished rounds. */
-  ended(states: readonly ReadState[]): void {
-    for (const { context, index, refused: broken } of states) {
+  onReadStates(states: readonly ReadState[]): void {
+    for (const { context, index, refused: isRefused } of states) {
       const waiting = this.#rounds.get(context);
       this.#rounds.delete(context);
-      const reply: ReadIndexReply = broken
-        ? refused('not_leader', 'leadership ended while the read waited for a quorum')
+      const reply: ReadIndexReply = isRefused
+        ? refused('not_leader', 'leadership was lost while the read waited for a quorum')
         : { kind: 'index', index };
       for (const done of waiting ?? []) done(reply);
     }
@@ -41,14 +41,14 @@ export class ReadRounds {
 
   /** Called when the commit index advances, which may let a new leader confirm reads. */
   committed(): void {
-    if (this.#collecting.length > 0) this.#schedule();
+    if (this.#nextRound.length > 0) this.#schedule();
   }
 
   /** Fails all waiting requests after leadership is lost. */
-  deposed(): void {
-    const waiting = [...this.#rounds.values()].flat().concat(this.#collecting);
+  onLeadershipLost(): void {
+    const waiting = [...this.#rounds.values()].flat().concat(this.#nextRound);
     this.#rounds.clear();
-    this.#collecting = [];
+    this.#nextRound = [];
     for (const done of waiting) done(refused('not_leader', 'this node is not the leader'));
   }
 
@@ -62,12 +62,12 @@ export class ReadRounds {
   }
 
   #start(): void {
-    if (this.#collecting.length === 0) return;
+    if (this.#nextRound.length === 0) return;
     const context = this.#nextContext;
     const refusal = this.#raft.readIndex(context);
     if (refusal?.kind === 'no-entry-of-own-term-committed') return;
-    const waiting = this.#collecting;
-    this.#collecting = [];
+    const waiting = this.#nextRound;
+    this.#nextRound = [];
     if (refusal !== undefined) {
       const reply = backendRefusalOf(refusal);
       for (const done of waiting) done(reply);
@@ -75,6 +75,6 @@ export class ReadRounds {
     }
     this.#nextContext += 1;
     this.#rounds.set(context, waiting);
-    this.#afterRound();
+    this.#onRoundStarted();
   }
 }

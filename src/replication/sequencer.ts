@@ -24,7 +24,7 @@ import {
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 import { checkWallTime, Watchdog, type WriterUsage } from '#workers/writer/watchdog.ts';
-import { excuse, FairQueue, type QueuedWrite } from './fair-queue.ts';
+import { extendDeadline, FairQueue, type QueuedWrite } from './fair-queue.ts';
 import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
 
 /** Requests to execute as the entries from `firstIndex` on. */
@@ -524,7 +524,7 @@ export class Sequencer {
     invariant(write !== undefined, 'a batch must not be empty');
     const wallMs = nowMs - state.sinceMs;
     // The rest of the batch will return to the queue.
-    if (running !== undefined) for (const other of state.writes) excuse(other, wallMs);
+    if (running !== undefined) for (const other of state.writes) extendDeadline(other, wallMs);
     let reason =
       running === undefined
         ? checkWallTime(wallMs, write.request.limit)

@@ -84,6 +84,7 @@ export class WritePath {
     });
   }
 
+  /** Queues a write. `respond` is called once: after this node's COMMIT, or with a refusal. */
   submit(write: SubmittedWrite, respond: Respond): void {
     this.sequencer.submit(this.requestOf(write), (reply) => {
       if (reply.kind === 'refused' && reply.code === 'storage_failed') this.probeDatabase();
@@ -91,6 +92,7 @@ export class WritePath {
     });
   }
 
+  /** Resolves the time limit of a write. */
   requestOf(write: SubmittedWrite): WriteRequest {
     const { user, requestId, command, render, deadlineMs } = write;
     return { user, requestId, command, render, deadlineMs, limit: this.#limitOf(write) };
@@ -138,10 +140,10 @@ export class WritePath {
 
   #tick(): void {
     const { kills } = this.writer;
-    const hung = kills.get('not_ready');
+    const previousHangs = kills.get('not_ready');
     this.sequencer.tick();
     // A writer that is blocked in disk I/O may not exit when it is killed.
-    if (kills.get('not_ready') !== hung) this.probeDatabase();
+    if (kills.get('not_ready') !== previousHangs) this.probeDatabase();
     if (this.sequencer.size > 0) return;
     clearInterval(this.#timer);
     this.#timer = undefined;

@@ -93,14 +93,14 @@ export class WriterClient implements SequencedWriter {
   execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
     const { term, firstIndex, firstTicket } = batch;
     const timeMs = this.logTimeMs();
-    const requests = batch.requests.map(({ command, render }, at) => ({
-      ticket: firstTicket + at,
+    const requests = batch.requests.map(({ command, render }, offset) => ({
+      ticket: firstTicket + offset,
       timeMs,
-      seed: this.#seed(),
+      seed: this.#nextSeed(),
       command,
       render,
     }));
-    this.#send().execute({ term, firstIndex, requests }, (results) => {
+    this.#writerForCall().execute({ term, firstIndex, requests }, (results) => {
       done(results.map(executionFrom));
     });
   }
@@ -109,13 +109,13 @@ export class WriterClient implements SequencedWriter {
   begin({ command, user }: WriteRequest, done: StepDone): void {
     const { interactive, foreignKeys } = decodeCommand(command);
     invariant(interactive !== undefined, 'a held transaction must have an id');
-    const begin = { id: interactive.id, user, timeMs: this.logTimeMs(), seed: this.#seed() };
-    this.#send().beginHeld(foreignKeys === undefined ? begin : { ...begin, foreignKeys });
+    const begin = { id: interactive.id, user, timeMs: this.logTimeMs(), seed: this.#nextSeed() };
+    this.#writerForCall().beginHeld(foreignKeys === undefined ? begin : { ...begin, foreignKeys });
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array(0) }));
   }
 
   run({ command, render }: WriteRequest, done: StepDone): void {
-    this.#send().stepHeld({ ticket: heldTicket, command, render }, (result) => {
+    this.#writerForCall().stepHeld({ ticket: heldTicket, command, render }, (result) => {
       if (result.kind === 'stale') done(staleReply(result.schemaIndex));
       else if (result.kind === 'refused') done(refusalFrom(result), refusalFrom(result));
       else {
@@ -133,7 +133,7 @@ export class WriterClient implements SequencedWriter {
     invariant(request !== undefined, 'a batch must not be empty');
     const { idempotency, requestId } = decodeCommand(request.command);
     const finish = { ticket: heldTicket, term: batch.term, timeMs: this.logTimeMs(), requestId };
-    this.#send().finishHeld(
+    this.#writerForCall().finishHeld(
       idempotency === undefined ? finish : { ...finish, idempotency },
       (result) => done([executionFrom({ ...result, wallMs: 0 })]),
     );
@@ -160,14 +160,14 @@ export class WriterClient implements SequencedWriter {
     return supervisor.usage();
   }
 
-  #send(): ExecutingWriter {
+  #writerForCall(): ExecutingWriter {
     const { clock, supervisor } = this.#options;
     invariant(supervisor.current !== undefined, 'the sequencer must not execute without a writer');
     this.#sentMs = clock.monotonicMs();
     return supervisor.current;
   }
 
-  #seed(): Uint8Array {
+  #nextSeed(): Uint8Array {
     if (this.#seeds.length === 0)
       this.#seeds = this.#options.random.bytes(seedBytes * seedsPerDraw);
     const seed = this.#seeds.subarray(0, seedBytes);

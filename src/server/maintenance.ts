@@ -7,12 +7,12 @@ import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { maintainedMetric, vacuumsSkippedIn } from '#workers/writer/writer-metrics.ts';
+import { lastMaintenanceMetric, vacuumsSkippedIn } from '#workers/writer/writer-metrics.ts';
 
 const mib = 1024 * 1024;
 
 /** Larger databases are skipped: maintenance blocks all nodes for about a second per 100 MB. */
-export const maintainedBytesMax = 256 * mib;
+export const maintenanceBytesMax = 256 * mib;
 export const pollIntervalMs = 1000;
 /** Delay before a failed attempt is retried. */
 export const retryMs = 60_000;
@@ -34,7 +34,7 @@ export interface MaintenanceOptions {
   readonly monotonicMs: () => number;
 }
 
-const noSpace =
+const noSpaceMessage =
   'maintenance was skipped here: the disk has no space for a second copy of the database';
 
 export class Maintenance {
@@ -49,8 +49,8 @@ export class Maintenance {
 
   constructor(options: MaintenanceOptions) {
     this.#options = options;
-    const wanted = Object.values(options.intervals).some((interval) => interval !== undefined);
-    this.#timer = wanted ? setInterval(() => void this.poll(), pollIntervalMs) : undefined;
+    const isEnabled = Object.values(options.intervals).some((interval) => interval !== undefined);
+    this.#timer = isEnabled ? setInterval(() => void this.poll(), pollIntervalMs) : undefined;
   }
 
   /** The duration of the last run of each kind, from proposal to local apply. */
@@ -72,17 +72,17 @@ export class Maintenance {
     if (this.#isBusy || monotonicMs() < this.#notBeforeMs || !mayRun()) return;
     this.#isBusy = true;
     try {
-      const before = await samples();
-      const kind = this.#dueKind(intervals, before, wallMs());
+      const writerSamples = await samples();
+      const kind = this.#dueKind(intervals, writerSamples, wallMs());
       if (kind === undefined || !mayRun()) return;
       const bytes = databaseBytes();
-      if (bytes > maintainedBytesMax) {
+      if (bytes > maintenanceBytesMax) {
         if (!this.#hasWarned)
           log.warn({ bytes, kind }, 'the database is too large for maintenance');
         this.#hasWarned = true;
         return;
       }
-      await this.#run(kind, vacuumsSkippedIn(before));
+      await this.#run(kind, vacuumsSkippedIn(writerSamples));
     } catch (error) {
       // For example, the writer is being replaced.
       this.#notBeforeMs = monotonicMs() + retryMs;
@@ -94,7 +94,7 @@ export class Maintenance {
 
   async #run(kind: MaintenanceKind, skippedBefore: number): Promise<void> {
     const { propose, monotonicMs, log } = this.#options;
-    const sinceMs = monotonicMs();
+    const startMs = monotonicMs();
     const proposal: SubmittedWrite = {
       command: encodeMaintenance(kind),
       render: renderBits.wanted,
@@ -104,14 +104,14 @@ export class Maintenance {
       deadlineMs: Number.POSITIVE_INFINITY,
     };
     const reply = await new Promise<ProposeReply>((resolve) => propose(proposal, resolve));
-    const tookMs = Math.round(monotonicMs() - sinceMs);
-    const problem = problemOf(reply);
+    const tookMs = Math.round(monotonicMs() - startMs);
+    const problem = errorMessageOf(reply);
     if (problem === undefined) {
       this.#lastSeconds.set(kind, tookMs / 1000);
       this.#doneMs.set(kind, this.#options.wallMs());
       // The outcome is the same on all nodes. Only the writer's metrics show a local skip.
       const skipped = await this.#options.samples().then(vacuumsSkippedIn, () => 0);
-      if (skipped > skippedBefore) log.warn({ kind }, noSpace);
+      if (skipped > skippedBefore) log.warn({ kind }, noSpaceMessage);
       else log.info({ kind, tookMs }, 'maintenance is done');
       return;
     }
@@ -127,7 +127,7 @@ export class Maintenance {
     return (['vacuum', 'optimize'] as const).find((kind) => {
       const interval = intervals[kind];
       const last = samples.find(
-        ({ name, labels }) => name === maintainedMetric && labels['kind'] === kind,
+        ({ name, labels }) => name === lastMaintenanceMetric && labels['kind'] === kind,
       );
       const lastMs = Math.max((last?.value ?? 0) * 1000, this.#doneMs.get(kind) ?? 0);
       return interval !== undefined && nowMs - lastMs >= interval;
@@ -135,7 +135,7 @@ export class Maintenance {
   }
 }
 
-const problemOf = (reply: ProposeReply): string | undefined => {
+const errorMessageOf = (reply: ProposeReply): string | undefined => {
   if (reply.kind === 'refused') return reply.message;
   const outcome = decodeOutcome(reply.outcome);
   if (outcome.kind === 'results' && outcome.error === '') return undefined;

@@ -10,31 +10,31 @@ import type { RaftNode } from './raft-node.ts';
 /** An API server that exits during collection is omitted. */
 export const collectMetrics = async (node: RaftNode): Promise<NodeMetrics> => {
   const { supervisor: writer, apiServers } = node;
-  const [ofWriter, ofApiServers] = await Promise.all([
+  const [writerSamples, apiServerSamples] = await Promise.all([
     writer.samples(),
     apiServers?.samples() ?? [],
   ]);
   return {
     proposalsInFlight: node.writes.sequencer.size,
     alarms: node.alarms.active.map(({ name }) => name),
-    samples: [...ownSamples(node), ...ofWriter],
+    samples: [...ownSamples(node), ...writerSamples],
     restarts: { writer: writer.restarts, api: apiServers?.restarts ?? 0 },
-    apiServers: ofApiServers,
+    apiServers: apiServerSamples,
   };
 };
 
-const plain = (name: string, value: number): Sample => ({ name, labels: {}, value });
+const sample = (name: string, value: number): Sample => ({ name, labels: {}, value });
 
 const ownSamples = (node: RaftNode): readonly Sample[] => {
   const { config, effects } = node.options;
   const { raft } = node;
   return [
-    plain('stockade_raft_voters', votingNames(raft.membership).size),
-    plain('stockade_log_entries', Math.max(0, raft.lastIndex - node.compactor.compactedIndex)),
+    sample('stockade_raft_voters', votingNames(raft.membership).size),
+    sample('stockade_log_entries', Math.max(0, raft.lastIndex - node.compactor.compactedIndex)),
     ...node.raftMetrics.samples(),
     ...memberSamples(node),
     ...killSamples(node),
-    plain('stockade_digest_mismatches_total', node.checker.mismatches),
+    sample('stockade_digest_mismatches_total', node.checker.mismatches),
     ...transactionSamples(node),
     ...[...node.refusedPeers].map(([reason, value]) => ({
       name: 'stockade_connections_refused_total',
@@ -45,7 +45,7 @@ const ownSamples = (node: RaftNode): readonly Sample[] => {
     ...node.tasks.samples(),
     ...auditSamples(node.audit?.state),
     ...node.processMetrics.samples(),
-    plain('stockade_process_start_time_seconds', node.startedMs / 1000),
+    sample('stockade_process_start_time_seconds', node.startedMs / 1000),
   ];
 };
 
@@ -53,9 +53,9 @@ const auditSamples = (audit: AuditState | undefined): readonly Sample[] =>
   audit === undefined
     ? []
     : [
-        plain('stockade_audit_failing', audit.fault === '' ? 0 : 1),
-        plain('stockade_audit_lines_total', audit.lines),
-        plain('stockade_audit_lost_total', audit.lost),
+        sample('stockade_audit_failing', audit.fault === '' ? 0 : 1),
+        sample('stockade_audit_lines_total', audit.lines),
+        sample('stockade_audit_lost_total', audit.lost),
       ];
 
 /** Follower lag is reported only by the leader. */
@@ -80,8 +80,8 @@ const memberSamples = (node: RaftNode): readonly Sample[] => {
 };
 
 const transactionSamples = ({ transactions }: RaftNode): readonly Sample[] => [
-  plain('stockade_transactions_open', transactions.size),
-  ...Object.entries(transactions.ended).map(([result, value]) => ({
+  sample('stockade_transactions_open', transactions.size),
+  ...Object.entries(transactions.resultCounts).map(([result, value]) => ({
     name: 'stockade_transactions_total',
     labels: { result },
     value,

@@ -30,7 +30,7 @@ import {
   type UsersChanged,
 } from '#ipc/admin-rpc.ts';
 import type { Channel } from '#ipc/channel.ts';
-import type { Audited } from '#server/admin/audited.ts';
+import type { AuditedRunner } from '#server/admin/audited.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { recordAudit, reloadAuthFile } from '#server/api/node-rpc.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -38,13 +38,13 @@ import type { RaftNode } from './raft-node.ts';
 
 /** The limit of the auth file, which must be able to hold a copy. */
 const textBytesMax = 1024 * 1024;
-const compareEveryMs = 2000;
+const compareIntervalMs = 2000;
 /** A change takes a moment to reach every node, so only a lasting difference raises the alarm. */
 const differingRoundsMin = 3;
-const callMs = 2000;
+const callTimeoutMs = 2000;
 /** How long a change waits for connected members to enforce it. */
-const confirmMs = 5000;
-const confirmEveryMs = 25;
+const confirmTimeoutMs = 5000;
+const confirmIntervalMs = 25;
 
 export interface NodeUsersOptions {
   readonly config: Pick<NodeConfig, 'auth' | 'node'>;
@@ -102,7 +102,7 @@ export class NodeUsers {
   attach(apiServers: ApiServers): void {
     this.#apiServers = apiServers;
     this.#file.watch();
-    this.#timer = setInterval(() => void this.#compare(), compareEveryMs).unref();
+    this.#timer = setInterval(() => void this.#compare(), compareIntervalMs).unref();
     if (!this.#options.config.auth.replicate) return;
     if (this.#replicated !== undefined) {
       if (this.#isEdited(this.#file.text)) void this.reload('start');
@@ -121,12 +121,12 @@ export class NodeUsers {
     });
   }
 
-  serveAdmin(channel: Channel, audited: Audited): void {
+  serveAdmin(channel: Channel, runAudited: AuditedRunner): void {
     channel.serve(adminGetUsers, (_request, reply) => {
       void this.#textToEdit().then((value) => reply({ kind: 'done', value }));
     });
     channel.serve(adminSetUsers, (change, reply) => {
-      audited('change users', reply, () => this.#replace(change));
+      runAudited('change users', reply, () => this.#replace(change));
     });
   }
 
@@ -165,31 +165,34 @@ export class NodeUsers {
       }
       return { changes: [], record: { ...record, users: text } };
     });
-    const untilMs = effects.clock.monotonicMs() + confirmMs;
+    const untilMs = effects.clock.monotonicMs() + confirmTimeoutMs;
     for (;;) {
       // A later change includes this one.
-      const wanted = usersDigest(node.members.committed.users ?? text);
-      const { differing, silent } = await this.#poll(this.#memberNames, wanted);
+      const expectedDigest = usersDigest(node.members.committed.users ?? text);
+      const { differing, unreachable } = await this.#compareDigests(
+        this.#memberNames,
+        expectedDigest,
+      );
       if (differing.length === 0 || effects.clock.monotonicMs() > untilMs) {
-        return { unconfirmed: [...differing, ...silent] };
+        return { unconfirmed: [...differing, ...unreachable] };
       }
-      await delay(confirmEveryMs);
+      await delay(confirmIntervalMs);
     }
   }
 
   /** Replicating an outdated file would restore credentials that other nodes have revoked. */
   async #requireSameFiles(): Promise<void> {
     const { clock } = this.#options.effects;
-    const untilMs = clock.monotonicMs() + confirmMs;
+    const untilMs = clock.monotonicMs() + confirmTimeoutMs;
     for (;;) {
-      const { differing } = await this.#poll(this.#memberNames, this.#digest);
+      const { differing } = await this.#compareDigests(this.#memberNames, this.#digest);
       if (differing.length === 0 || this.#replicated !== undefined) return;
       if (clock.monotonicMs() > untilMs) {
         throw new CodedError('not_ready', `the auth file differs on ${differing.join(', ')}`, {
           hint: 'Choose the file for the whole cluster first: stockade user apply FILE',
         });
       }
-      await delay(confirmEveryMs);
+      await delay(confirmIntervalMs);
     }
   }
 
@@ -284,7 +287,7 @@ export class NodeUsers {
     const { node } = this.#options;
     const { role, leader } = node.view();
     if (leader === undefined) return;
-    const { differing } = await this.#poll(
+    const { differing } = await this.#compareDigests(
       role === 'leader' ? this.#memberNames : [leader.name],
       this.#digest,
     );
@@ -301,18 +304,20 @@ export class NodeUsers {
     return this.#options.node.members.all.map(({ name }) => name);
   }
 
-  async #poll(
+  async #compareDigests(
     names: readonly string[],
-    wanted: string,
-  ): Promise<{ differing: string[]; silent: string[] }> {
-    const digests = await Promise.all(names.map((name) => this.#digestAt(name)));
+    expectedDigest: string,
+  ): Promise<{ differing: string[]; unreachable: string[] }> {
+    const digests = await Promise.all(names.map((name) => this.#fetchDigest(name)));
     return {
-      differing: names.filter((_name, at) => (digests[at] ?? wanted) !== wanted),
-      silent: names.filter((_name, at) => digests[at] === undefined),
+      differing: names.filter(
+        (_name, index) => (digests[index] ?? expectedDigest) !== expectedDigest,
+      ),
+      unreachable: names.filter((_name, index) => digests[index] === undefined),
     };
   }
 
-  #digestAt(name: string): Promise<string | undefined> {
+  #fetchDigest(name: string): Promise<string | undefined> {
     const { config, node } = this.#options;
     if (name === config.node.name) return Promise.resolve(this.#digest);
     return new Promise((resolve) => {
@@ -320,7 +325,7 @@ export class NodeUsers {
         nodeNameFrom(name),
         peerCalls.usersDigest,
         Buffer.alloc(0),
-        callMs,
+        callTimeoutMs,
         (reply) => resolve(reply.kind === 'reply' ? reply.payload.toString() : undefined),
       );
     });
@@ -334,9 +339,9 @@ const reloadEvent = (action: string, reply: UsersReply): AuditEvent => {
   if (reply.kind === 'kept') {
     return { event: 'users', action, code: reply.code, detail: reply.message };
   }
-  const parts = Object.entries(reply.reload).flatMap(([what, names]: [string, string[]]) => {
-    const more = names.length > namesMax ? ` and ${names.length - namesMax} more` : '';
-    return names.length === 0 ? [] : [`${what}: ${names.slice(0, namesMax).join(', ')}${more}`];
+  const parts = Object.entries(reply.reload).flatMap(([change, names]: [string, string[]]) => {
+    const suffix = names.length > namesMax ? ` and ${names.length - namesMax} more` : '';
+    return names.length === 0 ? [] : [`${change}: ${names.slice(0, namesMax).join(', ')}${suffix}`];
   });
   return { event: 'users', action, ...(parts.length === 0 ? {} : { detail: parts.join('; ') }) };
 };

@@ -26,7 +26,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
   const { config, effects, identity, bootstrap, database, supervisor, onFatal, log } = options;
   let node: RaftNode | undefined;
   // Computed while the log is opened. It may fail if the writer is replaced meanwhile.
-  const early = supervisor.engine().catch(() => undefined);
+  const pendingEngine = supervisor.engine().catch(() => undefined);
   const consensus = await openConsensus({
     config,
     identity,
@@ -62,8 +62,8 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         monotonicMs: () => effects.clock.monotonicMs(),
         onAddressChanged: () => node?.setPeersLater(),
       });
-      const engines = new Engines((await early) ?? (await supervisor.engine()));
-      const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
+      const engines = new Engines((await pendingEngine) ?? (await supervisor.engine()));
+      const throttledLog = new ThrottledLog(log, () => effects.clock.monotonicMs());
       const gate = new PeerGate({
         self: identity.name,
         raft: consensus.raft,
@@ -72,14 +72,14 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         introductions,
         trustedVoters: config.insecure.trustedVoters,
         transport: () => transport,
-        log: throttled,
+        log: throttledLog,
         monotonicMs: () => effects.clock.monotonicMs(),
         onAddressChanged: () => node?.setPeersLater(),
       });
       let changes: MembershipChanges | undefined;
       let addressRefresh: AddressRefresh | undefined;
       const ownKey = new OwnKey(identity.name, config.node.data, options.material(), effects);
-      const opening = await openTransport({
+      const peerTransport = await openTransport({
         cluster: identity.cluster,
         self: identity.name,
         storeId: identity.store,
@@ -108,7 +108,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
           if (up) gate.onConnected(name);
           if (members.record(name) !== undefined) node?.onLink(name, up, reason);
           else if (up && members.all.length > 0) {
-            throttled.warn(
+            throttledLog.warn(
               'non-member',
               { peer: name },
               'a peer that is not a known member connected',
@@ -118,39 +118,43 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         onRefused: (address, reason, cause) => {
           if (options.probes.isRefusalOf(address)) return;
           node?.onRefused(cause);
-          throttled.warn(cause, { address, reason }, 'a connection to the peer port was refused');
+          throttledLog.warn(
+            cause,
+            { address, reason },
+            'a connection to the peer port was refused',
+          );
         },
         monotonicMs: () => effects.clock.monotonicMs(),
         wallMs: () => effects.clock.wallMs(),
         random: () => effects.random.below(2 ** 32) / 2 ** 32,
       });
-      transport = opening;
-      const opened = openMembership(options, consensus, members, opening, {
+      transport = peerTransport;
+      const cluster = openMembership(options, consensus, members, peerTransport, {
         drain: () => node?.driver.drain(),
         stepDown: async (to, waitMs) =>
           (await node?.stepDown({ to, waitMs })) ?? refused('not_ready', 'this node is starting'),
       });
-      changes = opened.membership;
+      changes = cluster.membership;
       addressRefresh = new AddressRefresh({
         ...options,
         random: effects.random,
         members,
-        isUp: (name) => opened.membership.isUp(name),
+        isUp: (name) => cluster.membership.isUp(name),
         requestAddresses: () => introductions.refresh(),
         onAddressChanged: () => node?.setPeersLater(),
       });
-      const parts = {
+      const components = {
         consensus,
         members,
-        transport: opening,
+        transport: peerTransport,
         gate,
         ownKey,
         removal: gate.removal,
         engines,
         addressRefresh,
-        ...opened,
+        ...cluster,
       };
-      node = new RaftNode(options, parts);
+      node = new RaftNode(options, components);
       node.start();
       return node;
     },

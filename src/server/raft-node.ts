@@ -108,9 +108,9 @@ export interface ClusterComponents {
   readonly ownKey: OwnKey;
 }
 
-const viewEveryMs = 20;
+const viewIntervalMs = 20;
 /** Peer connections are validated again at this interval, because certificates expire. */
-const sweepEveryMs = 60_000;
+const sweepIntervalMs = 60_000;
 
 export class RaftNode {
   /** Resolves when a leader is known and all entries committed before the start are applied. */
@@ -137,7 +137,7 @@ export class RaftNode {
   readonly raftMetrics: RaftMetrics;
   readonly processMetrics: ProcessMetrics;
   readonly alarms: Alarms;
-  /** Unix time. */
+  /** Milliseconds since 1970. */
   readonly startedMs: number;
   /** Counts of refused peer connections, by reason. */
   readonly refusedPeers = new Map<RefusalCause, number>();
@@ -153,7 +153,7 @@ export class RaftNode {
   readonly #monotonicMs = (): number => this.options.effects.clock.monotonicMs();
   readonly #onServing: () => void;
   #users: { readonly digest: string } | undefined;
-  #forwarded: ForwardedWrites | undefined;
+  #forwardedWrites: ForwardedWrites | undefined;
   #schemaIndex = 0;
   #ready = false;
   #stopping = false;
@@ -242,15 +242,15 @@ export class RaftNode {
       commitIndex: raft.commitIndex,
       appliedIndex,
       schemaIndex: this.#schemaIndex,
-      // Without `isReturning`, a rolling restart would proceed while this node awaits a snapshot.
+      // Without `isCatchingUp`, a rolling restart would proceed while this node awaits a snapshot.
       ready:
         this.#ready &&
-        checker.isFit &&
-        disk.appends &&
+        checker.canServe &&
+        disk.canAppend &&
         !removal.removed &&
         !tasks.isRestoring &&
-        !contact.isReturning,
-      quarantined: checker.quarantine.mark !== undefined || checker.history.isHere,
+        !contact.isCatchingUp,
+      quarantined: checker.quarantine.mark !== undefined || checker.history.affectsThisNode,
       catchingUp: this.catchUp.isBehind,
       generation: this.supervisor.installCount,
     };
@@ -266,10 +266,10 @@ export class RaftNode {
     this.audit = audit;
     this.#users = users;
     const { replicaWrites } = this.options.config.cluster;
-    this.#forwarded = new ForwardedWrites(this.members, audit, replicaWrites);
+    this.#forwardedWrites = new ForwardedWrites(this.members, audit, replicaWrites);
     audit.attachAlarms(this.alarms);
     this.#pushView();
-    this.#timers.push(setInterval(() => this.#pushView(), viewEveryMs));
+    this.#timers.push(setInterval(() => this.#pushView(), viewIntervalMs));
   }
 
   stepDown(request: StepDownRequest): ReturnType<typeof stepDown> {
@@ -298,7 +298,7 @@ export class RaftNode {
     this.feed.detach();
     await this.transport.close();
     await this.cluster.consensus.log.close();
-    this.#forwarded?.flush();
+    this.#forwardedWrites?.flush();
   }
 
   /** Attaches the writer and starts the timers. Called once. */
@@ -309,7 +309,7 @@ export class RaftNode {
       onReady: (writer) => {
         this.#schemaIndex = writer.started.schemaIndex;
         const appliedIndex = logIndex(writer.started.appliedIndex);
-        this.checker.started(appliedIndex, writer.started.outcomeChain);
+        this.checker.onWriterStarted(appliedIndex, writer.onWriterStarted.outcomeChain);
         feed.attach(writer, appliedIndex);
         this.contact.applied(writer.started.appliedTerm);
         this.compactor.compactSuspectEntries(feed.settledIndex);
@@ -326,7 +326,8 @@ export class RaftNode {
         this.#ready = false;
         writes.probeDatabase();
         // The write that found the damage is not in the log, so no entry will stall on it.
-        if (this.isLeader && indicatesCorruption(failure?.message ?? '')) this.checker.damaged('');
+        if (this.isLeader && indicatesCorruption(failure?.message ?? ''))
+          this.checker.onDatabaseDamaged('');
       },
       onFatal: this.options.onFatal,
     });
@@ -334,12 +335,12 @@ export class RaftNode {
     this.cluster.gate.attachAlarms(this.checker.alarms);
     this.setPeersLater();
     this.#timers.push(
-      setInterval(() => driver.turn(removal.shouldTick(this.isLeader)), consensus.tickMs),
+      setInterval(() => driver.tick(removal.shouldTick(this.isLeader)), consensus.tickMs),
       setInterval(() => {
         this.transport.sweep();
         this.cluster.gate.reviewAlarms();
-        this.#forwarded?.flush();
-      }, sweepEveryMs),
+        this.#forwardedWrites?.flush();
+      }, sweepIntervalMs),
       setInterval(() => this.peerHealth.poll(), healthPollIntervalMs),
     );
     // A single voter need not wait for an election timeout.
@@ -370,7 +371,7 @@ export class RaftNode {
     this.contact.received(messages);
   }
 
-  #appended(entries: readonly Entry[]): void {
+  #onAppended(entries: readonly Entry[]): void {
     if (this.cluster.membership.appended(entries)) this.setPeersLater();
     if (this.isLeader) return;
     const newest = entries.findLast(({ kind }) => kind === 'command');
@@ -378,16 +379,16 @@ export class RaftNode {
   }
 
   /** A snapshot replaces the database. No later entry has been appended yet. */
-  #restarted({ index, clusterRecord }: ReceivedSnapshot): void {
+  #onLogRestarted({ index, clusterRecord }: ReceivedSnapshot): void {
     this.compactor.restarted(logIndex(index));
     this.writes.sequencer.outcomesUnknown(index);
     this.cluster.membership.restarted(logIndex(index), Buffer.from(clusterRecord, 'base64'));
     this.setPeersLater();
   }
 
-  #applied(batch: AppliedBatch, entries: readonly Entry[]): void {
+  #onApplied(batch: AppliedBatch, entries: readonly Entry[]): void {
     if (batch.replaced) {
-      this.options.log.info({ index: batch.appliedIndex }, 'a loaded database is in use');
+      this.options.log.info({ index: batch.appliedIndex }, 'switched to the loaded database');
       this.supervisor.loaded();
     }
     this.#schemaIndex = batch.schemaIndex;
@@ -411,12 +412,12 @@ export class RaftNode {
     this.#onServing();
   }
 
-  #roleChanged({ role, term, leader }: SoftState): void {
+  #onRoleChanged({ role, term, leader }: SoftState): void {
     this.options.log.info({ role, term, leader }, 'role');
     if (role !== 'leader') {
       this.writes.sequencer.advance();
-      if (this.disk.holdsUp) this.writes.sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
-      this.rounds.deposed();
+      if (this.disk.isBlocked) this.writes.sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
+      this.rounds.onLeadershipLost();
       this.supervisor.dropSpare();
     }
     this.#maybeReady();
@@ -425,7 +426,7 @@ export class RaftNode {
 
   /** The log ran out of disk space, or has space again. Reads continue meanwhile. */
   onDiskFull(full: boolean): void {
-    this.disk.logIsFull(full);
+    this.disk.setLogFull(full);
   }
 
   onLink(name: NodeName, up: boolean, reason: string): void {
@@ -448,7 +449,7 @@ export class RaftNode {
   }
 
   onSnapshot(from: NodeName, snapshot: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
-    this.snapshots.offered(from, snapshot, incoming);
+    this.snapshots.handleOffer(from, snapshot, incoming);
   }
 
   /** Routes a peer RPC to the component that owns its method. */
@@ -461,7 +462,7 @@ export class RaftNode {
     if (this.peerHealth.handleCall(method, reply)) return;
     if (this.tasks.handleCall(from, method, payload, reply)) return;
     const refusal =
-      method === peerCalls.forward ? this.#forwarded?.check(from, payload) : undefined;
+      method === peerCalls.forward ? this.#forwardedWrites?.check(from, payload) : undefined;
     if (refusal !== undefined) reply(refusal);
     else handlePeerCall(this.peerCallsContext, this.apiServers, method, payload, reply);
   }
@@ -470,7 +471,7 @@ export class RaftNode {
   writeRefusal(frees: boolean): BackendRefusal | undefined {
     if (this.#stopping) return refused('shutting_down', 'this node is stopping');
     const { disk, tasks, checker } = this;
-    return disk.closed(frees) ?? tasks.closed ?? checker.closed;
+    return disk.writeRefusal(frees) ?? tasks.writeRefusal ?? checker.writeRefusal;
   }
 
   #pushView(): void {
@@ -489,10 +490,10 @@ export class RaftNode {
       renderOf: (entry) => this.writes.sequencer.renderOf(entry),
       onApplied: (batch, entries) => {
         this.checker.applied(batch);
-        this.#applied(batch, entries);
+        this.#onApplied(batch, entries);
       },
       pausesAfter: (entry) => this.checker.pausesAfter(entry),
-      onPaused: (index, resume) => this.checker.paused(index, resume),
+      onPaused: (index, resume) => this.checker.onApplyPaused(index, resume),
       databaseBytes: () => this.#databaseBytes(),
       onFailed: options.onFatal,
     });
@@ -512,7 +513,7 @@ export class RaftNode {
         this.supervisor.diskError || (this.disk.isStalled ? 'its disk does not respond' : ''),
       sendSnapshot: (to) => this.snapshots.send(to),
       drain: () => this.driver.drain(),
-      changed: () => this.#pushView(),
+      onReadinessChanged: () => this.#pushView(),
     });
   }
 
@@ -525,18 +526,18 @@ export class RaftNode {
       directory: config.node.data,
       driver: () => this.driver,
       onRestart: (snapshot) => {
-        this.checker.quarantine.snapshotTaken(snapshot.index);
-        this.#restarted(snapshot);
+        this.checker.quarantine.onSnapshotAccepted(snapshot.index);
+        this.#onLogRestarted(snapshot);
       },
-      isQuarantined: () => this.checker.differs,
-      mustPreserveDatabase: () => this.checker.history.isHere,
+      isQuarantined: () => this.checker.hasDiverged,
+      mustPreserveDatabase: () => this.checker.history.affectsThisNode,
       alarms: this.alarms,
-      onDamaged: (damage) => this.checker.damaged(damage),
+      onDamaged: (follower) => this.checker.onDatabaseDamaged(follower),
       repairs: {
         isWanted: () => this.checker.quarantine.maySnapshot,
         compactedIndex: () => this.compactor.compactedIndex,
         onInstalled: (index) => {
-          this.checker.quarantine.snapshotTaken(index);
+          this.checker.quarantine.onSnapshotAccepted(index);
           this.writes.sequencer.outcomesUnknown(index);
         },
       },
@@ -559,15 +560,15 @@ export class RaftNode {
       },
       onSoftState: (state) => {
         this.raftMetrics.roleChanged(state);
-        this.#roleChanged(state);
+        this.#onRoleChanged(state);
       },
-      onReadStates: (states) => this.rounds.ended(states),
+      onReadStates: (states) => this.rounds.onReadStates(states),
       onAlarm: (alarm) => {
         if (!this.checker.history.onAlarm(alarm)) options.log.error({ alarm }, 'alarm');
       },
       onAppend: (entries) => {
         this.raftMetrics.appended(entries);
-        this.#appended(entries);
+        this.#onAppended(entries);
       },
       ...this.snapshots.events,
       onLoaded: () => this.feed.pump(),
@@ -602,7 +603,7 @@ export class RaftNode {
         databaseBytes: () => this.#databaseBytes(),
         isAlone: () => this.isLeader && this.raft.followers.length === 0,
         durableIndex: () => this.supervisor.durableIndex(),
-        heldIndex: () => lowest(this.snapshots.heldIndex, this.checker.quarantine.heldIndex),
+        heldIndex: () => minDefined(this.snapshots.heldIndex, this.checker.quarantine.heldIndex),
         suspectIndex: () => this.checker.quarantine.suspectIndex,
       },
       log.recovered.compactedIndex,
@@ -627,7 +628,7 @@ export class RaftNode {
       }),
       segmentBytes: config.raft.segmentBytes,
       reusableBytes: () => this.supervisor.current?.reusableBytes(),
-      waitsFor: () => this.driver.waitsFor,
+      pendingAppend: () => this.driver.pendingAppend,
       whenWritable: (done) => whenWritable(config.node.data, done),
       giveUpLeadership: () => {
         if (this.isLeader) void this.resign();
@@ -658,9 +659,9 @@ export class RaftNode {
     return new CatchUp({
       feed: this.feed,
       lastIndex: () => this.raft.lastIndex,
-      leadsOrIsAlone: () =>
+      isLeaderOrAlone: () =>
         this.isLeader || this.raft.membership.voters.join() === options.identity.name,
-      writerIsWell: () =>
+      isWriterHealthy: () =>
         this.supervisor.current !== undefined &&
         this.supervisor.diskError === '' &&
         !this.disk.isStalled,
@@ -692,7 +693,7 @@ export class RaftNode {
         log: options.log,
         alarms: this.alarms,
         self: options.identity.name,
-        mayRun: () => this.isLeader && this.checker.isFit && !this.tasks.isRestoring,
+        mayRun: () => this.isLeader && this.checker.canServe && !this.tasks.isRestoring,
         leader: () => this.raft.softState.leader,
         memberNames: () => this.members.all.map(({ name }) => name),
         transport: this.transport,
@@ -706,10 +707,13 @@ export class RaftNode {
         alarms: this.alarms,
         identity: options.identity,
         mayRun: () =>
-          this.isLeader && this.checker.isFit && !this.tasks.isRestoring && !this.catchUp.isBehind,
+          this.isLeader &&
+          this.checker.canServe &&
+          !this.tasks.isRestoring &&
+          !this.catchUp.isBehind,
       }),
-      loop: {
-        leads: () => this.isLeader,
+      restoreContext: {
+        isLeader: () => this.isLeader,
         schemaIndex: () => this.#schemaIndex,
         propose: (proposal, done) => this.writes.submit(proposal, done),
         done: () => {
@@ -721,5 +725,5 @@ export class RaftNode {
   }
 }
 
-const lowest = (left: number | undefined, right: number | undefined): number | undefined =>
+const minDefined = (left: number | undefined, right: number | undefined): number | undefined =>
   left === undefined || right === undefined ? (left ?? right) : Math.min(left, right);

@@ -83,7 +83,7 @@ export class Server {
     }
     const material = openPeerMaterial(config.peer, identity, effects);
     refuseAuthorityKeys(config, effects.files);
-    const apiSettings = apiServerStartOf(config, identity.cluster);
+    const apiSettings = apiServerSettings(config, identity.cluster);
     // Validate the auth file now: a node that cannot serve must not win an election first.
     authFileFrom(readPrivateText(config.auth.file, effects.files), apiSettings);
     takeNodeLock(config.node.data, effects.files);
@@ -92,7 +92,7 @@ export class Server {
     const node = await startRaftNode(options, identity, material, onFailure);
     const { members } = node;
     // The API servers start during this check, but listen only after it has passed.
-    const verified = verifyPeerPort(
+    const selfTest = verifyPeerPort(
       options,
       identity,
       material.current(),
@@ -100,7 +100,7 @@ export class Server {
       node.options.probes,
     );
     // ApiServers.start reports the rejection, unless an earlier step throws.
-    verified.catch(() => undefined);
+    selfTest.catch(() => undefined);
 
     const handle = bindAddress(config.http.listen);
     onFailure.defer(() => handle.close());
@@ -112,7 +112,7 @@ export class Server {
     const permits = new Permits();
     const apiServers = await ApiServers.start({
       start: apiSettings,
-      handle: verified.then(() => handle),
+      handle: selfTest.then(() => handle),
       log,
       view: () => node.view(),
       authText: () => users.text,
@@ -142,8 +142,8 @@ export class Server {
       keyPinOnRecord: () => members.record(identity.name)?.keyPin,
       ownKey: node.cluster.ownKey,
       registerKey: (key) => node.cluster.membership.registerKey(key),
-      onReloaded: (ends) => {
-        apiServers.broadcast(pushCertificates, ends);
+      onReloaded: (expiries) => {
+        apiServers.broadcast(pushCertificates, expiries);
         node.setPeersLater();
       },
     });
@@ -161,8 +161,8 @@ export class Server {
   }
 
   /** The number of Raft ticks so far. It stops growing if the event loop hangs. */
-  get turns(): number {
-    return this.#components.node.driver.turns;
+  get tickCount(): number {
+    return this.#components.node.driver.tickCount;
   }
 
   /** Reloads certificates and users, and logs what changed. */
@@ -210,7 +210,7 @@ const startRaftNode = async (
       cluster: identity.cluster,
       foreignKeys: config.db.foreignKeys,
       changeBytes: config.cdc?.retentionBytes ?? 0,
-      bounds: { rowsMax: config.db.rowsMax, bytesMax: config.db.bytesMax },
+      resultLimits: { rowsMax: config.db.rowsMax, bytesMax: config.db.bytesMax },
     },
     log,
   );
@@ -228,7 +228,7 @@ const startRaftNode = async (
   if (bootstrap === undefined && isEmpty && config.cluster.bootstrapExpect > 0) {
     await using api = new WaitingApi({
       ...options,
-      start: apiServerStartOf(config, identity.cluster),
+      start: apiServerSettings(config, identity.cluster),
       certificates: peerExpiries(material()),
       openAudit: () => openAudit(config, log),
     });
@@ -249,7 +249,7 @@ const startRaftNode = async (
     log,
     directory: config.node.data,
     restore: config.restore,
-    creates: bootstrap !== undefined && isEmpty,
+    createsCluster: bootstrap !== undefined && isEmpty,
     schemaIndex: database.schemaIndex,
   });
   const node = await openRaftNode({
@@ -302,8 +302,8 @@ const deregister = (discovery: Discovery, log: Logger): Promise<void> =>
 /** Opens the audit log. Its first line lists the settings that weaken security. */
 const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): AuditLog => {
   const { file, fileBytes, filesMax } = audit;
-  const opened = new AuditLog({ path: file, node: node.name, fileBytes, filesMax }, log);
-  const weakened = [
+  const auditLog = new AuditLog({ path: file, node: node.name, fileBytes, filesMax }, log);
+  const weakSettings = [
     ...Object.entries(compat).flatMap(([name, on]) => (on ? [`compat.${name}`] : [])),
     ...(insecure.anonymous.length > 0
       ? [`insecure.anonymous ${insecure.anonymous.join(',')}`]
@@ -311,8 +311,8 @@ const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): 
     ...(insecure.cdcEndpoint ? ['insecure.cdcEndpoint'] : []),
     ...insecure.trustedVoters.map((name) => `insecure.trustedVoters ${name}`),
   ];
-  opened.record([{ event: 'start', detail: [`version ${version}`, ...weakened].join('; ') }]);
-  return opened;
+  auditLog.record([{ event: 'start', detail: [`version ${version}`, ...weakSettings].join('; ') }]);
+  return auditLog;
 };
 
 /** A node that cannot leave still stops, and remains a member. */
@@ -321,11 +321,11 @@ const leave = async (node: RaftNode, log: Logger): Promise<void> => {
     await node.cluster.membership.leave();
     log.info('this node left the cluster permanently');
   } catch (error) {
-    log.warn({ err: error }, 'this node stops, but stays a member');
+    log.warn({ err: error }, 'could not leave the cluster; stopping as a member');
   }
 };
 
-const apiServerStartOf = (
+const apiServerSettings = (
   config: NodeConfig,
   cluster: string,
 ): Omit<ApiServerStart, 'authText'> => ({

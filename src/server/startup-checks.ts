@@ -26,7 +26,7 @@ const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean
 };
 
 /** A directory that this user cannot read is no risk. */
-const namesIn = (directory: string, files: FileSystem): readonly string[] => {
+const listIfReadable = (directory: string, files: FileSystem): readonly string[] => {
   try {
     return files.list(directory);
   } catch (error) {
@@ -35,7 +35,7 @@ const namesIn = (directory: string, files: FileSystem): readonly string[] => {
   }
 };
 
-const textIn = (path: string, files: FileSystem): string => {
+const readIfReadable = (path: string, files: FileSystem): string => {
   try {
     return readPublicText(path, files);
   } catch (error) {
@@ -54,17 +54,17 @@ export const refuseAuthorityKeys = (
   { peer, http }: Pick<NodeConfig, 'peer' | 'http'>,
   files: FileSystem,
 ): void => {
-  const trusted = [peer.ca, ...(http.clientCa === undefined ? [] : [http.clientCa])];
-  const authorities = trusted
+  const caPaths = [peer.ca, ...(http.clientCa === undefined ? [] : [http.clientCa])];
+  const authorities = caPaths
     .flatMap((path) => certificateBlocksIn(readPublicText(path, files)))
     .map((block) => new X509Certificate(block));
   const directories = new Set(
-    [peer.certificate, peer.ca, http.certificate, ...trusted].map(dirname),
+    [peer.certificate, peer.ca, http.certificate, ...caPaths].map(dirname),
   );
   for (const directory of directories) {
-    for (const name of namesIn(directory, files).filter((file) => file.endsWith('.key'))) {
+    for (const name of listIfReadable(directory, files).filter((file) => file.endsWith('.key'))) {
       const path = join(directory, name);
-      if (!isKeyOf(textIn(path, files), authorities)) continue;
+      if (!isKeyOf(readIfReadable(path, files), authorities)) continue;
       throw new CodedError('file_permissions', `${path} is the key of a CA`, {
         hint: 'It does not belong on a server: move it to where certificates are signed.',
       });
@@ -80,7 +80,7 @@ export const warnOfGroupAccess = (config: NodeConfig, files: FileSystem, log: Lo
   if (paths.length > 0) log.warn({ paths }, 'every member of their group can access these files');
 };
 
-const described: Readonly<Record<Probe, string>> = {
+const probeDescriptions: Readonly<Record<Probe, string>> = {
   'plain-tcp': 'plain TCP',
   'no-certificate': 'no certificate',
   'foreign-certificate': 'a foreign certificate',
@@ -107,7 +107,7 @@ export const verifyPeerPort = async (
   port: number,
   probes: ProbeTracker,
 ): Promise<void> => {
-  const probed = await runTlsSelfTest({
+  const results = await runTlsSelfTest({
     host: config.peer.listen.host,
     port,
     cluster,
@@ -117,16 +117,16 @@ export const verifyPeerPort = async (
     probes,
   });
   await probes.drain();
-  const wrong = probed.filter(({ outcome }) => outcome !== 'refused');
-  if (wrong.length === 0) {
-    const refused = probed.map(({ probe }) => described[probe]).join(', ');
+  const failures = results.filter(({ outcome }) => outcome !== 'refused');
+  if (failures.length === 0) {
+    const refused = results.map(({ probe }) => probeDescriptions[probe]).join(', ');
     log.info({ refused }, 'TLS self-test passed: the peer port refuses unauthenticated clients');
     return;
   }
-  const what = wrong.map(({ probe, outcome }) => `${probe} ${outcome}`).join(', ');
+  const details = failures.map(({ probe, outcome }) => `${probe} ${outcome}`).join(', ');
   throw new CodedError(
     'internal',
-    `the peer port does not refuse unauthenticated clients: ${what}`,
+    `the peer port does not refuse unauthenticated clients: ${details}`,
     {
       hint: 'The node cannot start safely. Report this as a security bug.',
     },

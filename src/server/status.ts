@@ -4,7 +4,7 @@ import type { AuditState } from '#audit/audit-log.ts';
 import { votingNames } from '#cluster/membership/members.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
-import { goDurationText } from '#duration.ts';
+import { formatGoDuration } from '#duration.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
@@ -14,7 +14,7 @@ import type { RaftNode } from './raft-node.ts';
 const rqliteRole = (role: ViewPush['role']): string => role.charAt(0).toUpperCase() + role.slice(1);
 
 /** Absent until the log is open. */
-const auditOf = (
+const auditStatus = (
   audit: AuditState | undefined,
   config: NodeConfig,
 ): Readonly<Record<string, unknown>> =>
@@ -32,14 +32,14 @@ const auditOf = (
         },
       };
 
-const sizesOf = (config: NodeConfig, files: FileSystem): Readonly<Record<string, number>> =>
+const measureDatabase = (config: NodeConfig, files: FileSystem): Readonly<Record<string, number>> =>
   tryMeasure(() => {
     const { databaseBytes, logBytes } = databaseSizes(config.node.data, files);
     return { size: databaseBytes, wal_size: logBytes };
   });
 
 /** The status document. Keys are snake_case. */
-export const statusOf = (node: RaftNode): Record<string, unknown> => {
+export const collectStatus = (node: RaftNode): Record<string, unknown> => {
   const { raft, members, startedMs, supervisor, apiServers } = node;
   const { config, identity, effects } = node.options;
   const { cdc, backups } = node.tasks.status;
@@ -87,14 +87,14 @@ export const statusOf = (node: RaftNode): Record<string, unknown> => {
       other_engines: Object.fromEntries(node.cluster.engines.others),
       sqlite3: {
         version: /\bsqlite=(\S+)/.exec(node.cluster.engines.own)?.[1] ?? '',
-        ...sizesOf(config, effects.files),
+        ...measureDatabase(config, effects.files),
         foreign_keys: config.db.foreignKeys,
       },
     },
     node: {
       start_time: new Date(startedMs).toISOString(),
       current_time: new Date(nowMs).toISOString(),
-      uptime: goDurationText(nowMs - startedMs),
+      uptime: formatGoDuration(nowMs - startedMs),
     },
     alarms: node.alarms.active.map(({ name, message, sinceMs }) => ({
       name,
@@ -114,7 +114,7 @@ export const statusOf = (node: RaftNode): Record<string, unknown> => {
       total_bytes: node.disk.state.totalBytes,
       reserve_bytes: node.disk.reserveBytes,
     },
-    ...auditOf(node.audit?.state, config),
+    ...auditStatus(node.audit?.state, config),
     build: { version },
     // rqlite's clients expect this part.
     runtime: { version: process.version },

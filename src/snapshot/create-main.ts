@@ -6,7 +6,7 @@ import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
-import { makeSnapshotOf, readSnapshot, reasonOf } from './snapshot-rpc.ts';
+import { createSnapshotFile, errorMessage, readSnapshot } from './snapshot-rpc.ts';
 
 let directory: string | undefined;
 let snapshot: CreatedSnapshot | undefined;
@@ -18,7 +18,7 @@ const channel = serveJob(() => {
 
 lowerPriority();
 
-channel.serve(makeSnapshotOf, (request, reply) => {
+channel.serve(createSnapshotFile, (request, reply) => {
   directory = request.directory;
   const { files, clock } = systemEffects;
   makeSnapshot({
@@ -29,9 +29,9 @@ channel.serve(makeSnapshotOf, (request, reply) => {
   }).then(
     (created) => {
       snapshot = created;
-      reply({ kind: 'made', offer: created.offer, readMs: created.readMs });
+      reply({ kind: 'created', offer: created.offer, readMs: created.readMs });
     },
-    (error: unknown) => reply({ kind: 'failed', reason: reasonOf(error) }),
+    (error: unknown) => reply({ kind: 'failed', reason: errorMessage(error) }),
   );
 });
 

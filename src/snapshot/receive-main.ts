@@ -6,16 +6,16 @@ import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
 import {
-  discardIntake,
-  finishIntake,
-  reasonOf,
-  startIntake,
+  discardReceived,
+  errorMessage,
+  finishReceive,
+  startReceive,
   writeSnapshotChunk,
 } from './snapshot-rpc.ts';
 
-let intake: SnapshotIntake | undefined;
+let snapshot: SnapshotIntake | undefined;
 
-const channel = serveJob(() => intake?.clear());
+const channel = serveJob(() => snapshot?.clear());
 
 lowerPriority();
 
@@ -25,32 +25,32 @@ const runStep = (step: () => void): { readonly reason: string } => {
     step();
     return { reason: '' };
   } catch (error) {
-    return { reason: reasonOf(error) };
+    return { reason: errorMessage(error) };
   }
 };
 
-channel.serve(startIntake, ({ directory, cluster, offer }, reply) => {
+channel.serve(startReceive, ({ directory, cluster, offer }, reply) => {
   const { files } = systemEffects;
   reply(
     runStep(() => {
-      intake = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
+      snapshot = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
     }),
   );
 });
 
 channel.serve(writeSnapshotChunk, (bytes, reply) => {
-  reply(runStep(() => intake?.write(bytes)));
+  reply(runStep(() => snapshot?.write(bytes)));
 });
 
-channel.serve(finishIntake, (_request, reply) => {
-  if (intake === undefined) return;
-  intake.finish().then(
-    (complete) => reply({ kind: 'complete', ...complete }),
-    (error: unknown) => reply({ kind: 'failed', reason: reasonOf(error) }),
+channel.serve(finishReceive, (_request, reply) => {
+  if (snapshot === undefined) return;
+  snapshot.finish().then(
+    (received) => reply({ kind: 'complete', ...received }),
+    (error: unknown) => reply({ kind: 'failed', reason: errorMessage(error) }),
   );
 });
 
-channel.serve(discardIntake, (_request, reply) => {
-  intake?.discard();
+channel.serve(discardReceived, (_request, reply) => {
+  snapshot?.discard();
   reply(undefined);
 });

@@ -15,11 +15,11 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import {
-  discardIntake,
-  finishIntake,
-  intakeStartMs,
-  type SnapshotFinished,
-  startIntake,
+  discardReceived,
+  finishReceive,
+  type ReceiveResult,
+  receiveStartTimeoutMs,
+  startReceive,
   writeSnapshotChunk,
 } from './snapshot-rpc.ts';
 
@@ -50,12 +50,12 @@ export interface SnapshotReceiverOptions {
   readonly onFailed: (error: Error) => void;
 }
 
-const kept = 'this node has another history (alarm history_lost)';
+const historyConflictReason = 'this node has a conflicting history (alarm history_lost)';
 
 /** Accepts, validates and installs the snapshots that peers offer. */
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
-  #intake: SnapshotIntakeProcess | undefined;
+  #transfer: ReceiveProcess | undefined;
   /** The snapshot that Raft is deciding on. */
   #deciding: ReceivedSnapshot | undefined;
   /** Accepted by Raft, and waiting for its log record or the new writer. */
@@ -66,36 +66,36 @@ export class SnapshotReceiver {
   }
 
   /** A peer offers a snapshot. */
-  offered(from: NodeName, received: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
+  handleOffer(from: NodeName, offer: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
     const { raft, directory, cluster, log } = this.#options;
-    const refusal = this.#refusalOf(from, received);
+    const refusal = this.#refusalOf(from, offer);
     if (refusal !== undefined) {
       log.warn({ from, refusal }, 'snapshot offer refused');
       incoming.refuse(refusal);
       return;
     }
-    if (received.index <= raft.commitIndex && !this.#options.repairs.isWanted()) {
+    if (offer.index <= raft.commitIndex && !this.#options.repairs.isWanted()) {
       // The sender's view of this node is stale. Raft's response corrects it.
-      this.#step(from, received, raft.membership);
+      this.#step(from, offer, raft.membership);
       incoming.complete();
       return;
     }
-    log.info({ from, ...received }, 'receiving a snapshot');
-    const intake = new SnapshotIntakeProcess({
+    log.info({ from, ...offer }, 'receiving a snapshot');
+    const transfer = new ReceiveProcess({
       directory,
       cluster,
-      offer: received,
+      offer,
       incoming,
-      onFinished: (finished) => {
-        const end = this.#options.mustPreserveDatabase()
-          ? ({ kind: 'failed', reason: kept } as const)
-          : finished;
-        this.#finished(from, received, incoming, intake, end);
+      onFinished: (result) => {
+        const finalResult = this.#options.mustPreserveDatabase()
+          ? ({ kind: 'failed', reason: historyConflictReason } as const)
+          : result;
+        this.#onReceived(from, offer, incoming, transfer, finalResult);
       },
     });
-    this.#intake = intake;
-    void intake.ended.then(() => {
-      if (this.#intake === intake) this.#intake = undefined;
+    this.#transfer = transfer;
+    void transfer.ended.then(() => {
+      if (this.#transfer === transfer) this.#transfer = undefined;
     });
   }
 
@@ -112,7 +112,7 @@ export class SnapshotReceiver {
   /** Called when the log record is durable. Any restart now completes the installation. */
   durable(): void {
     const received = this.#installing;
-    invariant(received !== undefined, 'a snapshot is being installed');
+    invariant(received !== undefined, 'a snapshot installation must be in progress');
     this.#options.supervisor.install(received.generation).then(
       () => {
         this.#options.log.info(
@@ -129,61 +129,61 @@ export class SnapshotReceiver {
 
   /** Aborts the current transfer. */
   stop(): void {
-    this.#intake?.release();
+    this.#transfer?.release();
   }
 
-  #refusalOf(from: NodeName, received: SnapshotAnnouncement): string | undefined {
-    if (this.#intake !== undefined || this.#installing !== undefined) {
+  #refusalOf(from: NodeName, offer: SnapshotAnnouncement): string | undefined {
+    if (this.#transfer !== undefined || this.#installing !== undefined) {
       return 'another snapshot is being received';
     }
-    if (this.#options.mustPreserveDatabase()) return kept;
-    if (received.formatVersion !== snapshotFormatVersion) {
-      return `this node reads snapshots of version ${snapshotFormatVersion}`;
+    if (this.#options.mustPreserveDatabase()) return historyConflictReason;
+    if (offer.formatVersion !== snapshotFormatVersion) {
+      return `this node supports only snapshots of version ${snapshotFormatVersion}`;
     }
     const { term: ownTerm, leader } = this.#options.raft.softState;
-    if (received.senderTerm < ownTerm) return 'the sender is in an earlier term';
-    if (received.senderTerm === ownTerm && leader !== undefined && leader !== nodeId(from)) {
+    if (offer.senderTerm < ownTerm) return 'the sender is in an earlier term';
+    if (offer.senderTerm === ownTerm && leader !== undefined && leader !== nodeId(from)) {
       return 'the sender is not the leader';
     }
     return undefined;
   }
 
-  #finished(
+  #onReceived(
     from: NodeName,
     offer: SnapshotAnnouncement,
     incoming: IncomingSnapshot,
-    intake: SnapshotIntakeProcess,
-    finished: SnapshotFinished,
+    transfer: ReceiveProcess,
+    result: ReceiveResult,
   ): void {
-    if (finished.kind === 'failed') {
-      this.#options.log.error({ from, reason: finished.reason }, 'receiving a snapshot failed');
-      intake.release();
+    if (result.kind === 'failed') {
+      this.#options.log.error({ from, reason: result.reason }, 'receiving a snapshot failed');
+      transfer.release();
       // A running validation may still create the generation.
-      void intake.ended.then(() => this.#options.supervisor.removeLeftovers(false));
-      incoming.refuse(finished.reason);
+      void transfer.ended.then(() => this.#options.supervisor.removeLeftovers(false));
+      incoming.refuse(result.reason);
       return;
     }
-    const { active } = finished;
+    const { active } = result;
     if (active.length > 0)
       this.#options.log.info({ active }, 'snapshot has triggers, views or virtual tables');
-    if (this.#mayRepair(finished)) {
-      intake.release();
+    if (this.#mayRepair(result)) {
+      transfer.release();
       incoming.complete();
-      this.#repair(finished);
+      this.#repair(result);
       return;
     }
-    this.#deciding = finished;
-    this.#step(from, offer, membershipFrom(finished.membership));
+    this.#deciding = result;
+    this.#step(from, offer, membershipFrom(result.membership));
     this.#deciding = undefined;
-    if (this.#installing === finished) {
-      intake.release();
+    if (this.#installing === result) {
+      transfer.release();
       incoming.complete();
       return;
     }
-    intake.discard();
+    transfer.discard();
     // Either the entries arrived meanwhile, or the sender was rejected.
     if (this.#options.raft.commitIndex >= offer.index) incoming.complete();
-    else incoming.refuse('it was not installed');
+    else incoming.refuse('the snapshot was not installed');
   }
 
   /** The log holds all that follows the snapshot, so only the database changes. */
@@ -206,49 +206,56 @@ export class SnapshotReceiver {
     );
   }
 
-  #step(from: NodeName, received: SnapshotAnnouncement, membership: Membership): void {
+  #step(from: NodeName, offer: SnapshotAnnouncement, membership: Membership): void {
     this.#options.step({
       kind: 'snapshot',
       from: nodeId(from),
       to: this.#options.self,
-      term: term(received.senderTerm),
-      index: logIndex(received.index),
-      indexTerm: term(received.term),
+      term: term(offer.senderTerm),
+      index: logIndex(offer.index),
+      indexTerm: term(offer.term),
       membership,
     });
   }
 }
 
-const gone = 'the process that checks the snapshot ended';
-const notStarted = 'the process that checks the snapshot did not start in time';
+const exitedReason = 'the process that receives the snapshot exited';
+const startTimeoutReason = 'the process that receives the snapshot did not start in time';
 
-export interface SnapshotIntakeOptions {
+export interface ReceiveProcessOptions {
   readonly directory: string;
   readonly cluster: string;
   readonly offer: SnapshotOffer;
   readonly incoming: IncomingSnapshot;
   /** Called once, when the snapshot is validated or has failed. */
-  readonly onFinished: (finished: SnapshotFinished) => void;
+  readonly onFinished: (result: ReceiveResult) => void;
 }
 
-/** Streams one snapshot from the connection to the intake process, with backpressure. */
-export class SnapshotIntakeProcess implements SnapshotSink {
+/** Streams one snapshot from the connection to a child process, with backpressure. */
+export class ReceiveProcess implements SnapshotSink {
   readonly ended: Promise<unknown>;
-  readonly #options: SnapshotIntakeOptions;
+  readonly #options: ReceiveProcessOptions;
   readonly #process: Job;
-  #written = 0;
+  #writtenBytes = 0;
   #finished = false;
 
-  constructor(options: SnapshotIntakeOptions) {
+  constructor(options: ReceiveProcessOptions) {
     this.#options = options;
-    this.#process = startJob(new URL('./receive-main.ts', import.meta.url), 'stockade-intake', {
-      onLost: () => this.#fail(gone),
-    });
+    this.#process = startJob(
+      new URL('./receive-main.ts', import.meta.url),
+      'stockade-snapshot-receive',
+      {
+        onLost: () => this.#fail(exitedReason),
+      },
+    );
     this.ended = this.#process.ended;
     const { directory, cluster, offer, incoming } = options;
-    const late = setTimeout(() => this.#fail(notStarted), intakeStartMs).unref();
-    this.#process.channel.call(startIntake, { directory, cluster, offer }, (response) => {
-      clearTimeout(late);
+    const startTimer = setTimeout(
+      () => this.#fail(startTimeoutReason),
+      receiveStartTimeoutMs,
+    ).unref();
+    this.#process.channel.call(startReceive, { directory, cluster, offer }, (response) => {
+      clearTimeout(startTimer);
       if (response.kind === 'gone') return;
       if (response.reply.reason === '') incoming.accept(this);
       else this.#fail(response.reply.reason);
@@ -262,28 +269,28 @@ export class SnapshotIntakeProcess implements SnapshotSink {
         this.#fail(response.reply.reason);
         return;
       }
-      this.#written += bytes.length;
+      this.#writtenBytes += bytes.length;
       this.#options.incoming.acknowledge(bytes.length);
-      if (this.#written === this.#options.offer.bytes) this.#check();
+      if (this.#writtenBytes === this.#options.offer.bytes) this.#validate();
     });
   }
 
   onClosed(reason: string): void {
-    this.#fail(`the connection ended: ${reason}`);
+    this.#fail(`the connection was closed: ${reason}`);
   }
 
-  /** Removes the generation, then ends the process. */
+  /** Removes the generation, then stops the process. */
   discard(): void {
-    this.#process.channel.call(discardIntake, undefined, () => this.#process.release());
+    this.#process.channel.call(discardReceived, undefined, () => this.#process.release());
   }
 
-  /** Ends the process. A finished generation stays. */
+  /** Stops the process. A finished generation stays on disk. */
   release(): void {
     this.#process.release();
   }
 
-  #check(): void {
-    this.#process.channel.call(finishIntake, undefined, (response) => {
+  #validate(): void {
+    this.#process.channel.call(finishReceive, undefined, (response) => {
       if (response.kind === 'reply') this.#finish(response.reply);
     });
   }
@@ -292,9 +299,9 @@ export class SnapshotIntakeProcess implements SnapshotSink {
     this.#finish({ kind: 'failed', reason });
   }
 
-  #finish(finished: SnapshotFinished): void {
+  #finish(result: ReceiveResult): void {
     if (this.#finished) return;
     this.#finished = true;
-    this.#options.onFinished(finished);
+    this.#options.onFinished(result);
   }
 }

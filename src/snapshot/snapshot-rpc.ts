@@ -10,8 +10,8 @@ export interface SnapshotFailed {
 }
 
 /** A created snapshot is readable for as long as its process lives. */
-export type SnapshotCreated =
-  | { readonly kind: 'made'; readonly offer: SnapshotOffer; readonly readMs: number }
+export type CreateResult =
+  | { readonly kind: 'created'; readonly offer: SnapshotOffer; readonly readMs: number }
   | SnapshotFailed;
 
 /** A byte range of a file. */
@@ -20,14 +20,14 @@ export interface ChunkRange {
   readonly bytes: number;
 }
 
-export interface SnapshotIntakeStart {
+export interface ReceiveRequest {
   readonly directory: string;
   readonly cluster: string;
   readonly offer: SnapshotOffer;
 }
 
 /** The result of receiving and validating a snapshot. */
-export type SnapshotFinished = ({ readonly kind: 'complete' } & ReceivedSnapshot) | SnapshotFailed;
+export type ReceiveResult = ({ readonly kind: 'complete' } & ReceivedSnapshot) | SnapshotFailed;
 
 /** Two little-endian doubles. */
 export const chunkRangeCodec: ChannelCodec<ChunkRange> = {
@@ -47,7 +47,7 @@ export interface SnapshotJob {
 }
 
 /** Creates a snapshot of the committed state. Called once per process. */
-export const makeSnapshotOf: Method<SnapshotJob, SnapshotCreated> = {
+export const createSnapshotFile: Method<SnapshotJob, CreateResult> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
@@ -61,7 +61,7 @@ export const readSnapshot: Method<ChunkRange, Uint8Array> = {
 };
 
 /** Prepares to receive a snapshot. `reason` is empty on success. */
-export const startIntake: Method<SnapshotIntakeStart, { readonly reason: string }> = {
+export const startReceive: Method<ReceiveRequest, { readonly reason: string }> = {
   kind: 3,
   request: jsonCodec(),
   reply: jsonCodec(),
@@ -75,14 +75,14 @@ export const writeSnapshotChunk: Method<Uint8Array, { readonly reason: string }>
 };
 
 /** Validates the complete snapshot and stores it as a generation that is not current yet. */
-export const finishIntake: Method<undefined, SnapshotFinished> = {
+export const finishReceive: Method<undefined, ReceiveResult> = {
   kind: 5,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
 /** Removes that generation. */
-export const discardIntake: Method<undefined, undefined> = {
+export const discardReceived: Method<undefined, undefined> = {
   kind: 6,
   request: emptyCodec,
   reply: emptyCodec,
@@ -92,7 +92,7 @@ export const discardIntake: Method<undefined, undefined> = {
 export const outgoingSnapshotsMax = 2;
 
 /** Long enough to create a snapshot of a very large database on a slow disk. */
-export const makeDeadlineMs = 30 * 60_000;
+export const createTimeoutMs = 30 * 60_000;
 
 /** Exponential backoff after a failed transfer, because each attempt copies the database. */
 export const retryFirstMs = 1000;
@@ -103,9 +103,9 @@ export const alarmFromPauseMs = 4 * retryFirstMs;
 /** The alarm clears this long after the last failure, as the follower may be gone. */
 export const alarmDurationMs = 10 * 60_000;
 
-/** Startup timeout of the intake process, which blocks other snapshots while it lives. */
-export const intakeStartMs = 60_000;
+/** Startup timeout of the receiving process, which blocks other snapshots while it runs. */
+export const receiveStartTimeoutMs = 60_000;
 
 /** The message of an error, for the log and the peer. */
-export const reasonOf = (error: unknown): string =>
+export const errorMessage = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);

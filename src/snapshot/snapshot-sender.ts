@@ -10,13 +10,13 @@ import type { SnapshotEnd, Transport } from '#transport/transport.ts';
 import {
   alarmDurationMs,
   alarmFromPauseMs,
-  makeDeadlineMs,
-  makeSnapshotOf,
+  type CreateResult,
+  createSnapshotFile,
+  createTimeoutMs,
   outgoingSnapshotsMax,
   readSnapshot,
   retryFirstMs,
   retryMaxMs,
-  type SnapshotCreated,
   type SnapshotJob,
 } from './snapshot-rpc.ts';
 
@@ -25,7 +25,7 @@ export interface SnapshotSenderOptions {
   readonly log: Logger;
   readonly transport: Pick<Transport, 'sendSnapshot'>;
   /** The current term, if this node is the leader. */
-  readonly ledTerm: () => number | undefined;
+  readonly leaderTerm: () => number | undefined;
   /** The local data has diverged and must not spread. */
   readonly isQuarantined: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
@@ -36,11 +36,11 @@ export interface SnapshotSenderOptions {
 }
 
 interface Transfer {
-  readonly maker: SnapshotMaker;
+  readonly source: SnapshotSource;
   abort: () => void;
 }
 
-const quarantined = 'the data of this node is quarantined';
+const quarantinedReason = 'the data of this node is quarantined';
 
 /** Queues, runs and retries outgoing transfers. */
 export class SnapshotSender {
@@ -49,10 +49,10 @@ export class SnapshotSender {
   readonly #waiting = new Map<NodeName, number>();
   readonly #running = new Map<NodeName, Transfer>();
   readonly #retries = new Map<NodeName, { pauseMs: number; timer: NodeJS.Timeout | undefined }>();
-  #maker: SnapshotMaker | undefined;
+  #source: SnapshotSource | undefined;
   #requestedIndex = 0;
-  /** Resolves when the previous maker process has exited. */
-  #idle: Promise<unknown> = Promise.resolve();
+  /** Resolves when the previous snapshot process has exited. */
+  #previousExit: Promise<unknown> = Promise.resolve();
   #stopped = false;
   #alarm: { readonly to: NodeName; readonly timer: NodeJS.Timeout } | undefined;
 
@@ -65,9 +65,9 @@ export class SnapshotSender {
    * from the index that it requested.
    */
   get heldIndex(): number | undefined {
-    const held = [...this.#waiting.values()];
-    if (this.#maker !== undefined) held.push(this.#requestedIndex);
-    return held.length === 0 ? undefined : Math.min(...held);
+    const indexes = [...this.#waiting.values()];
+    if (this.#source !== undefined) indexes.push(this.#requestedIndex);
+    return indexes.length === 0 ? undefined : Math.min(...indexes);
   }
 
   /** Queues a transfer. The database must hold at least `appliedIndex`. */
@@ -75,12 +75,12 @@ export class SnapshotSender {
     if (this.#stopped || this.#running.has(to) || this.#waiting.has(to)) return;
     if (this.#retries.get(to)?.timer !== undefined) return;
     if (this.#options.isQuarantined()) {
-      this.#retryLater(to, quarantined);
+      this.#retryLater(to, quarantinedReason);
       return;
     }
     this.#options.log.info({ to }, 'a follower needs a snapshot');
     this.#waiting.set(to, appliedIndex);
-    this.#next();
+    this.#startWaiting();
   }
 
   /** Aborts all transfers and retries. */
@@ -89,15 +89,15 @@ export class SnapshotSender {
     this.#waiting.clear();
     for (const { timer } of this.#retries.values()) clearTimeout(timer);
     for (const { abort } of [...this.#running.values()]) abort();
-    this.#maker?.release();
+    this.#source?.release();
   }
 
-  #next(): void {
+  #startWaiting(): void {
     for (const [to, appliedIndex] of this.#waiting) {
       if (this.#running.size >= outgoingSnapshotsMax) return;
       this.#waiting.delete(to);
       const transfer = {
-        maker: this.#makerFor(appliedIndex, this.#retries.has(to)),
+        source: this.#sourceFor(appliedIndex, this.#retries.has(to)),
         abort: () => undefined,
       };
       this.#running.set(to, transfer);
@@ -106,47 +106,48 @@ export class SnapshotSender {
   }
 
   /** Shares the current snapshot or starts one. A retry checks the pages first. */
-  #makerFor(appliedIndex: number, checks: boolean): SnapshotMaker {
-    if (this.#maker === undefined) {
+  #sourceFor(appliedIndex: number, checks: boolean): SnapshotSource {
+    if (this.#source === undefined) {
       this.#requestedIndex = appliedIndex;
-      this.#maker = new SnapshotMaker(
+      this.#source = new SnapshotSource(
         { directory: this.#options.directory, checks },
-        this.#idle,
+        this.#previousExit,
         this.#options.log,
       );
-      this.#idle = this.#maker.ended;
+      this.#previousExit = this.#source.ended;
     }
-    return this.#maker;
+    return this.#source;
   }
 
   async #send(to: NodeName, transfer: Transfer): Promise<void> {
-    const created = await transfer.maker.made;
-    const fail = (reason: string): void => this.#ended(to, transfer, { kind: 'failed', reason });
+    const created = await transfer.source.creation;
+    const fail = (reason: string): void =>
+      this.#onTransferEnd(to, transfer, { kind: 'failed', reason });
     // The receiver treats the sender as the leader of this term.
-    const senderTerm = this.#options.ledTerm();
+    const senderTerm = this.#options.leaderTerm();
     if (created.kind === 'failed' && indicatesCorruption(created.reason))
       this.#options.onDamaged(to);
     if (created.kind === 'failed') fail(created.reason);
     else if (this.#stopped) fail('this node is stopping');
     else if (senderTerm === undefined) fail('this node is no longer the leader');
-    else if (this.#options.isQuarantined()) fail(quarantined);
+    else if (this.#options.isQuarantined()) fail(quarantinedReason);
     else {
       transfer.abort = this.#options.transport.sendSnapshot(to, {
         announcement: { ...created.offer, formatVersion: snapshotFormatVersion, senderTerm },
         read: (position, bytes) =>
           this.#options.isQuarantined()
-            ? Promise.reject(new Error(quarantined))
-            : transfer.maker.read(position, bytes),
-        onEnd: (end) => this.#ended(to, transfer, end),
+            ? Promise.reject(new Error(quarantinedReason))
+            : transfer.source.read(position, bytes),
+        onEnd: (end) => this.#onTransferEnd(to, transfer, end),
       });
     }
   }
 
-  #ended(to: NodeName, { maker }: Transfer, end: SnapshotEnd): void {
+  #onTransferEnd(to: NodeName, { source }: Transfer, end: SnapshotEnd): void {
     this.#running.delete(to);
-    if ([...this.#running.values()].every((other) => other.maker !== maker)) {
-      maker.release();
-      if (this.#maker === maker) this.#maker = undefined;
+    if ([...this.#running.values()].every((other) => other.source !== source)) {
+      source.release();
+      if (this.#source === source) this.#source = undefined;
     }
     if (this.#stopped) return;
     if (end.kind === 'complete') {
@@ -157,7 +158,7 @@ export class SnapshotSender {
     } else {
       this.#retryLater(to, end.reason);
     }
-    this.#next();
+    this.#startWaiting();
   }
 
   #retryLater(to: NodeName, reason: string): void {
@@ -166,7 +167,7 @@ export class SnapshotSender {
     const timer = setTimeout(() => {
       this.#retries.set(to, { pauseMs, timer: undefined });
       this.#options.onEnd(to, false);
-      if (this.#options.ledTerm() === undefined) this.#clearAlarm();
+      if (this.#options.leaderTerm() === undefined) this.#clearAlarm();
     }, pauseMs);
     this.#retries.set(to, { pauseMs, timer });
     if (pauseMs < alarmFromPauseMs) return;
@@ -183,12 +184,12 @@ export class SnapshotSender {
   }
 }
 
-const gone = new Error('the snapshot is gone');
+const releasedError = new Error('the snapshot was released');
 
 /** The process that creates one snapshot and serves it to all transfers that share it. */
-class SnapshotMaker {
+class SnapshotSource {
   /** Never rejects. */
-  readonly made: Promise<SnapshotCreated>;
+  readonly creation: Promise<CreateResult>;
   /** Resolves when the process has exited and its files are removed. */
   readonly ended: Promise<unknown>;
   #process: Job | undefined;
@@ -196,7 +197,7 @@ class SnapshotMaker {
   readonly #log: Logger;
 
   /** Starts after `previous` has ended, because they share a directory. */
-  constructor(order: SnapshotJob, previous: Promise<unknown>, log: Logger) {
+  constructor(request: SnapshotJob, previous: Promise<unknown>, log: Logger) {
     this.#log = log;
     const started = previous.then(() => {
       if (this.#released) return undefined;
@@ -204,31 +205,34 @@ class SnapshotMaker {
       return this.#process;
     });
     this.ended = started.then((running) => running?.ended);
-    this.made = started.then((running) =>
-      running === undefined ? { kind: 'failed', reason: 'cancelled' } : this.#make(running, order),
+    this.creation = started.then((running) =>
+      running === undefined
+        ? { kind: 'failed', reason: 'cancelled' }
+        : this.#create(running, request),
     );
   }
 
   /** A chunk of the snapshot; rejects if the process has exited. */
   read(position: number, bytes: number): Promise<Uint8Array> {
     return (
-      this.#process?.channel.request(readSnapshot, { position, bytes }) ?? Promise.reject(gone)
+      this.#process?.channel.request(readSnapshot, { position, bytes }) ??
+      Promise.reject(releasedError)
     );
   }
 
-  /** Ends the process, after the last transfer. */
+  /** Stops the process. Call it after the last transfer. */
   release(): void {
     this.#released = true;
     this.#process?.release();
   }
 
-  async #make({ channel }: Job, order: SnapshotJob): Promise<SnapshotCreated> {
-    const timer = setTimeout(() => this.release(), makeDeadlineMs);
+  async #create({ channel }: Job, request: SnapshotJob): Promise<CreateResult> {
+    const timer = setTimeout(() => this.release(), createTimeoutMs);
     const created = await channel
-      .request(makeSnapshotOf, order)
-      .catch((): SnapshotCreated => ({ kind: 'failed', reason: 'the snapshot process exited' }));
+      .request(createSnapshotFile, request)
+      .catch((): CreateResult => ({ kind: 'failed', reason: 'the snapshot process exited' }));
     clearTimeout(timer);
-    if (created.kind === 'made') {
+    if (created.kind === 'created') {
       this.#log.info({ ...created.offer, readMs: Math.round(created.readMs) }, 'snapshot created');
     }
     return created;

@@ -53,7 +53,7 @@ export class Snapshots {
     const { raft } = consensus;
     const sender = new SnapshotSender({
       ...rest,
-      ledTerm: () => (raft.softState.role === 'leader' ? raft.softState.term : undefined),
+      leaderTerm: () => (raft.softState.role === 'leader' ? raft.softState.term : undefined),
       onEnd: (to, sent) => {
         raft.reportSnapshot(nodeId(to), sent);
         driver().drain();
@@ -88,8 +88,8 @@ export class Snapshots {
   }
 
   /** A peer offers a snapshot. */
-  offered(from: NodeName, snapshot: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
-    this.#receiver.offered(from, snapshot, incoming);
+  handleOffer(from: NodeName, snapshot: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
+    this.#receiver.handleOffer(from, snapshot, incoming);
   }
 
   /** Sends a node a snapshot of the data here, whether or not its log needs one. */
@@ -110,15 +110,15 @@ export class Snapshots {
  */
 export const recoverInstallation = async (
   log: RecoveredLog,
-  found: OpenWriter,
+  database: OpenWriter,
   supervisor: WriterSupervisor,
   directory: string,
   files: FileSystem,
 ): Promise<OpenWriter> => {
-  if (log.compactedIndex <= found.appliedIndex) return found;
+  if (log.compactedIndex <= database.appliedIndex) return database;
   const generation = snapshotGeneration(log.compactedIndex, log.compactedTerm);
   // Startup then fails, because the log and the database do not match.
-  if (!hasGeneration(directory, generation, files)) return found;
+  if (!hasGeneration(directory, generation, files)) return database;
   supervisor.retire();
   return supervisor.install(generation);
 };

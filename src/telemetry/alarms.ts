@@ -49,9 +49,9 @@ export class Alarms {
 
   /** Raises an alarm or updates its message. */
   raise(name: AlarmName, message: string): void {
-    const known = this.#active.get(name);
-    if (known?.message === message) return;
-    this.#active.set(name, { name, message, sinceMs: known?.sinceMs ?? this.#nowMs() });
+    const existing = this.#active.get(name);
+    if (existing?.message === message) return;
+    this.#active.set(name, { name, message, sinceMs: existing?.sinceMs ?? this.#nowMs() });
     this.#log.error({ alarm: name }, message);
   }
 

@@ -16,28 +16,29 @@ export interface Family {
 /** Media type of the format. */
 export const expositionType = 'text/plain; version=0.0.4; charset=utf-8';
 
-const escapedHelp = (help: string): string => help.replaceAll('\\', '\\\\').replaceAll('\n', '\\n');
+const escapeHelp = (help: string): string => help.replaceAll('\\', '\\\\').replaceAll('\n', '\\n');
 
-const escapedValue = (value: string): string => escapedHelp(value).replaceAll('"', '\\"');
+const escapeLabelValue = (value: string): string => escapeHelp(value).replaceAll('"', '\\"');
 
-const labelsOf = ({ labels }: Sample): string => {
+const formatLabels = ({ labels }: Sample): string => {
   const pairs = Object.entries(labels)
     .sort(([left], [right]) => (left < right ? -1 : 1))
-    .map(([key, value]) => `${key}="${escapedValue(value)}"`);
+    .map(([key, value]) => `${key}="${escapeLabelValue(value)}"`);
   return pairs.length === 0 ? '' : `{${pairs.join(',')}}`;
 };
 
-const lineOf = (sample: Sample): string => `${sample.name}${labelsOf(sample)} ${sample.value}\n`;
+const formatSample = (sample: Sample): string =>
+  `${sample.name}${formatLabels(sample)} ${sample.value}\n`;
 
 /** The sample names that belong to a family. */
-const namesOf = (name: string, { type }: Family): readonly string[] =>
+const sampleNames = (name: string, { type }: Family): readonly string[] =>
   type === 'histogram' ? [`${name}_bucket`, `${name}_sum`, `${name}_count`] : [name];
 
 /**
  * Renders all families, including empty ones, and drops samples without a family. Histogram samples
  * keep their bucket order; others are sorted.
  */
-export const exposition = (
+export const formatMetrics = (
   families: Readonly<Record<string, Family>>,
   samples: readonly Sample[],
 ): string => {
@@ -45,9 +46,11 @@ export const exposition = (
   return Object.entries(families)
     .map(([name, family]) => {
       const { type, help } = family;
-      const lines = namesOf(name, family).flatMap((each) => (byName.get(each) ?? []).map(lineOf));
+      const lines = sampleNames(name, family).flatMap((sampleName) =>
+        (byName.get(sampleName) ?? []).map(formatSample),
+      );
       const text = type === 'histogram' ? lines : lines.sort();
-      return `# HELP ${name} ${escapedHelp(help)}\n# TYPE ${name} ${type}\n${text.join('')}`;
+      return `# HELP ${name} ${escapeHelp(help)}\n# TYPE ${name} ${type}\n${text.join('')}`;
     })
     .join('');
 };
@@ -56,7 +59,7 @@ export const exposition = (
 export const sumSamples = (parts: readonly (readonly Sample[])[]): readonly Sample[] => {
   const sums = new Map<string, Sample>();
   for (const sample of parts.flat()) {
-    const key = `${sample.name}${labelsOf(sample)}`;
+    const key = `${sample.name}${formatLabels(sample)}`;
     const value = (sums.get(key)?.value ?? 0) + sample.value;
     sums.set(key, { ...sample, value });
   }

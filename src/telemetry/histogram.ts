@@ -21,18 +21,18 @@ export class Histogram {
   /** A negative value, caused by a clock change, counts as zero. */
   observe(value: number): void {
     const bounds = this.#bounds;
-    let at = 0;
-    while (at < bounds.length && value > (bounds[at] ?? 0)) at += 1;
-    this.#counts[at] = (this.#counts[at] ?? 0) + 1;
+    let bucket = 0;
+    while (bucket < bounds.length && value > (bounds[bucket] ?? 0)) bucket += 1;
+    this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
     this.#sum += Math.max(0, value);
   }
 
   /** Cumulative buckets, sum and count. */
   samples(name: string, labels: Readonly<Record<string, string>> = {}): readonly Sample[] {
     let count = 0;
-    const buckets = this.#counts.map((more, at) => {
-      count += more;
-      const le = at < this.#bounds.length ? String(this.#bounds[at]) : '+Inf';
+    const buckets = this.#counts.map((bucketCount, bucket) => {
+      count += bucketCount;
+      const le = bucket < this.#bounds.length ? String(this.#bounds[bucket]) : '+Inf';
       return { name: `${name}_bucket`, labels: { ...labels, le }, value: count };
     });
     return [

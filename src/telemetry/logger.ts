@@ -1,7 +1,7 @@
 // Logging: JSON lines, or readable lines on a terminal. Never log secrets, SQL text or parameters.
 import { type DestinationStream, type Logger as PinoLogger, pino } from 'pino';
 
-/** Writes log lines; `log.info({ field }, 'sentence')`. */
+/** Writes log lines: `log.info({ field }, 'message')`. */
 export type Logger = PinoLogger;
 
 /** Fields added to every line. */
@@ -20,34 +20,34 @@ const levels: Readonly<Record<number, string>> = {
   60: 'fatal',
 };
 
-const origin = new Set(['level', 'time', 'node', 'part', 'msg', 'pid', 'hostname']);
+const standardFields = new Set(['level', 'time', 'node', 'part', 'msg', 'pid', 'hostname']);
 
 /** Formats a JSON log line for a terminal. */
-export const prettyLine = (line: string): string => {
+export const formatPrettyLine = (line: string): string => {
   const fields = JSON.parse(line) as Record<string, unknown>;
   const rest = Object.entries(fields)
-    .filter(([key]) => !origin.has(key))
+    .filter(([key]) => !standardFields.has(key))
     .map(([key, value]) => `${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`)
     .join(' ');
   const level = levels[Number(fields['level'])] ?? 'info';
   const time = String(fields['time']).slice(11, 23);
-  const who = `${String(fields['node'])}/${String(fields['part'])}`;
-  return `${time} ${level.padEnd(5)} ${who} ${String(fields['msg'])}${rest === '' ? '' : ` ${rest}`}\n`;
+  const source = `${String(fields['node'])}/${String(fields['part'])}`;
+  return `${time} ${level.padEnd(5)} ${source} ${String(fields['msg'])}${rest === '' ? '' : ` ${rest}`}\n`;
 };
 
 const prettyDestination: DestinationStream = {
   write: (line: string) => {
-    process.stderr.write(prettyLine(line));
+    process.stderr.write(formatPrettyLine(line));
   },
 };
 
 /** A logger that writes to standard error. `format`: `auto`, `pretty` or `json`. */
-export const createLogger = (level: string, format: string, from: LogOrigin): Logger => {
+export const createLogger = (level: string, format: string, origin: LogOrigin): Logger => {
   const pretty = format === 'pretty' || (format === 'auto' && process.stderr.isTTY);
   return pino(
     {
       level,
-      base: { node: from.node, part: from.part },
+      base: { node: origin.node, part: origin.part },
       timestamp: pino.stdTimeFunctions.isoTime,
     },
     pretty ? prettyDestination : pino.destination({ fd: 2, sync: true }),

@@ -38,22 +38,22 @@ export class ProcessMetrics {
     const labels = { process: this.#kind };
     const { user, system } = process.cpuUsage();
     if (this.#lastMs - this.#descriptors.atMs >= 1000) {
-      this.#descriptors = { atMs: this.#lastMs, metrics: descriptorsOf(this.#files) };
+      this.#descriptors = { atMs: this.#lastMs, metrics: countDescriptors(this.#files) };
     }
-    const own = {
+    const values = {
       stockade_process_resident_memory_bytes: process.memoryUsage.rss(),
       stockade_process_cpu_seconds_total: (user + system) / 1e6,
       ...this.#descriptors.metrics,
     };
     return [
-      ...Object.entries(own).map(([name, value]) => ({ name, labels, value })),
+      ...Object.entries(values).map(([name, value]) => ({ name, labels, value })),
       ...this.#delays.samples('stockade_process_loop_delay_seconds', labels),
     ];
   }
 }
 
 /** Empty on systems without /proc. */
-const descriptorsOf = (files: FileSystem): { readonly stockade_process_open_fds?: number } => {
+const countDescriptors = (files: FileSystem): { readonly stockade_process_open_fds?: number } => {
   try {
     return { stockade_process_open_fds: files.list('/proc/self/fd').length };
   } catch {
@@ -67,9 +67,9 @@ export const residentSamples = (
   pids: readonly number[],
   files: FileSystem,
 ): readonly Sample[] => {
-  const known = pids.map((pid) => residentBytesOf(pid, files)).filter((bytes) => bytes > 0);
-  if (known.length === 0) return [];
-  const value = known.reduce((sum, bytes) => sum + bytes, 0);
+  const sizes = pids.map((pid) => residentBytesOf(pid, files)).filter((bytes) => bytes > 0);
+  if (sizes.length === 0) return [];
+  const value = sizes.reduce((sum, bytes) => sum + bytes, 0);
   return [{ name: 'stockade_process_resident_memory_bytes', labels: { process: kind }, value }];
 };
 

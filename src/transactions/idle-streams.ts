@@ -12,7 +12,7 @@ export class IdleStreams {
   readonly #byUser = new Map<string, LRUCache<string, string>>();
   readonly #idleMs: number;
 
-  /** A stream outlives its transaction, so that the client learns why that ended. */
+  /** A stream outlives its transaction, so that the client learns why it was rolled back. */
   constructor(idleMs = transactionTotalMs) {
     this.#idleMs = idleMs;
   }
@@ -30,7 +30,7 @@ export class IdleStreams {
     streams.set(baton, state, { size: 1 + baton.length + state.length });
   }
 
-  /** Removes and returns the state, so a baton serves once. Empty if the user has no such baton. */
+  /** Removes and returns the state: a baton is valid once. Empty for an unknown baton. */
   resume(user: string, baton: string): string {
     const streams = this.#byUser.get(user);
     const state = streams?.get(baton) ?? '';

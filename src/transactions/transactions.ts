@@ -1,6 +1,6 @@
 // Interactive transactions on the leader. One is open at a time and holds the writer; the others
-// wait in the write queue. This module names them, binds them to their user and expires them.
-// See docs/guides/transactions.md.
+// wait in the write queue. This module assigns their ids, binds them to their user and expires
+// them. See docs/guides/transactions.md.
 
 import { createHash } from 'node:crypto';
 import { invariant, unreachable } from '#invariant.ts';
@@ -28,7 +28,7 @@ export type TransactionAction =
       readonly baton: string;
       readonly state: string;
     }
-  /** Asks what the next statements have to be authorized against. */
+  /** Returns the schema changes against which the next statements must be authorized. */
   | { readonly kind: 'inspect'; readonly id: string }
   | ({
       readonly kind: 'run';
@@ -61,7 +61,7 @@ export type TransactionReply =
     }
   /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
   | { readonly kind: 'state'; readonly revision: number; readonly prefix: readonly string[] }
-  /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
+  /** `json` holds the elements of `results`. `transaction` is false after `OR ROLLBACK`. */
   | { readonly kind: 'ran'; readonly json: Uint8Array; readonly open: boolean }
   | { readonly kind: 'committed'; readonly index: number }
   | { readonly kind: 'rolled-back' }
@@ -73,7 +73,7 @@ export type TransactionReply =
   | (WriteRefusal & { readonly expired?: boolean });
 
 type StepOf<Kind> = Extract<TransactionStep, { readonly kind: Kind }>;
-type Done = (reply: TransactionReply) => void;
+type ReplyCallback = (reply: TransactionReply) => void;
 
 interface OpenTransaction {
   readonly id: string;
@@ -92,12 +92,12 @@ const idBytes = 16;
 /** The reasons of this many lost transactions are kept for their clients' next steps. */
 const reasonsMax = 1024;
 /** The record of committed transactions is not relied on shortly before it expires. */
-const rememberedMs = idempotencyRetentionMs - 10 * 60_000;
+const commitLookupMsMax = idempotencyRetentionMs - 10 * 60_000;
 
-/** After these the API server asks the next leader, provided that `applied` is `no`. */
+/** With these codes and `applied: no`, the API server retries on the next leader. */
 const leadershipCodes = new Set(['no_leader', 'not_leader', 'leadership_lost']);
 
-const noSuch = refused(
+const noSuchTransaction = refused(
   'transaction_ended',
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
 );
@@ -105,12 +105,12 @@ const stepInProgress = refused(
   'queue_full',
   'another step of this transaction is running; send one at a time',
 );
-const byClient = refused('transaction_ended', 'its client asked for a rollback');
+const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
 const userChanged = refused('transaction_ended', 'the permissions of its user changed');
 
 export class Transactions {
-  /** How many ended on this node, and how. */
-  readonly ended = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
+  /** The number of transactions finished on this node, by result. */
+  readonly resultCounts = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
   readonly #writes: WritePath;
   readonly #streams: IdleStreams;
   readonly #random: Pick<Random, 'bytes'>;
@@ -131,8 +131,8 @@ export class Transactions {
     return this.#open === undefined ? 0 : 1;
   }
 
-  /** Carries out a step; `done` is called once. An id serves only the user who opened it. */
-  transact(step: TransactionStep, done: Done): void {
+  /** Runs a step and calls `done` once. An id is valid only for the user who opened it. */
+  transact(step: TransactionStep, done: ReplyCallback): void {
     if (step.kind === 'open') {
       this.#begin(step, done);
       return;
@@ -146,19 +146,19 @@ export class Transactions {
       });
       return;
     }
-    const open = this.#open;
-    if (open?.id !== step.id || open.user !== step.user) {
+    const transaction = this.#open;
+    if (transaction?.id !== step.id || transaction.user !== step.user) {
       const reason = this.#reasons.get(`${step.id} ${step.user}`);
-      if (reason !== undefined) done(endedBy(reason));
+      if (reason !== undefined) done(rollbackReply(reason));
       else if (step.kind === 'commit') this.#lookUp(step, done);
-      else done(noSuch);
+      else done(noSuchTransaction);
     } else if (step.kind === 'rollback') {
-      this.#writes.sequencer.rollBackHeld(byClient);
+      this.#writes.sequencer.rollBackHeld(clientRollback);
       done({ kind: 'rolled-back' });
-    } else if (open.busy) done(stepInProgress);
-    else if (step.kind === 'run') this.#run(open, step, done);
+    } else if (transaction.busy) done(stepInProgress);
+    else if (step.kind === 'run') this.#run(transaction, step, done);
     else if (step.kind === 'commit') this.#commit(step, done);
-    else done({ kind: 'state', revision: open.revision, prefix: open.prefix });
+    else done({ kind: 'state', revision: transaction.revision, prefix: transaction.prefix });
   }
 
   /** Rolls back the open transaction if it belongs to one of these users. */
@@ -167,12 +167,12 @@ export class Transactions {
     this.#writes.sequencer.rollBackHeld(userChanged);
   }
 
-  #begin(step: StepOf<'open'>, done: Done): void {
+  #begin(step: StepOf<'open'>, done: ReplyCallback): void {
     const { sequencer, writer, settings } = this.#writes;
     const random = Buffer.from(this.#random.bytes(idBytes)).toString('hex');
     const id = `${writer.logTimeMs().toString(36)}-${random}`;
     const { user, foreignKeys } = step;
-    const opened = (reply: WriteReply): void => {
+    const onOpened = (reply: WriteReply): void => {
       if (reply.kind === 'refused') {
         done(reply);
         return;
@@ -198,33 +198,33 @@ export class Transactions {
       });
     };
     const request = this.#requestFor(step, id, { foreignKeys });
-    sequencer.hold(request, opened, (reason) => this.#lost(`${id} ${user}`, reason));
+    sequencer.hold(request, onOpened, (reason) => this.#onLost(`${id} ${user}`, reason));
   }
 
-  #run(open: OpenTransaction, step: StepOf<'run'>, done: Done): void {
-    if (step.revision !== open.revision) {
+  #run(transaction: OpenTransaction, step: StepOf<'run'>, done: ReplyCallback): void {
+    if (step.revision !== transaction.revision) {
       done(stepInProgress);
       return;
     }
-    clearTimeout(open.timer);
-    open.busy = true;
-    open.revision += 1;
-    open.long ||= step.long;
-    const request = this.#writes.requestOf({ ...step, long: open.long });
+    clearTimeout(transaction.timer);
+    transaction.busy = true;
+    transaction.revision += 1;
+    transaction.long ||= step.long;
+    const request = this.#writes.requestOf({ ...step, long: transaction.long });
     this.#writes.sequencer.runHeld(request, (reply) => {
-      const isOpen = this.#open === open;
-      if (isOpen) this.#awaitNextStep(open);
+      const isOpen = this.#open === transaction;
+      if (isOpen) this.#awaitNextStep(transaction);
       if (reply.kind === 'refused') {
         // These codes invite a retry of the step, which cannot succeed.
         const invitesRetry = ['not_ready', 'not_leader', 'database_locked'].includes(reply.code);
-        done(invitesRetry ? endedBy(reply) : reply);
+        done(invitesRetry ? rollbackReply(reply) : reply);
         return;
       }
-      open.prefix = reply.schemaPrefix ?? open.prefix;
+      transaction.prefix = reply.schemaPrefix ?? transaction.prefix;
       const outcome = decodeOutcome(reply.outcome);
       invariant(
         outcome.kind === 'results' || outcome.kind === 'schema-changed',
-        'a step has no key',
+        'a step has no idempotency key, so no other outcome is possible',
       );
       done(
         outcome.kind === 'results' ? { kind: 'ran', json: outcome.json, open: isOpen } : outcome,
@@ -232,41 +232,47 @@ export class Transactions {
     });
   }
 
-  #awaitNextStep(open: OpenTransaction): void {
-    open.busy = false;
+  #awaitNextStep(transaction: OpenTransaction): void {
+    transaction.busy = false;
     const { transactionIdleMs: idleMs, transactionTotalMs: totalMs } = this.#writes.settings;
-    const leftMs = Math.max(0, open.openedMs + totalMs - performance.now());
+    const remainingMs = Math.max(0, transaction.openedMs + totalMs - performance.now());
     const reason = refused(
       'timeout',
-      leftMs < idleMs
+      remainingMs < idleMs
         ? `it was open for ${totalMs} ms (db.transactionTotalMs)`
         : `it was idle for ${idleMs} ms (db.transactionIdleMs)`,
     );
     const expire = (): void => this.#writes.sequencer.rollBackHeld(reason);
-    if (leftMs === 0) expire();
-    else open.timer = setTimeout(expire, Math.min(leftMs, idleMs)).unref();
+    if (remainingMs === 0) expire();
+    else transaction.timer = setTimeout(expire, Math.min(remainingMs, idleMs)).unref();
   }
 
-  #commit(step: StepOf<'commit'>, done: Done): void {
+  #commit(step: StepOf<'commit'>, done: ReplyCallback): void {
     this.#close();
-    this.#writes.sequencer.commitHeld(this.#requestFor(step, step.id, keyOf(step)), (reply) => {
-      const result = commitReplyFrom(reply);
-      this.ended[result.kind === 'committed' ? 'committed' : 'lost'] += 1;
-      done(result);
-    });
+    this.#writes.sequencer.commitHeld(
+      this.#requestFor(step, step.id, idempotencyFields(step)),
+      (reply) => {
+        const result = commitReplyFrom(reply);
+        this.resultCounts[result.kind === 'committed' ? 'committed' : 'lost'] += 1;
+        done(result);
+      },
+    );
   }
 
   /**
-   * Asks the database whether a transaction was committed. The question is a log entry itself: once
-   * that is applied, no commit of an earlier leader can follow.
+   * Looks up whether a transaction was committed. The lookup is itself a log entry: once it is
+   * applied, no commit of an earlier leader can follow.
    */
-  #lookUp(step: StepOf<'commit'>, done: Done): void {
+  #lookUp(step: StepOf<'commit'>, done: ReplyCallback): void {
     const { sequencer, writer } = this.#writes;
-    sequencer.submit(this.#requestFor(step, step.id, keyOf(step)), (reply) => {
+    sequencer.submit(this.#requestFor(step, step.id, idempotencyFields(step)), (reply) => {
       const result = commitReplyFrom(reply);
-      if (result === noSuch && writer.logTimeMs() - Number.parseInt(step.id, 36) > rememberedMs) {
-        const message = `${noSuch.message}; it is too old to tell whether it was committed`;
-        done({ ...noSuch, message, applied: 'unknown' });
+      if (
+        result === noSuchTransaction &&
+        writer.logTimeMs() - Number.parseInt(step.id, 36) > commitLookupMsMax
+      ) {
+        const message = `${noSuchTransaction.message}; it is too old to tell whether it was committed`;
+        done({ ...noSuchTransaction, message, applied: 'unknown' });
       } else if (reply.kind === 'refused' && !leadershipCodes.has(reply.code)) {
         // A failed lookup does not reveal the outcome of the transaction.
         done({ ...reply, applied: 'unknown' });
@@ -292,9 +298,9 @@ export class Transactions {
     return this.#writes.requestOf({ user, requestId, command, render, deadlineMs, long: true });
   }
 
-  #lost(key: string, reason: WriteRefusal): void {
+  #onLost(key: string, reason: WriteRefusal): void {
     this.#close();
-    this.ended[endingOf(reason)] += 1;
+    this.resultCounts[resultLabelOf(reason)] += 1;
     this.#reasons.set(key, reason);
     const [oldest = ''] = this.#reasons.keys();
     if (this.#reasons.size > reasonsMax) this.#reasons.delete(oldest);
@@ -306,19 +312,19 @@ export class Transactions {
   }
 }
 
-const endingOf = (reason: WriteRefusal): keyof Transactions['ended'] => {
-  if (reason === byClient) return 'rolled_back';
+const resultLabelOf = (reason: WriteRefusal): keyof Transactions['resultCounts'] => {
+  if (reason === clientRollback) return 'rolled_back';
   if (reason.code === 'timeout') return 'expired';
   return reason.code === 'statement_too_expensive' || reason.code === 'killed' ? 'killed' : 'lost';
 };
 
-const endedBy = ({ code, message }: WriteRefusal): TransactionReply => ({
+const rollbackReply = ({ code, message }: WriteRefusal): TransactionReply => ({
   ...refused('transaction_ended', `the transaction was rolled back: ${message}`),
   expired: code === 'timeout',
 });
 
-/** Under one key, every transaction counts as a different request. */
-const keyOf = ({ id, key }: StepOf<'commit'>): Partial<Command> => {
+/** The digest covers the id, so reusing a key for another transaction is detected. */
+const idempotencyFields = ({ id, key }: StepOf<'commit'>): Partial<Command> => {
   if (key === '') return {};
   const digest = createHash('sha256').update(`transaction ${id}`).digest();
   return { idempotency: { key, digest, render: 0 } };
@@ -338,7 +344,7 @@ const commitReplyFrom = (reply: WriteReply): TransactionReply => {
         index: outcome.kind === 'repeated' ? outcome.index : reply.index,
       };
     case 'conflict':
-      return noSuch;
+      return noSuchTransaction;
     case 'key-reused':
       return refused('key_reused', 'this Idempotency-Key was used for another request');
     case 'schema-changed':

@@ -34,7 +34,7 @@ const cluster = '0123456789abcdef0123456789abcdef';
 const dayMs = 24 * 3_600_000;
 const wholeSecond = (ms: number): number => Math.floor(ms / 1000) * 1000;
 
-const taskOf = (directory: string, more: Partial<BackupTask> = {}): BackupTask => ({
+const createTask = (directory: string, overrides: Partial<BackupTask> = {}): BackupTask => ({
   directory,
   cluster,
   node: 'n1',
@@ -44,22 +44,22 @@ const taskOf = (directory: string, more: Partial<BackupTask> = {}): BackupTask =
   readBack: true,
   intervalMs: 1,
   keep: { count: 0, ageMs: undefined },
-  ...more,
+  ...overrides,
 });
 
-interface Taken {
+interface Fixture {
   readonly directory: string;
   readonly writer: ReturnType<typeof writerWithEverything>;
   readonly take: (
     store: BackupStore,
-    more?: Partial<BackupTask>,
+    overrides?: Partial<BackupTask>,
     onProgress?: (progress: BackupProgress) => void,
   ) => Promise<BackupResult>;
   /** Moves the clock of the backups. */
-  readonly pass: (ms: number) => void;
+  readonly advanceClock: (ms: number) => void;
 }
 
-const database = (t: TestContext): Taken => {
+const setUp = (t: TestContext): Fixture => {
   const directory = temporaryDirectory(t);
   const writer = writerWithEverything(t, directory);
   let nowMs = effects.clock.wallMs();
@@ -67,17 +67,17 @@ const database = (t: TestContext): Taken => {
   return {
     directory,
     writer,
-    take: (store, more = {}, onProgress = () => undefined) =>
-      takeBackup(taskOf(directory, more), store, { ...effects, clock }, onProgress),
-    pass: (ms) => {
+    take: (store, overrides = {}, onProgress = () => undefined) =>
+      takeBackup(createTask(directory, overrides), store, { ...effects, clock }, onProgress),
+    advanceClock: (ms) => {
       nowMs += ms;
     },
   };
 };
 
-const stored = (end: BackupResult): Extract<BackupResult, { kind: 'stored' }> => {
-  assert.ok(end.kind === 'stored', JSON.stringify(end));
-  return end;
+const assertStored = (result: BackupResult): Extract<BackupResult, { kind: 'stored' }> => {
+  assert.ok(result.kind === 'stored', JSON.stringify(result));
+  return result;
 };
 
 /** The hash of user data only. Replicas also compare ANALYZE statistics. */
@@ -99,11 +99,11 @@ const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
 };
 
 test('a backup matches its manifest, and unchanged data is not stored again', async (t) => {
-  const { directory, writer, take, pass } = database(t);
-  const place = temporaryDirectory(t);
-  const store = openDirectoryStore(place, systemFiles);
+  const { directory, writer, take, advanceClock } = setUp(t);
+  const storePath = temporaryDirectory(t);
+  const store = openDirectoryStore(storePath, systemFiles);
   const phases: string[] = [];
-  const first = stored(await take(store, {}, ({ phase }) => phases.push(phase)));
+  const first = assertStored(await take(store, {}, ({ phase }) => phases.push(phase)));
   assert.deepEqual(
     [...new Set(phases)],
     ['checking', 'copying', 'sending', 'verifying', 'pruning'],
@@ -121,20 +121,22 @@ test('a backup matches its manifest, and unchanged data is not stored again', as
   assert.equal(fetched.name, first.name);
   assert.equal(fetched.digest, first.content);
   assert.equal(fetched.bytes, first.databaseBytes);
-  assert.deepEqual(readFileSync(path), gunzipSync(readFileSync(join(place, first.name))));
+  assert.deepEqual(readFileSync(path), gunzipSync(readFileSync(join(storePath, first.name))));
 
   assert.equal(
     (await take(store, { intervalMs: dayMs })).kind,
     'early',
     'the time of the last backup comes from the store',
   );
-  pass(2000);
+  advanceClock(2000);
   assert.equal((await take(store)).kind, 'unchanged', 'no new entries');
   executed(writer, ['CREATE TABLE once(a)']);
   executed(writer, ['DROP TABLE once']);
   assert.equal((await take(store)).kind, 'unchanged', 'new entries, but the same content');
   executed(writer, ['CREATE TABLE more(a)', 'INSERT INTO more VALUES(1)']);
-  const second = stored(await take(store, { vacuum: true, compress: false, readBack: false }));
+  const second = assertStored(
+    await take(store, { vacuum: true, compress: false, readBack: false }),
+  );
   assert.notEqual(second.content, first.content);
   assert.equal(second.content, contentHashOf(directory));
   assert.match(second.name, /\.sqlite$/);
@@ -151,82 +153,87 @@ test('a backup matches its manifest, and unchanged data is not stored again', as
 });
 
 test('retention by count and age keeps the newest backup and those of other clusters', async (t) => {
-  const { writer, take, pass } = database(t);
-  const place = temporaryDirectory(t);
-  const store = openDirectoryStore(place, systemFiles);
+  const { writer, take, advanceClock } = setUp(t);
+  const storePath = temporaryDirectory(t);
+  const store = openDirectoryStore(storePath, systemFiles);
   const foreign = 'stockade-20200101T000000Z-ffffffff-7.sqlite.gz';
   const unfinished = `stockade-20200101T000000Z-${cluster.slice(0, 8)}-7.sqlite.gz`;
   for (const name of [foreign, `${foreign}.json`, 'notes.txt', unfinished]) {
-    writeFileSync(join(place, name), 'x');
+    writeFileSync(join(storePath, name), 'x');
   }
   const names: string[] = [];
   for (let at = 0; at < 4; at++) {
     executed(writer, [`CREATE TABLE t${at}(a)`]);
-    names.push(stored(await take(store, { keep: { count: 2, ageMs: undefined } })).name);
-    pass(dayMs);
+    names.push(assertStored(await take(store, { keep: { count: 2, ageMs: undefined } })).name);
+    advanceClock(dayMs);
   }
-  const whole = (...kept: readonly string[]): readonly string[] =>
+  const expectedFiles = (...backups: readonly string[]): readonly string[] =>
     [
       foreign,
       `${foreign}.json`,
       'notes.txt',
-      ...kept.flatMap((name) => [name, `${name}.json`]),
+      ...backups.flatMap((name) => [name, `${name}.json`]),
     ].sort();
-  assert.deepEqual(readdirSync(place).sort(), whole(...names.slice(2)));
-  pass(30 * dayMs);
+  assert.deepEqual(readdirSync(storePath).sort(), expectedFiles(...names.slice(2)));
+  advanceClock(30 * dayMs);
   executed(writer, ['CREATE TABLE late(a)']);
-  const last = stored(await take(store, { keep: { count: 0, ageMs: dayMs } }));
+  const last = assertStored(await take(store, { keep: { count: 0, ageMs: dayMs } }));
   assert.equal(last.removed, 4);
-  assert.deepEqual(readdirSync(place).sort(), whole(last.name));
+  assert.deepEqual(readdirSync(storePath).sort(), expectedFiles(last.name));
   const objects = await store.list();
-  const never = expiredObjects(objects, cluster, { count: 1, ageMs: 1 }, Date.now() + 999 * dayMs);
-  assert.deepEqual(never, [], 'the newest backup is kept regardless of age');
-  const half = expiredObjects(
+  const expired = expiredObjects(
+    objects,
+    cluster,
+    { count: 1, ageMs: 1 },
+    Date.now() + 999 * dayMs,
+  );
+  assert.deepEqual(expired, [], 'the newest backup is kept regardless of age');
+  const abandoned = expiredObjects(
     [{ name: unfinished, bytes: 1 }, ...objects],
     cluster,
     { count: 1, ageMs: 1 },
     Date.now(),
   );
-  assert.deepEqual(half, [unfinished]);
+  assert.deepEqual(abandoned, [unfinished]);
 });
 
 test('a backup corrupted by the store gets no manifest and is removed', async (t) => {
-  const { take } = database(t);
-  const place = temporaryDirectory(t);
-  const plain = openDirectoryStore(place, systemFiles);
+  const { take } = setUp(t);
+  const storePath = temporaryDirectory(t);
+  const plain = openDirectoryStore(storePath, systemFiles);
   const damaging: BackupStore = {
     ...plain,
     put: async (name, file, onSent) => {
       await plain.put(name, file, onSent);
-      const bytes = readFileSync(join(place, name));
+      const bytes = readFileSync(join(storePath, name));
       bytes.writeUInt8(bytes.readUInt8(bytes.length >> 1) ^ 1, bytes.length >> 1);
-      writeFileSync(join(place, name), bytes);
+      writeFileSync(join(storePath, name), bytes);
     },
   };
   await assert.rejects(take(damaging), (error) => error instanceof CodedError);
-  assert.deepEqual(readdirSync(place), []);
+  assert.deepEqual(readdirSync(storePath), []);
 });
 
 test('a corrupt, truncated, oversized, mismatching or non-database backup is refused', async (t) => {
-  const { take, directory } = database(t);
-  const place = temporaryDirectory(t);
-  const store = openDirectoryStore(place, systemFiles);
-  const { name } = stored(await take(store));
+  const { take, directory } = setUp(t);
+  const storePath = temporaryDirectory(t);
+  const store = openDirectoryStore(storePath, systemFiles);
+  const { name } = assertStored(await take(store));
   const manifest = await readManifest(store, name);
-  const good = readFileSync(join(place, name));
+  const good = readFileSync(join(storePath, name));
   const path = join(directory, 'fetched.sqlite');
-  const fetched = (bytes: Buffer, more: object | undefined) => {
+  const fetchBytes = (bytes: Buffer, overrides: object | undefined) => {
     const chunks = async function* () {
       for (let at = 0; at < bytes.length; at += 1000) yield bytes.subarray(at, at + 1000);
     };
-    const described = more === undefined ? undefined : { ...manifest, ...more };
-    return fetchChunks(chunks(), described, path, systemFiles);
+    const testManifest = overrides === undefined ? undefined : { ...manifest, ...overrides };
+    return fetchChunks(chunks(), testManifest, path, systemFiles);
   };
-  assert.equal((await fetched(good, {})).digest, manifest.content);
+  assert.equal((await fetchBytes(good, {})).digest, manifest.content);
   rmSync(path);
   const damaged = Buffer.from(good);
   damaged.writeUInt8(damaged.readUInt8(3000) ^ 8, 3000);
-  const wrong: readonly (readonly [Buffer, object | undefined, RegExp])[] = [
+  const cases: readonly (readonly [Buffer, object | undefined, RegExp])[] = [
     [damaged, {}, /uncompress|digest|valid database/],
     [good.subarray(0, 2000), {}, /uncompress|bytes/],
     [Buffer.concat([good, good]), {}, /longer/],
@@ -235,14 +242,14 @@ test('a corrupt, truncated, oversized, mismatching or non-database backup is ref
     [Buffer.from('not a database at all'.repeat(100)), undefined, /not a valid database/],
     [Buffer.alloc(0), {}, /0 bytes/],
   ];
-  for (const [bytes, more, pattern] of wrong) {
-    await assert.rejects(fetched(bytes, more), pattern);
+  for (const [bytes, overrides, pattern] of cases) {
+    await assert.rejects(fetchBytes(bytes, overrides), pattern);
     assert.equal(systemFiles.status(path), undefined, 'no files remain');
   }
 });
 
 test('an S3 backup is signed and verified, and a failure leaves no objects', async (t) => {
-  const { take, writer, directory, pass } = database(t);
+  const { take, writer, directory, advanceClock } = setUp(t);
   const server = await S3Server.start(t);
   writeFileSync(join(directory, 'ca.pem'), server.ca);
   writeFileSync(
@@ -253,30 +260,30 @@ test('an S3 backup is signed and verified, and a failure leaves no objects', asy
   const settings = readStoreSettings(join(directory, 'store.json'), systemFiles);
   const store = await openStore(settings, systemFiles, new AbortController().signal);
   t.after(() => store.close());
-  const { name, content } = stored(await take(store));
+  const { name, content } = assertStored(await take(store));
   assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
   assert.equal(content, contentHashOf(directory));
   executed(writer, ['CREATE TABLE other(a)']);
-  pass(2000);
+  advanceClock(2000);
   server.fault = ({ method, url }) =>
     method === 'PUT' && url.includes('.json') ? { status: 403, code: 'AccessDenied' } : undefined;
   await assert.rejects(take(store), refusal('store_failed', /AccessDenied/));
   assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
   server.fault = ({ method }) =>
     method === 'DELETE' ? { status: 403, code: 'AccessDenied' } : undefined;
-  const kept = stored(await take(store, { keep: { count: 1, ageMs: undefined } }));
-  assert.match(kept.pruneError, /AccessDenied/, 'the backup still succeeds');
+  const result = assertStored(await take(store, { keep: { count: 1, ageMs: undefined } }));
+  assert.match(result.pruneError, /AccessDenied/, 'the backup still succeeds');
   assert.equal(completeBackups(await store.list()).length, 2);
 });
 
 test('a malformed manifest is refused', async (t) => {
-  const { take } = database(t);
-  const place = temporaryDirectory(t);
-  const store = openDirectoryStore(place, systemFiles);
-  const { name } = stored(await take(store));
-  const path = join(place, manifestNameOf(name));
+  const { take } = setUp(t);
+  const storePath = temporaryDirectory(t);
+  const store = openDirectoryStore(storePath, systemFiles);
+  const { name } = assertStored(await take(store));
+  const path = join(storePath, manifestNameOf(name));
   const good = JSON.parse(readFileSync(path, 'utf8')) as Record<string, unknown>;
-  const wrong = [
+  const cases = [
     '{',
     '1',
     { ...good, format: 2 },
@@ -286,7 +293,7 @@ test('a malformed manifest is refused', async (t) => {
     { ...good, compressed: 1 },
     'x'.repeat(100_000),
   ];
-  for (const content of wrong) {
+  for (const content of cases) {
     writeFileSync(path, typeof content === 'string' ? content : JSON.stringify(content));
     await assert.rejects(readManifest(store, name), refusal('backup_invalid', /manifest of/));
   }

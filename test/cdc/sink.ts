@@ -34,7 +34,7 @@ export interface Sink {
   readonly ca: string;
   /** All requests, and those that got a 2xx response. */
   readonly requests: SinkRequest[];
-  readonly taken: SinkRequest[];
+  readonly accepted: SinkRequest[];
   response: () => SinkResponse;
 }
 
@@ -42,8 +42,8 @@ export interface Sink {
 export const openSink = async (context: TestContext): Promise<Sink> => {
   const { cert, key, ca } = testCertificate();
   const requests: SinkRequest[] = [];
-  const taken: SinkRequest[] = [];
-  const sink = { url: '', ca, requests, taken, response: (): SinkResponse => ({ status: 200 }) };
+  const accepted: SinkRequest[] = [];
+  const sink = { url: '', ca, requests, accepted, response: (): SinkResponse => ({ status: 200 }) };
   const server = createServer({ cert, key }, (incoming, outgoing) => {
     const chunks: Buffer[] = [];
     incoming.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -54,7 +54,7 @@ export const openSink = async (context: TestContext): Promise<Sink> => {
       requests.push(request);
       const response = sink.response();
       if (response.silent) return;
-      if (response.status >= 200 && response.status < 300) taken.push(request);
+      if (response.status >= 200 && response.status < 300) accepted.push(request);
       outgoing.writeHead(response.status, { ...response.headers });
       outgoing.end(response.body);
     });

@@ -16,24 +16,26 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 import { openSink, type Sink } from './sink.ts';
 
 const settingsFrom = (values: Readonly<Record<string, string>>): WebhookSettings | undefined => {
-  const all = new Map(webhookSettings.map(({ key, defaultValue }) => [key, defaultValue ?? '']));
-  const given = { 'cdc.enabled': 'true', 'insecure.cdcEndpoint': 'false', ...values };
-  return webhookFrom((key) => new Map([...all, ...Object.entries(given)]).get(key) ?? '');
+  const defaults = new Map(
+    webhookSettings.map(({ key, defaultValue }) => [key, defaultValue ?? '']),
+  );
+  const overrides = { 'cdc.enabled': 'true', 'insecure.cdcEndpoint': 'false', ...values };
+  return webhookFrom((key) => new Map([...defaults, ...Object.entries(overrides)]).get(key) ?? '');
 };
 
 const wallMs = (): number => 1_764_061_200_999;
 
-interface Running {
+interface RunningSender {
   readonly states: SenderState[];
   readonly execute: (...statements: readonly string[]) => void;
   readonly stop: () => void;
 }
 
-const run = (
+const startSender = (
   context: TestContext,
   sink: Sink,
-  more: Readonly<Record<string, string>> = {},
-): Running => {
+  overrides: Readonly<Record<string, string>> = {},
+): RunningSender => {
   const directory = temporaryDirectory(context);
   const writer = writerIn(context, directory, { changes: capturing });
   const ca = join(directory, 'ca.pem');
@@ -45,25 +47,25 @@ const run = (
     'cdc.transmitMinBackoffMs': '10',
     'cdc.transmitMaxBackoffMs': '20',
     'cdc.transmitTimeoutMs': '600000',
-    ...more,
+    ...overrides,
   });
   assert.ok(settings);
   const client = new WebhookClient(settings, systemFiles, wallMs);
   const reader = ChangeReader.open(directory, systemFiles);
   const states: SenderState[] = [];
-  const over = new AbortController();
+  const cancellation = new AbortController();
   const sender = new Sender({
     node: 'n1',
     settings,
     highWater: 0,
-    signal: over.signal,
+    signal: cancellation.signal,
     read: (after, bytesMax) => reader?.read({ after, bytesMax }),
     post: (body) => client.post(body),
     wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
     onState: (state) => states.push(state),
   });
   const done = sender.run();
-  const stop = (): void => over.abort();
+  const stop = (): void => cancellation.abort();
   context.after(async () => {
     stop();
     await done;
@@ -82,7 +84,7 @@ const until = (condition: () => boolean): Promise<unknown> =>
   eventually(String(condition), () => Promise.resolve(condition()));
 
 const indexes = (sink: Sink): readonly number[] =>
-  sink.taken.flatMap(({ payload }) => payload.map(({ index }) => index));
+  sink.accepted.flatMap(({ payload }) => payload.map(({ index }) => index));
 
 test("a request has rqlite's format, a valid signature and the bearer token", async (t) => {
   const sink = await openSink(t);
@@ -90,14 +92,14 @@ test("a request has rqlite's format, a valid signature and the bearer token", as
   const key = 'k'.repeat(32);
   writeFileSync(join(secrets, 'key'), `${key}\n`, { mode: 0o600 });
   writeFileSync(join(secrets, 'token'), 'a-token\n', { mode: 0o600 });
-  const { execute, states } = run(t, sink, {
+  const { execute, states } = startSender(t, sink, {
     'cdc.serviceId': 'shop',
     'cdc.signatureKeyFile': join(secrets, 'key'),
     'cdc.bearerFile': join(secrets, 'token'),
   });
   execute('CREATE TABLE t(id INTEGER PRIMARY KEY, a)', "INSERT INTO t VALUES (7, x'ff')");
-  await until(() => sink.taken.length === 1);
-  const [request] = sink.taken;
+  await until(() => sink.accepted.length === 1);
+  const [request] = sink.accepted;
   assert.ok(request);
   assert.deepEqual(JSON.parse(request.body), {
     service_id: 'shop',
@@ -126,9 +128,9 @@ test('a request is retried unchanged and in order until it gets a timely 2xx', a
     { status: 404 },
     { status: 200, silent: true },
   ] as const;
-  let at = 0;
-  sink.response = () => refusals[at++] ?? { status: 202 };
-  const { execute, states } = run(t, sink, { 'cdc.transmitTimeoutMs': '5000' });
+  let attempt = 0;
+  sink.response = () => refusals[attempt++] ?? { status: 202 };
+  const { execute, states } = startSender(t, sink, { 'cdc.transmitTimeoutMs': '5000' });
   execute('CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)', 'INSERT INTO t VALUES (2)');
   // The receiver records the request before the sender sees the response.
   await until(() => states.at(-1)?.highWater === 3);
@@ -136,7 +138,7 @@ test('a request is retried unchanged and in order until it gets a timely 2xx', a
   const { failures = 0, problem } = states.at(-1) ?? {};
   assert.ok(failures >= refusals.length);
   // A request whose response was late is delivered again.
-  assert.ok(sink.taken.length === 1 || failures > refusals.length);
+  assert.ok(sink.accepted.length === 1 || failures > refusals.length);
   assert.ok(sink.requests.length > refusals.length);
   assert.equal(new Set(sink.requests.map(({ body }) => body)).size, 1, 'the same body each time');
   assert.equal(problem, '');
@@ -145,7 +147,7 @@ test('a request is retried unchanged and in order until it gets a timely 2xx', a
 test('batches honour maxBatchSize, tableFilter and rowIdsOnly', async (t) => {
   const sink = await openSink(t);
   sink.response = () => ({ status: 503 });
-  const { execute } = run(t, sink, {
+  const { execute } = startSender(t, sink, {
     'cdc.maxBatchSize': '3',
     'cdc.tableFilter': '^wanted',
     'cdc.rowIdsOnly': 'true',
@@ -161,15 +163,15 @@ test('batches honour maxBatchSize, tableFilter and rowIdsOnly', async (t) => {
   sink.response = () => ({ status: 200 });
   await until(() => indexes(sink).length === 8);
   assert.deepEqual(indexes(sink), [3, 5, 6, 7, 8, 9, 10, 11]);
-  assert.ok(sink.taken.every(({ payload }) => payload.length <= 3));
+  assert.ok(sink.accepted.every(({ payload }) => payload.length <= 3));
   assert.ok(
-    sink.taken.every(({ body }) => !body.includes('after') && !body.includes('not_wanted')),
+    sink.accepted.every(({ body }) => !body.includes('after') && !body.includes('not_wanted')),
   );
 });
 
 test('nothing is sent to a receiver whose certificate has the wrong name', async (t) => {
   const sink = await openSink(t);
-  const { execute, states } = run(t, sink, { 'cdc.tls.serverName': 'elsewhere.example' });
+  const { execute, states } = startSender(t, sink, { 'cdc.tls.serverName': 'elsewhere.example' });
   execute('CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)');
   await until(() => (states.at(-1)?.failures ?? 0) > 1);
   assert.match(states.at(-1)?.problem ?? '', /elsewhere\.example/);
@@ -177,7 +179,7 @@ test('nothing is sent to a receiver whose certificate has the wrong name', async
 });
 
 test('settings that would send rows or keys in the clear, or contradict each other, are refused', (t) => {
-  const refused = (values: Readonly<Record<string, string>>): string => {
+  const errorFor = (values: Readonly<Record<string, string>>): string => {
     try {
       settingsFrom(values);
     } catch (error) {
@@ -187,24 +189,24 @@ test('settings that would send rows or keys in the clear, or contradict each oth
     return '';
   };
   const endpoint = 'cdc.endpoint';
-  assert.match(refused({ [endpoint]: 'http://events.example/x' }), /not https/);
-  assert.match(refused({ [endpoint]: 'http://127.0.0.1/x' }), /not https/);
-  assert.equal(refused({ [endpoint]: 'http://127.0.0.1/x', 'insecure.cdcEndpoint': 'true' }), '');
+  assert.match(errorFor({ [endpoint]: 'http://events.example/x' }), /not https/);
+  assert.match(errorFor({ [endpoint]: 'http://127.0.0.1/x' }), /not https/);
+  assert.equal(errorFor({ [endpoint]: 'http://127.0.0.1/x', 'insecure.cdcEndpoint': 'true' }), '');
   assert.match(
-    refused({ [endpoint]: 'http://10.0.0.1/x', 'insecure.cdcEndpoint': 'true' }),
+    errorFor({ [endpoint]: 'http://10.0.0.1/x', 'insecure.cdcEndpoint': 'true' }),
     /not https/,
   );
   assert.match(
-    refused({ [endpoint]: 'https://user:secret@events.example' }),
+    errorFor({ [endpoint]: 'https://user:secret@events.example' }),
     /must not contain credentials/,
   );
-  assert.match(refused({ [endpoint]: 'events' }), /must be a URL/);
+  assert.match(errorFor({ [endpoint]: 'events' }), /must be a URL/);
   const good = { [endpoint]: 'https://events.example/x' };
-  assert.equal(refused(good), '');
-  assert.match(refused({ ...good, 'cdc.enabled': 'false' }), /cdc.enabled/);
-  assert.match(refused({ ...good, 'cdc.tableFilter': '(' }), /regular expression/);
-  assert.match(refused({ ...good, 'cdc.tls.key': '/k' }), /must be set together/);
-  assert.match(refused({ ...good, 'cdc.transmitMinBackoffMs': '40000' }), /above/);
+  assert.equal(errorFor(good), '');
+  assert.match(errorFor({ ...good, 'cdc.enabled': 'false' }), /cdc.enabled/);
+  assert.match(errorFor({ ...good, 'cdc.tableFilter': '(' }), /regular expression/);
+  assert.match(errorFor({ ...good, 'cdc.tls.key': '/k' }), /must be set together/);
+  assert.match(errorFor({ ...good, 'cdc.transmitMinBackoffMs': '40000' }), /above/);
   const directory = temporaryDirectory(t);
   writeFileSync(join(directory, 'open'), 'k'.repeat(40), { mode: 0o644 });
   writeFileSync(join(directory, 'short'), 'short', { mode: 0o600 });

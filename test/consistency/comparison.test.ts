@@ -1,20 +1,20 @@
 // Deciding by majority which replicas have diverged.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { HashedPart } from '#consistency/calls.ts';
+import type { HashResult } from '#consistency/calls.ts';
 import { type ComparisonResult, compareReplicas } from '#consistency/comparison.ts';
-import { reportOf } from '#consistency/content-check.ts';
+import { compareHashes } from '#consistency/content-check.ts';
 
-/** Nodes by their content, `?` if unknown. Upper case are voters, lower case learners; A leads. */
-const compare = (holds: Readonly<Record<string, string>>): ComparisonResult => {
-  const names = Object.keys(holds);
+/** Content by node, `?` if unknown. Upper case are voters, lower case learners. A is leader. */
+const compare = (contents: Readonly<Record<string, string>>): ComparisonResult => {
+  const names = Object.keys(contents);
   return compareReplicas({
     self: 'A',
     voters: names.filter((name) => name === name.toUpperCase()),
     others: names.filter((name) => name !== 'A'),
     relation: (left, right) => {
-      if (holds[left] === '?' || holds[right] === '?') return 'unknown';
-      return holds[left] === holds[right] ? 'same' : 'different';
+      if (contents[left] === '?' || contents[right] === '?') return 'unknown';
+      return contents[left] === contents[right] ? 'same' : 'different';
     },
   });
 };
@@ -29,7 +29,7 @@ const cases: readonly (readonly [string, Readonly<Record<string, string>>, Compa
     { kind: 'followers-differ', nodes: ['l'] },
   ],
   [
-    'two of five differ, each in its own way, and one is not known',
+    'two of five differ from the rest and from each other',
     { A: 'x', B: 'x', C: 'y', D: 'z', E: 'x' },
     { kind: 'followers-differ', nodes: ['C', 'D'] },
   ],
@@ -61,9 +61,9 @@ const cases: readonly (readonly [string, Readonly<Record<string, string>>, Compa
   ],
 ];
 
-for (const [name, holds, expected] of cases) {
+for (const [name, contents, expected] of cases) {
   test(`when ${name} the result is ${expected.kind}`, () => {
-    assert.deepEqual(compare(holds), expected);
+    assert.deepEqual(compare(contents), expected);
   });
 }
 
@@ -78,16 +78,20 @@ test('a report lists changed, missing and extra tables, and ignores hashes at ot
       digest,
       schemaDigest: 's',
       rows: 3,
-      tables: Object.entries(tables).map(([name, of]) => ({ name, rows: 1, digest: of })),
+      tables: Object.entries(tables).map(([name, tableDigest]) => ({
+        name,
+        rows: 1,
+        digest: tableDigest,
+      })),
     },
   });
-  const parts = new Map<string, HashedPart>([
+  const hashes = new Map<string, HashResult>([
     ['n2', content('other', { same: 's', changed: 'two', more: 'm' })],
     ['n1', content('own', { same: 's', changed: 'one', missing: 'x' })],
     ['n3', content('own', {}, 8)],
     ['n4', { reason: 'it did not respond', content: undefined }],
   ]);
-  const { result, nodes } = reportOf('n1', ['n1', 'n2', 'n3'], parts, 9);
+  const { result, nodes } = compareHashes('n1', ['n1', 'n2', 'n3'], hashes, 9);
   assert.deepEqual(result, { kind: 'no-majority', nodes: ['n2'] });
   assert.deepEqual(
     nodes.map(({ id, agrees, differingTables, error }) => [id, agrees, differingTables, error]),
@@ -117,16 +121,16 @@ test('a damaged replica differs from readable ones, but not from other damaged o
     u: { content: undefined, reason: 'it did not respond' },
   };
   const resultFor = (...nodes: readonly (keyof typeof kinds)[]): string => {
-    const parts = new Map(nodes.map((kind, at) => [`n${at + 1}`, kinds[kind]]));
-    return reportOf('n1', [...parts.keys()], parts, 9).result.kind;
+    const hashes = new Map(nodes.map((kind, at) => [`n${at + 1}`, kinds[kind]]));
+    return compareHashes('n1', [...hashes.keys()], hashes, 9).result.kind;
   };
   assert.equal(resultFor('s', 's', 'd'), 'followers-differ');
   assert.equal(resultFor('d', 's', 's'), 'leader-differs');
   assert.equal(resultFor('s', 'u', 'd'), 'no-majority');
   assert.equal(resultFor('d', 'd', 'd'), 'agree');
   assert.equal(resultFor('s', 's', 'u'), 'agree');
-  const parts = new Map(Object.entries({ n1: kinds.d, n2: kinds.s }));
-  const { result, nodes } = reportOf('n1', ['n1'], parts, 9);
+  const hashes = new Map(Object.entries({ n1: kinds.d, n2: kinds.s }));
+  const { result, nodes } = compareHashes('n1', ['n1'], hashes, 9);
   assert.equal(
     result.kind,
     'no-majority',

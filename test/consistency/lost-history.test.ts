@@ -6,21 +6,26 @@ import { logIndex, nodeId } from '#raft/types.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
-const nodeWith = (
+const createNode = (
   role: 'leader' | 'follower',
   commitIndex: number,
-  memory = { missingIndex: 0 },
+  storedState = { missingIndex: 0 },
 ) => {
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
   const raft = { softState: { role: role as string }, commitIndex };
   const members = ['n1', 'n2', 'n3'];
-  const options = { self: 'n1', raft, alarms, memory, members: () => members };
+  const options = { self: 'n1', raft, alarms, storedState, members: () => members };
   const history = new LostHistory(options as unknown as LostHistoryOptions);
-  return { history, raft, members, reported: () => alarms.active.map(({ message }) => message) };
+  return {
+    history,
+    raft,
+    members,
+    alarmMessages: () => alarms.active.map(({ message }) => message),
+  };
 };
 
-const lostBy = (name: string) => ({
+const lostEntriesAlarm = (name: string) => ({
   kind: 'acknowledged-entries-lost' as const,
   node: nodeId(name),
   acknowledged: logIndex(9),
@@ -28,72 +33,78 @@ const lostBy = (name: string) => ({
 });
 
 test('a node that lost acknowledged entries stops serving until it has them again', () => {
-  const { history, raft, reported } = nodeWith('follower', 4);
-  assert.equal(history.onAlarm(lostBy('n1')), true);
+  const { history, raft, alarmMessages } = createNode('follower', 4);
+  assert.equal(history.onAlarm(lostEntriesAlarm('n1')), true);
   history.tick();
-  assert.equal(history.isHere, true);
-  assert.match(reported()[0] ?? '', /^this node acknowledged entries up to 9 and has them up to 4/);
+  assert.equal(history.affectsThisNode, true);
+  assert.match(
+    alarmMessages()[0] ?? '',
+    /^this node acknowledged entries up to 9 and has them up to 4/,
+  );
   raft.commitIndex = 9;
   history.tick();
-  assert.equal(history.isHere, false);
-  assert.deepEqual(reported(), []);
+  assert.equal(history.affectsThisNode, false);
+  assert.deepEqual(alarmMessages(), []);
 });
 
-test('such a node serves if it is elected, since its history becomes authoritative', () => {
-  const { history, raft, reported } = nodeWith('follower', 4);
-  history.onAlarm(lostBy('n1'));
+test('a node that lost entries serves if it is elected, since its history becomes authoritative', () => {
+  const { history, raft, alarmMessages } = createNode('follower', 4);
+  history.onAlarm(lostEntriesAlarm('n1'));
   raft.softState.role = 'leader';
   history.tick();
-  assert.equal(history.isHere, false);
-  assert.deepEqual(reported(), []);
+  assert.equal(history.affectsThisNode, false);
+  assert.deepEqual(alarmMessages(), []);
 });
 
-test('the leader reports such a follower until it is removed, and keeps serving', () => {
-  const { history, members, reported } = nodeWith('leader', 9);
-  history.onAlarm(lostBy('n3'));
+test('the leader reports a follower that lost entries until it is removed, and keeps serving', () => {
+  const { history, members, alarmMessages } = createNode('leader', 9);
+  history.onAlarm(lostEntriesAlarm('n3'));
   history.tick();
-  assert.equal(history.isHere, false);
+  assert.equal(history.affectsThisNode, false);
   assert.match(
-    reported()[0] ?? '',
+    alarmMessages()[0] ?? '',
     /^n3 acknowledged entries up to 9 .* replication to it has stopped/,
   );
   members.pop();
   history.tick();
-  assert.deepEqual(reported(), []);
+  assert.deepEqual(alarmMessages(), []);
 });
 
 test('a node whose committed entries conflict with the leader stops serving', () => {
-  const { history, raft, reported } = nodeWith('follower', 9);
+  const { history, raft, alarmMessages } = createNode('follower', 9);
   const node = nodeId('n2');
   for (const index of [5, 6]) {
     history.onAlarm({ kind: 'committed-entry-contradicted', node, index: logIndex(index) });
   }
   history.tick();
-  assert.equal(history.isHere, true);
-  assert.match(reported()[0] ?? '', /^entry 5 is committed here but differs on the leader n2/);
+  assert.equal(history.affectsThisNode, true);
+  assert.match(alarmMessages()[0] ?? '', /^entry 5 is committed here but differs on the leader n2/);
   raft.commitIndex = 10;
   history.tick();
-  assert.equal(history.isHere, false);
+  assert.equal(history.affectsThisNode, false);
 });
 
 test('other Raft alarms are not handled', () => {
-  const { history } = nodeWith('leader', 9);
+  const { history } = createNode('leader', 9);
   const alarm = { kind: 'malformed-message', node: nodeId('n2'), reason: 'x' } as const;
   assert.equal(history.onAlarm(alarm), false);
 });
 
 test('a conflict is remembered across restarts until the node becomes leader', () => {
-  const memory = { missingIndex: 0 };
+  const storedState = { missingIndex: 0 };
   const alarm = {
     kind: 'committed-entry-contradicted',
     node: nodeId('n2'),
     index: logIndex(4),
   } as const;
-  nodeWith('follower', 4, memory).history.onAlarm(alarm);
-  const { history, raft, reported } = nodeWith('follower', 4, memory);
+  createNode('follower', 4, storedState).history.onAlarm(alarm);
+  const { history, raft, alarmMessages } = createNode('follower', 4, storedState);
   history.tick();
-  assert.deepEqual([history.isHere, reported().length], [true, 1]);
+  assert.deepEqual([history.affectsThisNode, alarmMessages().length], [true, 1]);
   raft.softState.role = 'leader';
   history.tick();
-  assert.deepEqual([nodeWith('follower', 4, memory).history.isHere, reported()], [false, []]);
+  assert.deepEqual(
+    [createNode('follower', 4, storedState).history.affectsThisNode, alarmMessages()],
+    [false, []],
+  );
 });

@@ -8,9 +8,9 @@ import { outcomeMarkStride } from '#db/storage/outcome-chain.ts';
 const chain = (byte: number): string => Buffer.alloc(32, byte).toString('hex');
 
 const marksOf = (...marks: readonly (readonly [number, number])[]): OutcomeMarks => {
-  const made = new OutcomeMarks();
-  for (const [index, byte] of marks) made.add({ index, chain: chain(byte) });
-  return made;
+  const result = new OutcomeMarks();
+  for (const [index, byte] of marks) result.add({ index, chain: chain(byte) });
+  return result;
 };
 
 test('two nodes are compared at their last common index', () => {
@@ -30,22 +30,24 @@ test('marks at every 256th entry cover a lag of thousands of entries in bounded 
   const [leader, follower] = [new OutcomeMarks(), new OutcomeMarks()];
   const last = outcomeMarkStride * 1000;
   for (let index = 1; index <= last; index++) leader.add({ index, chain: chain(index % 251) });
-  const kept = Array.from({ length: last }, (_, at) => leader.at(at + 1)).filter(Boolean).length;
-  assert.equal(kept, strideMarksMax + endMarksMax);
-  const behind = last - outcomeMarkStride * (strideMarksMax - 1);
-  follower.add({ index: behind, chain: chain(behind % 251) });
-  assert.deepEqual(leader.compare(follower), { kind: 'same', index: behind });
+  const retainedCount = Array.from({ length: last }, (_, at) => leader.at(at + 1)).filter(
+    Boolean,
+  ).length;
+  assert.equal(retainedCount, strideMarksMax + endMarksMax);
+  const followerIndex = last - outcomeMarkStride * (strideMarksMax - 1);
+  follower.add({ index: followerIndex, chain: chain(followerIndex % 251) });
+  assert.deepEqual(leader.compare(follower), { kind: 'same', index: followerIndex });
   assert.equal(leader.reported.length, noteMarksMax);
 });
 
 test('marks after a lowered applied index are dropped, and a mark replaces one at its index', () => {
   const marks = marksOf([256, 1], [300, 2], [512, 3]);
-  marks.forgetAfter(300);
+  marks.truncateAfter(300);
   assert.equal(marks.last?.index, 300);
   assert.equal(marks.at(512), undefined);
   marks.add({ index: 300, chain: chain(8) });
   assert.equal(marks.at(300), chain(8));
-  marks.forget();
+  marks.clear();
   assert.equal(marks.last, undefined);
 });
 
@@ -59,11 +61,11 @@ test('a note round-trips; another version, a short chain or garbage is rejected'
     quarantined: true,
   };
   assert.deepEqual(decodeNote(encodeNote(note)), note);
-  const none = { appliedIndex: 0, marks: [], quarantined: false };
-  assert.deepEqual(decodeNote(encodeNote(none)), none);
-  const later = encodeNote(none);
-  later[1] = 2;
-  assert.equal(decodeNote(later), undefined);
+  const emptyNote = { appliedIndex: 0, marks: [], quarantined: false };
+  assert.deepEqual(decodeNote(encodeNote(emptyNote)), emptyNote);
+  const newerVersion = encodeNote(emptyNote);
+  newerVersion[1] = 2;
+  assert.equal(decodeNote(newerVersion), undefined);
   const short = encodeNote({ ...note, marks: [{ index: 1, chain: 'ab' }] });
   assert.equal(decodeNote(short), undefined);
   const many = Array.from({ length: noteMarksMax + 1 }, (_, at) => ({

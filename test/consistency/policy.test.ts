@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ticksUntilLeaderStops } from '#consistency/limits.ts';
-import { Policy, type PolicyOptions } from '#consistency/policy.ts';
+import { DivergencePolicy, type DivergencePolicyOptions } from '#consistency/policy.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
 
 /** The policy of leader n1. The logs of voters n2 to n4 are successively longer. */
-const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {}) => {
-  const done: string[] = [];
+const createLeader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {}) => {
+  const events: string[] = [];
   const followers = ['n2', 'n3', 'n4'].map((name, at) => ({
     node: nodeId(name),
     match: logIndex(at + 1),
@@ -19,21 +19,21 @@ const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {})
     raft: {
       membership: { voters: ['n1', 'n2', 'n3', 'n4'] },
       followers,
-      transferLeadership: (to: string) => done.push(to),
+      transferLeadership: (to: string) => events.push(to),
     },
     transport: { isUp: (name: string) => name !== down },
     comparison: { isQuarantined: (name: string) => name === quarantined },
-    quarantine: { begin: () => done.push('quarantine') },
-    alarms: { raise: (name: string) => done.push(name), clear: () => undefined },
+    quarantine: { begin: () => events.push('quarantine') },
+    alarms: { raise: (name: string) => events.push(name), clear: () => undefined },
     drain: () => undefined,
   };
-  return { policy: new Policy(options as unknown as PolicyOptions), done };
+  return { policy: new DivergencePolicy(options as unknown as DivergencePolicyOptions), events };
 };
 
-const transferTarget = (successors: readonly string[], how = {}): string | undefined => {
-  const { policy, done } = leader(how);
+const transferTarget = (successors: readonly string[], conditions = {}): string | undefined => {
+  const { policy, events } = createLeader(conditions);
   policy.transferLeadership(successors);
-  return done[0];
+  return events[0];
 };
 
 test('leadership goes to the candidate with the longest log', () => {
@@ -50,41 +50,41 @@ test('quarantined, unreachable and stalled candidates are skipped', () => {
 });
 
 test('a diverged leader transfers leadership before it enters quarantine', () => {
-  const { policy, done } = leader();
-  policy.act('content', { kind: 'leader-differs', nodes: ['n2', 'n3'] }, 7);
+  const { policy, events } = createLeader();
+  policy.handleResult('content', { kind: 'leader-differs', nodes: ['n2', 'n3'] }, 7);
   policy.tick({ kind: 'agree' }, 7);
-  assert.deepEqual([done, policy.differsItself], [['content_differs', 'n3'], true]);
+  assert.deepEqual([events, policy.isDivergedLeader], [['content_differs', 'n3'], true]);
   policy.tickAsFollower();
-  assert.deepEqual(done.slice(2), ['quarantine']);
+  assert.deepEqual(events.slice(2), ['quarantine']);
 });
 
 test('a diverged leader without a successor still enters quarantine', () => {
-  const { policy, done } = leader({ down: 'n2' });
-  policy.act('content', { kind: 'leader-differs', nodes: ['n2'] }, 7);
+  const { policy, events } = createLeader({ down: 'n2' });
+  policy.handleResult('content', { kind: 'leader-differs', nodes: ['n2'] }, 7);
   for (let ticks = 1; ticks < ticksUntilLeaderStops; ticks++) policy.tick({ kind: 'agree' }, 7);
-  assert.deepEqual(done, ['content_differs']);
+  assert.deepEqual(events, ['content_differs']);
   policy.tick({ kind: 'agree' }, 7);
-  assert.deepEqual(done, ['content_differs', 'quarantine']);
+  assert.deepEqual(events, ['content_differs', 'quarantine']);
 });
 
 test('without a majority there is an alarm but no quarantine', () => {
-  const { policy, done } = leader();
-  policy.act('content', { kind: 'no-majority', nodes: ['n2', 'n3'] }, 7);
+  const { policy, events } = createLeader();
+  policy.handleResult('content', { kind: 'no-majority', nodes: ['n2', 'n3'] }, 7);
   for (let ticks = 0; ticks <= ticksUntilLeaderStops; ticks++) policy.tick({ kind: 'agree' }, 7);
   policy.tickAsFollower();
-  assert.deepEqual(done, ['content_differs']);
+  assert.deepEqual(events, ['content_differs']);
 });
 
 test('a damaged leader steps down once, and only if another voter can lead', () => {
-  const transferTargets = (how: Parameters<typeof leader>[0]): readonly string[] => {
-    const { policy, done } = leader(how);
+  const transferTargets = (conditions: Parameters<typeof createLeader>[0]): readonly string[] => {
+    const { policy, events } = createLeader(conditions);
     policy.stepDownIfPossible(['n1', 'n2', 'n3'], 'n2', 7);
     policy.tick({ kind: 'agree' }, 7);
     policy.tickAsFollower();
-    return done;
+    return events;
   };
   assert.deepEqual(transferTargets({}), ['n3', 'quarantine']);
-  for (const how of [{ down: 'n3' }, { behind: 'n3' }, { quarantined: 'n2' }]) {
-    assert.deepEqual(transferTargets(how), [], JSON.stringify(how));
+  for (const conditions of [{ down: 'n3' }, { behind: 'n3' }, { quarantined: 'n2' }]) {
+    assert.deepEqual(transferTargets(conditions), [], JSON.stringify(conditions));
   }
 });

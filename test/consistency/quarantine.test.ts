@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { checkIsDue } from '#consistency/consistency-checker.ts';
+import { isCheckDue } from '#consistency/consistency-checker.ts';
 import { repairIntervalMs, snapshotRetryMs } from '#consistency/limits.ts';
 import { Quarantine } from '#consistency/quarantine.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
@@ -18,7 +18,7 @@ process.umask(0o077);
 
 const effects = { files: systemFiles, random: cryptoRandom };
 
-const open = (t: TestContext) => {
+const setUp = (t: TestContext) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-quarantine-'));
   t.after(() => rmSync(directory, { recursive: true }));
   openWriter({ dataDirectory: directory, ...effects, clock: systemClock }).close();
@@ -31,14 +31,14 @@ const open = (t: TestContext) => {
     directory,
     alarms,
     start,
-    pass: (ms: number) => {
+    advanceClock: (ms: number) => {
       nowMs += ms;
     },
   };
 };
 
 test('a quarantine survives a restart and ends when a snapshot replaces the database', (t) => {
-  const { directory, alarms, start } = open(t);
+  const { directory, alarms, start } = setUp(t);
   const quarantine = start();
   assert.equal(quarantine.maySnapshot, false);
   quarantine.begin('its content differs', 7);
@@ -47,24 +47,24 @@ test('a quarantine survives a restart and ends when a snapshot replaces the data
     alarms.active.map(({ name }) => name),
     ['quarantined'],
   );
-  const again = start();
-  assert.deepEqual(again.mark, quarantine.mark);
-  assert.equal(again.mark?.index, 7);
+  const restarted = start();
+  assert.deepEqual(restarted.mark, quarantine.mark);
+  assert.equal(restarted.mark?.index, 7);
   // Another generation is in use, as after a snapshot.
   mkdirSync(join(directory, 'db', 'i9t1'));
   writeFileSync(join(directory, 'db', 'i9t1', 'state.sqlite'), '');
   writeFileSync(join(directory, 'db', 'CURRENT'), 'i9t1\n');
-  again.snapshotTaken(9);
-  assert.equal(again.suspectIndex, 0, 'the snapshot is not in use yet');
-  again.replaced();
-  assert.deepEqual([again.suspectIndex, start().suspectIndex], [9, 9]);
-  assert.equal(again.mark, undefined);
+  restarted.onSnapshotAccepted(9);
+  assert.equal(restarted.suspectIndex, 0, 'the snapshot is not in use yet');
+  restarted.onWriterStarted();
+  assert.deepEqual([restarted.suspectIndex, start().suspectIndex], [9, 9]);
+  assert.equal(restarted.mark, undefined);
   assert.deepEqual(alarms.active, []);
   assert.ok(existsSync(join(directory, 'db', '00000001', 'quarantine.json')));
 });
 
 test('on a full disk a quarantine holds in memory and is saved later', (t) => {
-  const { start } = open(t);
+  const { start } = setUp(t);
   let isFull = true;
   const quarantine = start({
     ...systemFiles,
@@ -73,49 +73,49 @@ test('on a full disk a quarantine holds in memory and is saved later', (t) => {
       return systemFiles.create(path, mode);
     },
   });
-  quarantine.checked();
+  quarantine.recordCheck();
   assert.ok(quarantine.checkedMs > 0);
   quarantine.begin('its content differs', 7);
   // A writer restart does not end the quarantine.
-  quarantine.replaced();
+  quarantine.onWriterStarted();
   assert.equal(quarantine.mark?.index, 7);
   assert.equal(start().mark, undefined);
   isFull = false;
-  quarantine.keep();
+  quarantine.saveMark();
   assert.deepEqual(start().mark, quarantine.mark);
 });
 
 test('an unreadable mark still means quarantine', (t) => {
-  const { directory, start } = open(t);
+  const { directory, start } = setUp(t);
   writeFileSync(join(directory, 'db', '00000001', 'quarantine.json'), 'half a senten');
   assert.equal(start().mark?.reason, 'the quarantine file cannot be read');
 });
 
 test('a snapshot is requested every few seconds but installed once an hour, also across restarts', (t) => {
-  const { start, pass } = open(t);
+  const { start, advanceClock } = setUp(t);
   const quarantine = start();
   quarantine.begin('its content differs', 7);
   assert.equal(quarantine.shouldRequestSnapshot(0, 50), true);
   assert.equal(quarantine.shouldRequestSnapshot(snapshotRetryMs - 1, 60), false);
   assert.equal(quarantine.shouldRequestSnapshot(snapshotRetryMs, 60), true);
   assert.equal(quarantine.heldIndex, 50, 'the log is retained from the first request');
-  quarantine.snapshotTaken(60);
+  quarantine.onSnapshotAccepted(60);
   assert.deepEqual([quarantine.maySnapshot, start().maySnapshot], [false, true], 'not in use yet');
   // The mark stays, as if the new data differed again.
-  quarantine.replaced();
+  quarantine.onWriterStarted();
   assert.equal(quarantine.maySnapshot, false);
-  pass(repairIntervalMs - 1);
+  advanceClock(repairIntervalMs - 1);
   assert.equal(start().maySnapshot, false);
-  pass(1);
+  advanceClock(1);
   assert.equal(start().maySnapshot, true);
   // A clock that was set back must not block the repair.
-  pass(-10 * repairIntervalMs);
+  advanceClock(-10 * repairIntervalMs);
   assert.equal(start().maySnapshot, true);
 });
 
 test('a content check is due after its interval, and never if that is 0', () => {
   const hour = 3_600_000;
-  assert.equal(checkIsDue(1000, 1000 + 168 * hour - 1, 168), false);
-  assert.equal(checkIsDue(1000, 1000 + 168 * hour, 168), true);
-  assert.equal(checkIsDue(0, Number.MAX_SAFE_INTEGER, 0), false);
+  assert.equal(isCheckDue(1000, 1000 + 168 * hour - 1, 168), false);
+  assert.equal(isCheckDue(1000, 1000 + 168 * hour, 168), true);
+  assert.equal(isCheckDue(0, Number.MAX_SAFE_INTEGER, 0), false);
 });

@@ -3,22 +3,22 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openLoad } from '#backup/load/load-process.ts';
 import { ContentHasher } from '#consistency/content-hasher.ts';
-import { hashedLogBytesMax, tickMs } from '#consistency/limits.ts';
+import { hashingWalBytesMax, tickMs } from '#consistency/limits.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { type SnapshotIntakeOptions, SnapshotIntakeProcess } from '#snapshot/snapshot-receiver.ts';
-import { intakeStartMs } from '#snapshot/snapshot-rpc.ts';
+import { ReceiveProcess, type ReceiveProcessOptions } from '#snapshot/snapshot-receiver.ts';
+import { receiveStartTimeoutMs } from '#snapshot/snapshot-rpc.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 test('a snapshot is cancelled if its process does not become ready', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
-  const onFinished = t.mock.fn<SnapshotIntakeOptions['onFinished']>();
+  const onFinished = t.mock.fn<ReceiveProcessOptions['onFinished']>();
   const options = { directory: temporaryDirectory(t), cluster: '', offer: {}, onFinished };
-  const intake = new SnapshotIntakeProcess(options as unknown as SnapshotIntakeOptions);
-  t.mock.timers.tick(intakeStartMs);
+  const receiver = new ReceiveProcess(options as unknown as ReceiveProcessOptions);
+  t.mock.timers.tick(receiveStartTimeoutMs);
   assert.match(JSON.stringify(onFinished.mock.calls[0]?.arguments), /did not start in time/);
-  intake.release();
-  await intake.ended;
+  receiver.release();
+  await receiver.ended;
 });
 
 test('a load whose process does not respond fails', async (t) => {
@@ -44,7 +44,7 @@ test('a content check is cancelled when the WAL exceeds its limit', async (t) =>
   writerIn(t, directory);
   const status: typeof systemFiles.status = (path) => {
     const found = systemFiles.status(path);
-    return found && path.endsWith('-wal') ? { ...found, bytes: hashedLogBytesMax + 1 } : found;
+    return found && path.endsWith('-wal') ? { ...found, bytes: hashingWalBytesMax + 1 } : found;
   };
   const hasher = new ContentHasher(directory, { ...systemFiles, status });
   t.after(() => hasher.close());

@@ -2,27 +2,27 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { stallMs, tickMs } from '#consistency/limits.ts';
-import { Stall, type StallOptions } from '#consistency/stall.ts';
+import { StallDetector, type StallDetectorOptions } from '#consistency/stall.ts';
 import { logIndex } from '#raft/types.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
 /** A node whose entry 7 is committed but not applied. It ticks whenever time advances. */
-const stuckNode = () => {
+const createStalledNode = () => {
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
   const from = logIndex(7);
   const feed = { overdueMs: 0, stuckAt: { from, through: from, suspects: [from] } };
   let diskError = '';
   const options = { feed, alarms, diskError: () => diskError };
-  const stall = new Stall(options as unknown as StallOptions);
+  const stall = new StallDetector(options as unknown as StallDetectorOptions);
   return {
     stall,
     alarms,
-    blame: (reason: string) => {
+    setDiskError: (reason: string) => {
       diskError = reason;
     },
-    pass: (ms: number) => {
+    advanceClock: (ms: number) => {
       feed.overdueMs += ms;
       stall.tick(undefined);
     },
@@ -30,34 +30,34 @@ const stuckNode = () => {
 };
 
 test('an entry that is not applied for seconds raises an alarm', () => {
-  const { stall, alarms, pass } = stuckNode();
+  const { stall, alarms, advanceClock } = createStalledNode();
   for (let ms = 0; ms < stallMs; ms += tickMs) {
     assert.equal(stall.isStalled, false);
-    pass(tickMs);
+    advanceClock(tickMs);
   }
   assert.equal(stall.isStalled, true);
   assert.match(alarms.active[0]?.message ?? '', /^entry 7 is committed and is not applied/);
 });
 
 test('the alarm is raised within five seconds, even for an entry that began just after a tick', () => {
-  const { alarms, pass } = stuckNode();
-  pass(tickMs - 1);
-  for (let ms = 2 * tickMs - 1; ms <= 5000; ms += tickMs) pass(tickMs);
+  const { alarms, advanceClock } = createStalledNode();
+  advanceClock(tickMs - 1);
+  for (let ms = 2 * tickMs - 1; ms <= 5000; ms += tickMs) advanceClock(tickMs);
   assert.equal(alarms.active.length, 1);
 });
 
 test('suspending the machine during an entry raises no alarm', () => {
-  const { stall, alarms, pass } = stuckNode();
-  pass(tickMs);
-  pass(10 * stallMs);
+  const { stall, alarms, advanceClock } = createStalledNode();
+  advanceClock(tickMs);
+  advanceClock(10 * stallMs);
   assert.equal(stall.isStalled, false);
   assert.deepEqual(alarms.active, []);
 });
 
 test('the alarm blames no entry if the disk is failing', () => {
-  const { alarms, blame, pass } = stuckNode();
-  blame('the database in /data cannot be opened: disk I/O error (SQLITE_IOERR_WRITE)');
-  for (let ms = 0; ms <= stallMs; ms += tickMs) pass(tickMs);
+  const { alarms, setDiskError, advanceClock } = createStalledNode();
+  setDiskError('the database in /data cannot be opened: disk I/O error (SQLITE_IOERR_WRITE)');
+  for (let ms = 0; ms <= stallMs; ms += tickMs) advanceClock(tickMs);
   const message = alarms.active[0]?.message ?? '';
   assert.match(message, /SQLITE_IOERR_WRITE.*check its disk/);
   assert.doesNotMatch(message, /entry 7|recovery\.md/);

@@ -1,7 +1,7 @@
 // Query strings, and Go-compatible durations and JSON formatting.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { goDurationMsFrom, goDurationText } from '#duration.ts';
+import { formatGoDuration, parseGoDurationMs } from '#duration.ts';
 import { goJsonString, prettyJson } from '#http/go-json.ts';
 import { type Parameters, parametersFrom } from '#http/query-parameters.ts';
 import { fc } from '#test/seeded-fast-check.ts';
@@ -39,20 +39,20 @@ test('durations are parsed as in Go', () => {
     ['1e3s', undefined],
     ['9999999999h', undefined],
   ];
-  for (const [text, ms] of cases) assert.equal(goDurationMsFrom(text), ms, JSON.stringify(text));
+  for (const [text, ms] of cases) assert.equal(parseGoDurationMs(text), ms, JSON.stringify(text));
 });
 
 test('a formatted duration round-trips to the microsecond', () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 2 ** 40 }), (microseconds) => {
       const ms = microseconds / 1000;
-      const back = goDurationMsFrom(goDurationText(ms)) ?? Number.NaN;
-      assert.ok(Math.abs(back - ms) < 1e-3, goDurationText(ms));
+      const back = parseGoDurationMs(formatGoDuration(ms)) ?? Number.NaN;
+      assert.ok(Math.abs(back - ms) < 1e-3, formatGoDuration(ms));
     }),
   );
-  assert.equal(goDurationText(0.1), '100µs');
-  assert.equal(goDurationText(1500), '1.5s');
-  assert.equal(goDurationText(0), '0s');
+  assert.equal(formatGoDuration(0.1), '100µs');
+  assert.equal(formatGoDuration(1500), '1.5s');
+  assert.equal(formatGoDuration(0), '0s');
 });
 
 test('freshness and read deadlines are not clamped to the maximum wait', () => {

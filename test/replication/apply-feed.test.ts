@@ -14,7 +14,7 @@ import type { ApplyingWriter } from '#workers/writer/writer-process.ts';
 const mib = 1024 * 1024;
 
 /** A node with entries of a fixed size, whose writer replies only when the test allows it. */
-const nodeOf = (data: Uint8Array, nowMs = () => 0) => {
+const createNode = (data: Uint8Array, nowMs = () => 0) => {
   const entryAt = (index: number): Entry => ({
     index: logIndex(index),
     term: term(1),
@@ -48,12 +48,12 @@ const nodeOf = (data: Uint8Array, nowMs = () => 0) => {
   return { feed, sent, applyOne };
 };
 
-for (const [what, bytes, inFlight] of [
+for (const [limit, bytes, inFlight] of [
   ['number', 10, writerFramesInFlightMax],
   ['bytes', mib, writerBytesInFlightMax / mib],
 ] as const) {
-  test(`entries in flight to an unresponsive writer are limited by ${what}`, () => {
-    const { feed, sent, applyOne } = nodeOf(Buffer.alloc(bytes));
+  test(`entries in flight to an unresponsive writer are limited by ${limit}`, () => {
+    const { feed, sent, applyOne } = createNode(Buffer.alloc(bytes));
     feed.committed(logIndex(1000));
     assert.equal(sent.length, inFlight);
     applyOne();
@@ -64,7 +64,7 @@ for (const [what, bytes, inFlight] of [
 test('the VACUUM of a large database is not mistaken for a stall', () => {
   let nowMs = 0;
   const proposal = { timeMs: 1, seed: Buffer.alloc(16), command: encodeMaintenance('vacuum') };
-  const { feed } = nodeOf(encodeProposal(proposal), () => nowMs);
+  const { feed } = createNode(encodeProposal(proposal), () => nowMs);
   feed.committed(logIndex(1));
   nowMs = 60_000;
   assert.equal(feed.overdueMs, 0);

@@ -9,7 +9,7 @@ import { LeaderContact } from '#replication/leader-contact.ts';
 
 const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
 
-const beat = (committed: number, from = n2): Heartbeat => ({
+const heartbeat = (committed: number, from = n2): Heartbeat => ({
   kind: 'heartbeat',
   from,
   to: n1,
@@ -20,7 +20,7 @@ const beat = (committed: number, from = n2): Heartbeat => ({
 });
 
 /** Node n1, a follower of n2. */
-const follower = (voters = [n1, n2, n3]) => {
+const createFollower = (voters = [n1, n2, n3]) => {
   const clock = { nowMs: 0 };
   const raft = {
     softState: { role: 'follower', term: term(2), leader: n2 } as SoftState,
@@ -37,18 +37,18 @@ const follower = (voters = [n1, n2, n3]) => {
     }
     return contact.ages(appliedIndex);
   };
-  const lead = (): void => {
+  const becomeLeader = (): void => {
     raft.softState = { role: 'leader', term: term(3), leader: n1 };
   };
-  return { clock, raft, contact, run, lead };
+  return { clock, raft, contact, run, becomeLeader };
 };
 
 test('data age counts from the last leader contact and ignores other nodes', () => {
-  const { raft, contact, run } = follower();
+  const { raft, contact, run } = createFollower();
   assert.equal(contact.ages(5).leaderContactMs, Number.MAX_SAFE_INTEGER);
-  contact.received([beat(5)]);
+  contact.received([heartbeat(5)]);
   run(1000, 5);
-  contact.received([beat(5, n3), { ...beat(5), term: term(1) }]);
+  contact.received([heartbeat(5, n3), { ...heartbeat(5), term: term(1) }]);
   raft.softState = { role: 'pre-candidate', term: term(2), leader: undefined };
   assert.deepEqual(run(5000, 5), {
     atMs: 6000,
@@ -59,11 +59,11 @@ test('data age counts from the last leader contact and ignores other nodes', () 
 });
 
 test('a node that receives heartbeats but lags far behind has stale data', () => {
-  const { contact, run } = follower();
-  contact.received([beat(5)]);
+  const { contact, run } = createFollower();
+  contact.received([heartbeat(5)]);
   for (let committed = 100; committed < 130; committed++) {
     run(100, 5);
-    contact.received([beat(committed)]);
+    contact.received([heartbeat(committed)]);
   }
   assert.deepEqual(contact.ages(5), {
     atMs: 3000,
@@ -75,21 +75,21 @@ test('a node that receives heartbeats but lags far behind has stale data', () =>
 });
 
 test('a node with a small constant lag has a small data age', () => {
-  const { contact, run } = follower();
+  const { contact, run } = createFollower();
   for (let committed = 10; committed < 100; committed++) {
-    contact.received([beat(committed)]);
+    contact.received([heartbeat(committed)]);
     const { dataAgeMs } = run(100, committed - 1);
     if (committed > 12) assert.ok(dataAgeMs >= 200 && dataAgeMs <= 400, `${dataAgeMs}`);
   }
 });
 
 test('messages buffered during a process pause do not refresh the data age', () => {
-  const { clock, contact, run } = follower();
-  contact.received([beat(5)]);
+  const { clock, contact, run } = createFollower();
+  contact.received([heartbeat(5)]);
   clock.nowMs += 60_000;
-  contact.received([beat(5)]);
+  contact.received([heartbeat(5)]);
   assert.equal(run(1200, 5).leaderContactMs, 61_200);
-  contact.received([beat(5)]);
+  contact.received([heartbeat(5)]);
   assert.equal(contact.ages(5).leaderContactMs, 0);
 });
 
@@ -98,8 +98,8 @@ test('after a pause, leadership is unconfirmed unless the node is alone', () => 
     [[n1, n2, n3], 700],
     [[n1], 0],
   ] as const) {
-    const { clock, contact, run, lead } = follower([...voters]);
-    lead();
+    const { clock, contact, run, becomeLeader } = createFollower([...voters]);
+    becomeLeader();
     assert.equal(run(500, 5).leaderContactMs, 0);
     clock.nowMs += 700;
     assert.equal(contact.ages(5).leaderContactMs, silentMs);
@@ -108,48 +108,48 @@ test('after a pause, leadership is unconfirmed unless the node is alone', () => 
 });
 
 test('a new leader reports its inherited index for three seconds, and sends its commit index', () => {
-  const { raft, contact, run, lead } = follower();
-  lead();
+  const { raft, contact, run, becomeLeader } = createFollower();
+  becomeLeader();
   assert.equal(contact.ages(5).inheritedIndex, 8);
   raft.lastIndex = logIndex(20);
   assert.equal(run(2900, 5).inheritedIndex, 8);
   assert.equal(run(100, 5).inheritedIndex, 0);
-  assert.deepEqual(contact.withCommit([beat(0)]), [beat(5)]);
+  assert.deepEqual(contact.withCommit([heartbeat(0)]), [heartbeat(5)]);
 });
 
 test('a heartbeat without a commit index counts as contact but does not refresh the data age', () => {
-  const { contact } = follower();
-  const { leaderCommitIndex: _, ...old } = beat(5);
+  const { contact } = createFollower();
+  const { leaderCommitIndex: _, ...old } = heartbeat(5);
   contact.received([old]);
   const { leaderContactMs, dataAgeMs } = contact.ages(5);
   assert.deepEqual([leaderContactMs, dataAgeMs], [0, Number.MAX_SAFE_INTEGER]);
 });
 
-test('a node is returning until it first applies a commit index reported by a leader', () => {
-  const { contact, run } = follower();
+test('a node is catching up until it first applies a commit index reported by a leader', () => {
+  const { contact, run } = createFollower();
   contact.applied(2);
-  const isReturningAt = (appliedIndex: number): boolean => {
+  const isCatchingUpAt = (appliedIndex: number): boolean => {
     run(100, appliedIndex);
-    return contact.isReturning;
+    return contact.isCatchingUp;
   };
-  assert.equal(isReturningAt(5), false, 'no leader has reported a commit index');
-  contact.received([beat(900)]);
-  assert.equal(isReturningAt(5), true);
-  contact.received([beat(1000)]);
-  assert.deepEqual([isReturningAt(899), isReturningAt(900)], [true, false]);
-  contact.received([beat(5000)]);
-  assert.equal(isReturningAt(900), false, 'later lag does not count as returning');
+  assert.equal(isCatchingUpAt(5), false, 'no leader has reported a commit index');
+  contact.received([heartbeat(900)]);
+  assert.equal(isCatchingUpAt(5), true);
+  contact.received([heartbeat(1000)]);
+  assert.deepEqual([isCatchingUpAt(899), isCatchingUpAt(900)], [true, false]);
+  contact.received([heartbeat(5000)]);
+  assert.equal(isCatchingUpAt(900), false, 'later lag does not count as catching up');
 });
 
-test('the outdated commit index of a new leader does not make a returning node ready', () => {
-  const { raft, contact, run } = follower();
+test('the outdated commit index of a new leader does not make a restarted node ready', () => {
+  const { raft, contact, run } = createFollower();
   contact.applied(1);
-  contact.received([beat(5)]);
+  contact.received([heartbeat(5)]);
   run(100, 5);
-  assert.equal(contact.isReturning, true, 'entry 6 may be a revocation that was committed');
+  assert.equal(contact.isCatchingUp, true, 'entry 6 may be a revocation that was committed');
   contact.applied(2);
-  assert.equal(contact.isReturning, false);
+  assert.equal(contact.isCatchingUp, false);
   raft.softState = { role: 'follower', term: term(3), leader: n3 };
-  contact.received([{ ...beat(7, n3), term: term(3) }]);
-  assert.equal(contact.isReturning, false, 'a later election changes nothing');
+  contact.received([{ ...heartbeat(7, n3), term: term(3) }]);
+  assert.equal(contact.isCatchingUp, false, 'a later election changes nothing');
 });

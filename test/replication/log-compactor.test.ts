@@ -45,8 +45,8 @@ const withCompactor = (
     compactedIndex: () => node.disk.durable.compactedIndex,
     appliedIndex: () => node.database.appliedIndex,
     write: async (count) => {
-      for (let at = 0; at < count; at += 10) {
-        for (let one = 0; one < 10; one++) node.raft.propose(command('x'.repeat(entryBytes)));
+      for (let written = 0; written < count; written += 10) {
+        for (let entry = 0; entry < 10; entry++) node.raft.propose(command('x'.repeat(entryBytes)));
         cluster.settle('a');
         cluster.deliverAll();
         const entries = node.database.applied.filter(({ index }) => index > reportedIndex);
@@ -63,8 +63,8 @@ test('trailing entries are retained and older ones discarded', async () => {
   await write(90);
   assert.equal(compactedIndex(), 0);
   await write(400);
-  const kept = appliedIndex() - compactedIndex();
-  assert.ok(kept >= 100 && kept <= 120, `${kept} entries`);
+  const retained = appliedIndex() - compactedIndex();
+  assert.ok(retained >= 100 && retained <= 120, `${retained} entries`);
 });
 
 test('fewer entries are retained if they exceed the byte limit', async () => {
@@ -73,8 +73,8 @@ test('fewer entries are retained if they exceed the byte limit', async () => {
     trailingBytes: 50 * entryBytes,
   });
   await write(400);
-  const kept = appliedIndex() - compactedIndex();
-  assert.ok(kept >= 45 && kept <= 75, `${kept} entries`);
+  const retained = appliedIndex() - compactedIndex();
+  assert.ok(retained >= 45 && retained <= 75, `${retained} entries`);
 });
 
 test('a small database retains a quarter of its size, but at least four segments', async () => {
@@ -84,20 +84,20 @@ test('a small database retains a quarter of its size, but at least four segments
     trailingBytes: 300 * entryBytes,
     databaseBytes: () => databaseBytes,
   });
-  const kept = (): number => appliedIndex() - compactedIndex();
+  const retained = (): number => appliedIndex() - compactedIndex();
   await write(400);
-  assert.ok(kept() >= 90 && kept() <= 125, `${kept()} entries`);
+  assert.ok(retained() >= 90 && retained() <= 125, `${retained()} entries`);
   databaseBytes = 0;
   await write(100);
-  assert.ok(kept() >= 35 && kept() <= 65, `${kept()} entries`);
+  assert.ok(retained() >= 35 && retained() <= 65, `${retained()} entries`);
 });
 
 test('a single node retains one segment', async () => {
   const options = { trailingEntries: 1e6, trailingBytes: 300 * entryBytes, isAlone: () => true };
   const { write, compactedIndex, appliedIndex } = withCompactor(['a'], options);
   await write(400);
-  const kept = appliedIndex() - compactedIndex();
-  assert.ok(kept >= 10 && kept <= 30, `${kept} entries`);
+  const retained = appliedIndex() - compactedIndex();
+  assert.ok(retained >= 10 && retained <= 30, `${retained} entries`);
 });
 
 test('the configured limit applies if the database size is unknown', async () => {
@@ -109,8 +109,8 @@ test('the configured limit applies if the database size is unknown', async () =>
     },
   });
   await write(400);
-  const kept = appliedIndex() - compactedIndex();
-  assert.ok(kept >= 90 && kept <= 125, `${kept} entries`);
+  const retained = appliedIndex() - compactedIndex();
+  assert.ok(retained >= 90 && retained <= 125, `${retained} entries`);
 });
 
 test('entries that are not durable in the database are retained', async () => {
@@ -151,8 +151,8 @@ test('entries that an active follower needs are retained, up to four times the b
   await write(200);
   assert.ok(compactedIndex() <= match, `${compactedIndex()}, c has ${match}`);
   await write(600);
-  const kept = appliedIndex() - compactedIndex();
-  assert.ok(kept >= 350 && kept <= 480, `${kept} entries`);
+  const retained = appliedIndex() - compactedIndex();
+  assert.ok(retained >= 350 && retained <= 480, `${retained} entries`);
 });
 
 test('no entries are retained for an inactive follower', async () => {

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RecoveredLog } from '#log/durable-log.ts';
 import { nodeId } from '#raft/types.ts';
-import { requireLogOfDatabase } from '#replication/raft-start.ts';
+import { requireLogCoversDatabase } from '#replication/raft-start.ts';
 
 const start = (lastIndex: number, generation: string, voters = ['n1', 'n2', 'n3']): void => {
   const others = { votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   const membership = { voters: voters.map(nodeId), ...others };
   const database = { appliedIndex: 9, appliedTerm: 2, generation, membership };
-  requireLogOfDatabase({ lastIndex } as RecoveredLog, database);
+  requireLogCoversDatabase({ lastIndex } as RecoveredLog, database);
 };
 
 test('a database that is ahead of its log is refused', () => {

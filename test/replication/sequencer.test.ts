@@ -77,7 +77,7 @@ test('a user who repeats VACUUM waits while others write', () => {
   assert.deepEqual(replies, ['vacuum', 'app', 'app', 'app', 'vacuum']);
 });
 
-test('a write outlasts a VACUUM that takes longer than its deadline', () => {
+test('a write waits for a VACUUM that takes longer than its deadline', () => {
   const { replies, submit, run } = openLeader();
   submit('vacuum', vacuum, 600_000);
   submit('app');
@@ -86,7 +86,7 @@ test('a write outlasts a VACUUM that takes longer than its deadline', () => {
   assert.deepEqual(replies, ['vacuum', 'app']);
 });
 
-test('a write outlasts one long migration, but does not wait without end', () => {
+test('a write waits for one long migration, but times out during a second', () => {
   const { replies, submit, run } = openLeader();
   for (const user of ['first', 'second', 'third']) submit(user);
   run(50, 1);

@@ -9,45 +9,45 @@ import { ReadGate } from '#replication/read-gate.ts';
 test('when catch-up is overdue only stale reads proceed, and a waiting read can be cancelled', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const gate = new ReadGate();
-  const seen: string[] = [];
+  const events: string[] = [];
   const read = (requestId: string): void =>
     gate.pass({ requestId, mayBeStale: requestId === 'none' }, (refusal) => {
-      seen.push(`${requestId} ${refusal?.code ?? 'reads'}`);
+      events.push(`${requestId} ${refusal?.code ?? 'reads'}`);
     });
   for (const id of ['none', 'weak', 'ended']) read(id);
   assert.deepEqual([gate.cancel('other'), gate.cancel('ended')], [false, true]);
-  assert.deepEqual(seen.splice(0), ['ended killed']);
+  assert.deepEqual(events.splice(0), ['ended killed']);
   t.mock.timers.tick(visibleWaitMs);
   read('later');
-  assert.deepEqual(seen.splice(0), ['none reads', 'weak not_ready', 'later not_ready']);
+  assert.deepEqual(events.splice(0), ['none reads', 'weak not_ready', 'later not_ready']);
   gate.update(false);
   read('weak');
-  assert.deepEqual(seen, ['weak reads']);
+  assert.deepEqual(events, ['weak reads']);
 });
 
 test('a restarted leader keeps refusing reads if its disk fails, but not if an entry never finishes', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const feed = { appliedIndex: logIndex(7), overdueMs: 10 * visibleWaitMs };
-  let isWell = false;
+  let isHealthy = false;
   const catchUp = new CatchUp({
     feed,
     lastIndex: () => 9,
-    leadsOrIsAlone: () => true,
-    writerIsWell: () => isWell,
+    isLeaderOrAlone: () => true,
+    isWriterHealthy: () => isHealthy,
   });
   const gate = new ReadGate();
   const read = (): string => {
-    let seen = 'waits';
+    let result = 'waits';
     gate.update(catchUp.isBehind);
     gate.pass({ requestId: 'r', mayBeStale: false }, (refusal) => {
-      seen = refusal?.code ?? 'reads';
+      result = refusal?.code ?? 'reads';
     });
-    return seen;
+    return result;
   };
   assert.equal(read(), 'waits');
   t.mock.timers.tick(10 * visibleWaitMs);
   assert.equal(read(), 'not_ready');
-  isWell = true;
+  isHealthy = true;
   assert.equal(read(), 'reads');
   feed.overdueMs = 0;
   assert.equal(read(), 'waits');

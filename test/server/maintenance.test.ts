@@ -3,100 +3,100 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome } from '#protocol/outcome.ts';
-import { Maintenance, maintainedBytesMax, retryMs } from '#server/maintenance.ts';
+import { Maintenance, maintenanceBytesMax, retryMs } from '#server/maintenance.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import { maintainedSamples } from '#workers/writer/writer-metrics.ts';
+import { maintenanceSamples } from '#workers/writer/writer-metrics.ts';
 
 const dayMs = 86_400_000;
 const noonMs = Date.UTC(2100, 0, 1, 12);
 
-const applied = (error = '') =>
+const outcomeWith = (error = '') =>
   encodeOutcome({ kind: 'results', json: Buffer.alloc(0), error, microseconds: 0 });
 
 /** A leader with one daily maintenance task. Its proposals are recorded. */
-const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
-  const world = {
+const createLeader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
+  const state = {
     nowMs: noonMs,
     lastMs: {} as Record<string, number>,
-    leads: true,
+    isLeader: true,
     bytes: 1000,
     error: '',
-    asked: 0,
+    proposals: 0,
     hasSpace: true,
     skipped: 0,
     output: [] as unknown[],
   };
   const samples = (): Promise<readonly Sample[]> =>
-    Promise.resolve(maintainedSamples({ lastMs: world.lastMs, vacuumsSkipped: world.skipped }));
-  const emit = (...parts: unknown[]): void => void world.output.push(parts.at(-1));
+    Promise.resolve(maintenanceSamples({ lastMs: state.lastMs, vacuumsSkipped: state.skipped }));
+  const emit = (...parts: unknown[]): void => void state.output.push(parts.at(-1));
   const maintenance = new Maintenance({
     intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
     log: { info: emit, warn: emit },
-    mayRun: () => world.leads,
+    mayRun: () => state.isLeader,
     samples,
-    databaseBytes: () => world.bytes,
+    databaseBytes: () => state.bytes,
     propose: (_write, done) => {
-      world.asked += 1;
-      if (!world.hasSpace) world.skipped += 1;
-      done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
+      state.proposals += 1;
+      if (!state.hasSpace) state.skipped += 1;
+      done({ kind: 'outcome', index: 1, outcome: outcomeWith(state.error) });
     },
-    wallMs: () => world.nowMs,
-    monotonicMs: () => world.nowMs,
+    wallMs: () => state.nowMs,
+    monotonicMs: () => state.nowMs,
   });
   t.after(() => maintenance.stop());
-  return { world, poll: () => maintenance.poll() };
+  return { state, poll: () => maintenance.poll() };
 };
 
 test("maintenance is proposed once, even while the writer's metrics are stale", async (t) => {
-  const { world, poll } = leader(t);
+  const { state, poll } = createLeader(t);
   await poll();
   await poll();
-  assert.equal(world.asked, 1);
-  world.nowMs += dayMs - 1;
+  assert.equal(state.proposals, 1);
+  state.nowMs += dayMs - 1;
   await poll();
-  assert.equal(world.asked, 1);
-  world.nowMs += 1;
+  assert.equal(state.proposals, 1);
+  state.nowMs += 1;
   await poll();
-  assert.equal(world.asked, 2);
+  assert.equal(state.proposals, 2);
 });
 
 test('a new leader continues the schedule, and followers propose nothing', async (t) => {
-  const { world, poll } = leader(t);
-  world.lastMs = { vacuum: noonMs - dayMs + 1000 };
+  const { state, poll } = createLeader(t);
+  state.lastMs = { vacuum: noonMs - dayMs + 1000 };
   await poll();
-  assert.equal(world.asked, 0);
-  world.nowMs += 1000;
-  world.leads = false;
+  assert.equal(state.proposals, 0);
+  state.nowMs += 1000;
+  state.isLeader = false;
   await poll();
-  assert.equal(world.asked, 0);
-  world.leads = true;
+  assert.equal(state.proposals, 0);
+  state.isLeader = true;
   await poll();
-  assert.equal(world.asked, 1);
+  assert.equal(state.proposals, 1);
 });
 
 test('maintenance is skipped for an oversized database and delayed after a failure', async (t) => {
-  const { world, poll } = leader(t);
-  world.bytes = maintainedBytesMax + 1;
+  const { state, poll } = createLeader(t);
+  state.bytes = maintenanceBytesMax + 1;
   await poll();
-  assert.equal(world.asked, 0);
-  world.bytes = maintainedBytesMax;
-  world.error = 'no such thing';
-  await poll();
-  await poll();
-  assert.equal(world.asked, 1);
-  world.nowMs += retryMs;
-  world.error = '';
+  assert.equal(state.proposals, 0);
+  state.bytes = maintenanceBytesMax;
+  state.error = 'no such thing';
   await poll();
   await poll();
-  assert.equal(world.asked, 2);
+  assert.equal(state.proposals, 1);
+  state.nowMs += retryMs;
+  state.error = '';
+  await poll();
+  await poll();
+  assert.equal(state.proposals, 2);
 });
 
 test('a VACUUM skipped for lack of disk space is not logged as done', async (t) => {
-  const { world, poll } = leader(t);
+  const { state, poll } = createLeader(t);
   for (const hasSpace of [false, true]) {
-    world.hasSpace = hasSpace;
+    state.hasSpace = hasSpace;
     await poll();
-    world.nowMs += dayMs;
+    state.nowMs += dayMs;
   }
-  assert.match(world.output.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
+  assert.match(state.output.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
 });

@@ -129,7 +129,7 @@ export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode
 
 /** Resolves when `successor` is the leader, has applied its log, and is known to `other`. */
 export const makeLeader = (successor: PairedNode, other: PairedNode): Promise<true> =>
-  eventually(`${successor.name} leads`, async () => {
+  eventually(`${successor.name} is the leader`, async () => {
     if (other.raftNode.view().role === 'leader') void other.raftNode.resign();
     const { role, appliedIndex, inheritedIndex } = successor.raftNode.view();
     const isKnown = other.raftNode.view().leader?.name === successor.name;

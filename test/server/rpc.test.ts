@@ -1,10 +1,7 @@
 // Method numbers must be unique within each IPC channel.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import * as apiServerAdminChannel from '#server/api/node-rpc.ts';
 import * as apiServerChannel from '#server/api/node-rpc.ts';
-import * as queriesChannel from '#server/api/node-rpc.ts';
-import * as usersChannel from '#server/api/node-rpc.ts';
 import * as snapshotChannel from '#snapshot/snapshot-rpc.ts';
 import * as readerChannel from '#workers/reader/reader-rpc.ts';
 import * as writerChannel from '#workers/writer/writer-rpc.ts';
@@ -17,16 +14,8 @@ const kindsOf = (
     return typeof value.kind === 'number' ? [[value.kind, name] as const] : [];
   });
 
-/** These share one pipe. */
-const apiServerPipe = {
-  ...apiServerChannel,
-  ...apiServerAdminChannel,
-  ...queriesChannel,
-  ...usersChannel,
-};
-
 for (const [what, channel] of Object.entries({
-  apiServerPipe,
+  apiServerChannel,
   snapshotChannel,
   readerChannel,
   writerChannel,

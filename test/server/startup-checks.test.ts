@@ -16,8 +16,8 @@ test('a CA key next to the certificates is refused, unless this user cannot read
   const path = (name: string): string => join(directory, name);
   writeFileSync(path('ca.crt'), authority.certificate);
   writeFileSync(path('own.key'), issueHostile().key);
-  const place = { certificate: path('peer.crt'), key: path('own.key'), ca: path('ca.crt') };
-  const config = { peer: place, http: { ...place, clientCa: undefined } } as never;
+  const paths = { certificate: path('peer.crt'), key: path('own.key'), ca: path('ca.crt') };
+  const config = { peer: paths, http: { ...paths, clientCa: undefined } } as never;
   const unreadable = (error: NodeJS.ErrnoException, only: string): FileSystem => ({
     ...systemFiles,
     open: (file, access) => {

@@ -15,7 +15,7 @@ import {
   term,
   termZero,
 } from '#raft/types.ts';
-import { startPlanOf } from '#replication/raft-start.ts';
+import { planRaftStart } from '#replication/raft-start.ts';
 import { SimulatedDisk } from '../log/simulated-disk.ts';
 import type { DiskContents } from '../raft/memory-disk.ts';
 import {
@@ -321,7 +321,7 @@ export const start = (world: World, sim: SimNode): void => {
   }
   const { appliedIndex, membership, applied } = sim.checkpoint;
   const appliedTerm = applied.at(-1)?.term ?? termZero;
-  const plan = startPlanOf(recovered, { appliedIndex, appliedTerm, membership });
+  const plan = planRaftStart(recovered, { appliedIndex, appliedTerm, membership });
   if (plan.append !== undefined) world.fail(`${sim.id} has a database that is ahead of its log`);
   world.trace(() => `${sim.id} starts`);
   // Only on some starts, so that competing candidates in one term stay common.

@@ -11,7 +11,7 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
-import { startPlanOf } from '#replication/raft-start.ts';
+import { planRaftStart } from '#replication/raft-start.ts';
 import { recoverInstallation } from '#snapshot/snapshots.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';
@@ -39,11 +39,11 @@ const openLog = async (directory: string) => {
       },
     },
   );
-  const written = (): Promise<void> =>
+  const waitForDurable = (): Promise<void> =>
     new Promise((resolve) => {
       durable = resolve;
     });
-  return { log, written };
+  return { log, waitForDurable };
 };
 
 /** A directory with a database that ends at entry 2 and the log that belongs to it. */
@@ -51,23 +51,23 @@ const prepareOld = async (t: TestContext, directory: string): Promise<void> => {
   const writer = filledWriter(t, directory, ["CREATE TABLE old (x DEFAULT 'old')"]);
   assert.equal(writer.state.appliedIndex, 2);
   writer.close();
-  const { log, written } = await openLog(directory);
+  const { log, waitForDurable } = await openLog(directory);
   const entries = [1, 2, 3].map((index): Entry => {
     const data = new Uint8Array(8);
     return { index: logIndex(index), term: term(1), kind: 'barrier', data };
   });
-  const done = written();
+  const done = waitForDurable();
   log.append(1, { snapshot: undefined, truncateFrom: undefined, entries, hardState });
   await done;
   await log.close();
 };
 
 /** Returns the operation before which the program was killed, or `installed`. */
-const installUntil = (words: readonly string[]): Promise<string> =>
+const installUntil = (args: readonly string[]): Promise<string> =>
   new Promise((resolve, reject) => {
     const child = spawn(
       process.execPath,
-      ['--disable-warning=ExperimentalWarning', program, ...words],
+      ['--disable-warning=ExperimentalWarning', program, ...args],
       {
         stdio: ['ignore', 'pipe', 'inherit'],
       },
@@ -78,7 +78,7 @@ const installUntil = (words: readonly string[]): Promise<string> =>
     });
     child.on('close', (code, signal) => {
       if (code === 0 || signal === 'SIGKILL') resolve(output.trim());
-      else reject(new Error(`the program ended with ${code ?? signal}`));
+      else reject(new Error(`the program exited with ${code ?? signal}`));
     });
   });
 
@@ -97,7 +97,7 @@ const startAndStop = async (directory: string) => {
       directory,
       systemFiles,
     );
-    const { start, append } = startPlanOf(log.recovered, database);
+    const { start, append } = planRaftStart(log.recovered, database);
     await supervisor.removeLeftovers(true);
     return { database, start, append };
   } finally {
@@ -137,7 +137,7 @@ test('an installation killed at any disk operation recovers to the old or the ne
   for (let killBefore = 0; outcomes.at(-1) !== 'installed'; killBefore++) {
     rmSync(directory, { recursive: true });
     cpSync(old, directory, { recursive: true });
-    const where = await installUntil([
+    const operation = await installUntil([
       directory,
       snapshotPath,
       JSON.stringify(snapshot.offer),
@@ -145,8 +145,8 @@ test('an installation killed at any disk operation recovers to the old or the ne
     ]);
     const { database, start, append } = await startAndStop(directory);
     const isNew = database.appliedIndex === index;
-    const what = `killed before: ${where}`;
-    assert.deepEqual(tablesIn(directory), [isNew ? 'new' : 'old'], what);
+    const message = `killed before: ${operation}`;
+    assert.deepEqual(tablesIn(directory), [isNew ? 'new' : 'old'], message);
     assert.deepEqual(
       {
         applied: start.appliedIndex,
@@ -164,17 +164,17 @@ test('an installation killed at any disk operation recovers to the old or the ne
         term: 7,
         votedFor: 'n2',
       },
-      what,
+      message,
     );
     const generation = isNew ? `i${index}t1` : '00000001';
     assert.deepEqual(
       leftIn(directory),
       { snapshots: [], incoming: [], db: [generation, 'CURRENT'].sort() },
-      what,
+      message,
     );
     // The snapshot is in use exactly if its log record was written.
-    assert.ok(isNew || outcomes.at(-1) !== 'new', `${what}: the new state was there before`);
-    outcomes.push(where === 'installed' ? where : isNew ? 'new' : 'old');
+    assert.ok(isNew || outcomes.at(-1) !== 'new', `${message}: the new state was there before`);
+    outcomes.push(operation === 'installed' ? operation : isNew ? 'new' : 'old');
   }
   t.diagnostic(outcomes.join(' '));
   assert.ok(outcomes.filter((outcome) => outcome === 'old').length > 10, outcomes.join(' '));
@@ -184,8 +184,8 @@ test('an installation killed at any disk operation recovers to the old or the ne
 test('a log that begins after the applied index is refused without a snapshot', async (t) => {
   const directory = temporaryDirectory(t);
   await prepareOld(t, directory);
-  const { log, written } = await openLog(directory);
-  const done = written();
+  const { log, waitForDurable } = await openLog(directory);
+  const done = waitForDurable();
   log.append(1, {
     snapshot: { index: logIndex(9), term: term(1) },
     truncateFrom: undefined,

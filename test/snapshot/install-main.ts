@@ -28,9 +28,9 @@ const { files } = killing;
 
 const effects = { files, random: cryptoRandom, clock: systemClock };
 
-const intake = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
-intake.write(readFileSync(snapshotPath));
-const { generation } = await intake.finish();
+const receiver = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
+receiver.write(readFileSync(snapshotPath));
+const { generation } = await receiver.finish();
 
 const log = new SegmentedLog(
   { directory: join(directory, 'raft'), segmentBytes: 1 << 20, recentBytesMax: 0 },

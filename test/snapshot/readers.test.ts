@@ -38,10 +38,10 @@ const runQuery = (pool: ReaderPool): Promise<string> =>
     });
     const render = renderBits.wanted | renderBits.rows;
     const read = { render, rowsMax: 10, bytesMax: 10_000, command };
-    const responded = (reply: ReaderRows | { readonly code: string }): void => {
+    const onReply = (reply: ReaderRows | { readonly code: string }): void => {
       resolve('json' in reply ? reply.json.toString() : reply.code);
     };
-    pool.read({ user: 'ada', requestId: 'r' }, read, 600_000, responded);
+    pool.read({ user: 'ada', requestId: 'r' }, read, 600_000, onReply);
   });
 
 test('renewed readers use the installed snapshot, also for pending queries', async (t) => {
@@ -56,8 +56,8 @@ test('renewed readers use the installed snapshot, also for pending queries', asy
   writerIn(t, directory, { cluster, generation }).removeLeftovers(false);
   // Until they are renewed, readers keep the old database.
   assert.match(await runQuery(pool), /\["old"\]/);
-  const underWay = runQuery(pool);
+  const pending = runQuery(pool);
   pool.renew();
-  assert.match(await underWay, /\["new"\]/);
+  assert.match(await pending, /\["new"\]/);
   assert.match(await runQuery(pool), /\["new"\]/);
 });

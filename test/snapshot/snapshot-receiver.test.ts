@@ -1,4 +1,4 @@
-// Accepting and refusing snapshots, with real Raft, writer and intake process.
+// Accepting and refusing snapshots, with real Raft, writer and receiving process.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
@@ -16,37 +16,37 @@ import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 const silent = createLogger('fatal', 'json', { node: 'b', part: 'test' });
 const leader = nodeNameFrom('a');
 
-interface Offered {
+interface Transfer {
   readonly incoming: IncomingSnapshot;
-  taker: SnapshotSink | undefined;
+  sink: SnapshotSink | undefined;
   acknowledged: number;
-  end: string | undefined;
+  result: string | undefined;
 }
 
-const offer = (): Offered => {
-  const offered: Offered = {
-    taker: undefined,
+const createTransfer = (): Transfer => {
+  const transfer: Transfer = {
+    sink: undefined,
     acknowledged: 0,
-    end: undefined,
+    result: undefined,
     incoming: {
-      accept: (taker) => {
-        offered.taker = taker;
+      accept: (sink) => {
+        transfer.sink = sink;
       },
       acknowledge: (bytes) => {
-        offered.acknowledged += bytes;
+        transfer.acknowledged += bytes;
       },
       complete: () => {
-        offered.end = 'complete';
+        transfer.result = 'complete';
       },
       refuse: (reason) => {
-        offered.end = reason;
+        transfer.result = reason;
       },
     },
   };
-  return offered;
+  return transfer;
 };
 
-/** Node b of a cluster in which a leads, with a database of its own that ends at entry 2. */
+/** Follower b of leader a, with a database that ends at entry 2. */
 const setUp = async (t: TestContext) => {
   const [origin, directory] = [temporaryDirectory(t), temporaryDirectory(t)];
   const requests = Array.from({ length: 30 }, (_, at) => `CREATE TABLE t${at} (x)`);
@@ -96,9 +96,9 @@ const setUp = async (t: TestContext) => {
 test('FRM-10 an offer with a wrong version, an earlier term or from a non-leader is refused', async (t) => {
   const { receiver, announcement, directory } = await setUp(t);
   const refusalOf = (from: string, changes: Partial<SnapshotAnnouncement>): string | undefined => {
-    const offered = offer();
-    receiver.offered(nodeNameFrom(from), { ...announcement, ...changes }, offered.incoming);
-    return offered.end;
+    const transfer = createTransfer();
+    receiver.handleOffer(nodeNameFrom(from), { ...announcement, ...changes }, transfer.incoming);
+    return transfer.result;
   };
   assert.match(refusalOf('a', { formatVersion: 2 }) ?? '', /version 1/);
   assert.match(refusalOf('a', { senderTerm: announcement.senderTerm - 1 }) ?? '', /earlier term/);
@@ -108,40 +108,40 @@ test('FRM-10 an offer with a wrong version, an earlier term or from a non-leader
 
 test('a snapshot of committed entries is acknowledged without a transfer', async (t) => {
   const { receiver, announcement, restarts, raft } = await setUp(t);
-  const offered = offer();
-  receiver.offered(leader, { ...announcement, index: raft.commitIndex }, offered.incoming);
-  assert.equal(offered.end, 'complete');
-  assert.equal(offered.taker, undefined);
+  const transfer = createTransfer();
+  receiver.handleOffer(leader, { ...announcement, index: raft.commitIndex }, transfer.incoming);
+  assert.equal(transfer.result, 'complete');
+  assert.equal(transfer.sink, undefined);
   assert.deepEqual(restarts, []);
 });
 
 test('a snapshot is streamed to disk, accepted by Raft, and used once its record is durable', async (t) => {
   const { receiver, announcement, snapshot, directory, supervisor, restarts, raft } =
     await setUp(t);
-  const offered = offer();
-  receiver.offered(leader, announcement, offered.incoming);
-  await until('it is accepted', () => offered.taker !== undefined);
-  const second = offer();
-  receiver.offered(leader, announcement, second.incoming);
-  assert.match(second.end ?? '', /another snapshot is being received/);
+  const transfer = createTransfer();
+  receiver.handleOffer(leader, announcement, transfer.incoming);
+  await until('the offer is accepted', () => transfer.sink !== undefined);
+  const second = createTransfer();
+  receiver.handleOffer(leader, announcement, second.incoming);
+  assert.match(second.result ?? '', /another snapshot is being received/);
   const bytes = bytesOf(snapshot);
-  offered.taker?.onChunk(bytes.subarray(0, 100));
-  await until('a part of it is written', () => offered.acknowledged === 100);
-  offered.taker?.onChunk(bytes.subarray(100));
-  await until('it is taken', () => offered.end !== undefined);
-  assert.equal(offered.end, 'complete');
+  transfer.sink?.onChunk(bytes.subarray(0, 100));
+  await until('the first chunk is written', () => transfer.acknowledged === 100);
+  transfer.sink?.onChunk(bytes.subarray(100));
+  await until('the transfer has finished', () => transfer.result !== undefined);
+  assert.equal(transfer.result, 'complete');
   assert.equal(raft.commitIndex, announcement.index);
   assert.equal(restarts[0]?.index, announcement.index);
   // Its record is not durable yet: the old database is still the one to start with.
   const generation = `i${announcement.index}t${announcement.term}`;
   assert.deepEqual(leftIn(directory)['db'], ['00000001', 'CURRENT', generation]);
   assert.equal(supervisor.installCount, 0);
-  const late = offer();
-  receiver.offered(leader, { ...announcement, index: announcement.index + 1 }, late.incoming);
-  assert.match(late.end ?? '', /another snapshot is being received/);
+  const late = createTransfer();
+  receiver.handleOffer(leader, { ...announcement, index: announcement.index + 1 }, late.incoming);
+  assert.match(late.result ?? '', /another snapshot is being received/);
   receiver.durable();
-  await until('the new one is in use', () => supervisor.installCount === 1);
-  await until('the old one is gone', () => leftIn(directory)['db']?.length === 2);
+  await until('the new generation is in use', () => supervisor.installCount === 1);
+  await until('the old generation is deleted', () => leftIn(directory)['db']?.length === 2);
   assert.deepEqual(leftIn(directory), { snapshots: [], incoming: [], db: ['CURRENT', generation] });
 });
 
@@ -149,42 +149,42 @@ test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next
   const { receiver, announcement, snapshot, directory, restarts } = await setUp(t);
   const bytes = bytesOf(snapshot);
   const old = { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] };
-  const accepted = async (changes: Partial<SnapshotAnnouncement>): Promise<Offered> => {
+  const offerUntilAccepted = async (changes: Partial<SnapshotAnnouncement>): Promise<Transfer> => {
     for (;;) {
-      const offered = offer();
-      receiver.offered(leader, { ...announcement, ...changes }, offered.incoming);
-      await until('a response', () => offered.taker !== undefined || offered.end !== undefined);
-      // The previous intake process may still be cleaning up.
-      if (offered.taker !== undefined) return offered;
-      assert.match(offered.end ?? '', /being received/);
+      const transfer = createTransfer();
+      receiver.handleOffer(leader, { ...announcement, ...changes }, transfer.incoming);
+      await until('a response', () => transfer.sink !== undefined || transfer.result !== undefined);
+      // The previous receiving process may still be cleaning up.
+      if (transfer.sink !== undefined) return transfer;
+      assert.match(transfer.result ?? '', /being received/);
       await new Promise(setImmediate);
     }
   };
-  const corrupted = await accepted({ digest: '0'.repeat(64) });
-  corrupted.taker?.onChunk(bytes);
-  await until('it is refused', () => corrupted.end !== undefined);
-  assert.match(corrupted.end ?? '', /digest/);
+  const corrupted = await offerUntilAccepted({ digest: '0'.repeat(64) });
+  corrupted.sink?.onChunk(bytes);
+  await until('the snapshot is refused', () => corrupted.result !== undefined);
+  assert.match(corrupted.result ?? '', /digest/);
   assert.deepEqual(leftIn(directory), old);
 
-  const broken = await accepted({});
+  const broken = await offerUntilAccepted({});
   const half = bytes.subarray(0, Math.floor(bytes.length / 2));
-  broken.taker?.onChunk(half);
-  await until('it is written', () => broken.acknowledged === half.length);
-  broken.taker?.onClosed('the leader died');
-  assert.match(broken.end ?? '', /the leader died/);
+  broken.sink?.onChunk(half);
+  await until('the first half is written', () => broken.acknowledged === half.length);
+  broken.sink?.onClosed('the leader died');
+  assert.match(broken.result ?? '', /the leader died/);
 
-  const whole = await accepted({});
+  const intact = await offerUntilAccepted({});
   assert.deepEqual(leftIn(directory), old);
-  whole.taker?.onChunk(bytes);
-  await until('the good one is taken', () => whole.end !== undefined);
-  assert.equal(whole.end, 'complete');
+  intact.sink?.onChunk(bytes);
+  await until('the intact snapshot is received', () => intact.result !== undefined);
+  assert.equal(intact.result, 'complete');
   assert.equal(restarts.length, 1);
 });
 
 test('no snapshot replaces data that has another history', async (t) => {
   const { receiver, announcement, history } = await setUp(t);
-  const offered = offer();
+  const transfer = createTransfer();
   history.mustPreserveDatabase = true;
-  receiver.offered(leader, announcement, offered.incoming);
-  assert.match(offered.end ?? '', /history_lost/);
+  receiver.handleOffer(leader, announcement, transfer.incoming);
+  assert.match(transfer.result ?? '', /history_lost/);
 });

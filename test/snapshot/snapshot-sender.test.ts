@@ -1,4 +1,4 @@
-// Scheduling of outgoing snapshots, with a real database and maker process and a fake transport.
+// Scheduling of outgoing snapshots, with a real database and snapshot process and a fake transport.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -20,9 +20,9 @@ const setUp = (t: TestContext) => {
   const writer = filledWriter(t, directory, ['CREATE TABLE x (y)']);
   const sent = new Map<NodeName, OutgoingSnapshot>();
   const aborted: NodeName[] = [];
-  const ends: string[] = [];
-  const reported: string[] = [];
-  const node = { ledTerm: 5 as number | undefined, isQuarantined: false };
+  const results: string[] = [];
+  const events: string[] = [];
+  const node = { leaderTerm: 5 as number | undefined, isQuarantined: false };
   const sender = new SnapshotSender({
     directory,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),
@@ -31,30 +31,30 @@ const setUp = (t: TestContext) => {
         sent.set(to, snapshot);
         return () => {
           aborted.push(to);
-          snapshot.onEnd({ kind: 'failed', reason: 'given up' });
+          snapshot.onEnd({ kind: 'failed', reason: 'aborted' });
         };
       },
     },
-    ledTerm: () => node.ledTerm,
+    leaderTerm: () => node.leaderTerm,
     isQuarantined: () => node.isQuarantined,
-    alarms: { raise: (name) => reported.push(name), clear: () => reported.push('over') },
-    onDamaged: (follower) => reported.push(`damaged, for ${follower}`),
-    onEnd: (to, complete) => ends.push(`${to} ${complete ? 'complete' : 'failed'}`),
+    alarms: { raise: (name) => events.push(name), clear: () => events.push('cleared') },
+    onDamaged: (follower) => events.push(`damaged, for ${follower}`),
+    onEnd: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),
   });
   t.after(() => sender.stop());
   const isClean = (): boolean => leftIn(directory)['snapshots']?.length === 0;
-  return { node, directory, writer, sender, sent, aborted, ends, reported, isClean };
+  return { node, directory, writer, sender, sent, aborted, results, events, isClean };
 };
 
 test('two followers share one snapshot, the third waits for one of them to end', async (t) => {
-  const { writer, sender, sent, ends } = setUp(t);
+  const { writer, sender, sent, results } = setUp(t);
   assert.equal(sender.heldIndex, undefined);
   sender.request(b, 2);
   sender.request(c, 2);
   sender.request(d, 2);
   // A repeated request has no effect.
   sender.request(b, 2);
-  await until('two snapshots are on their way', () => sent.size === 2);
+  await until('two transfers have started', () => sent.size === 2);
   assert.deepEqual([...sent.keys()], [b, c]);
   assert.equal(sender.heldIndex, 2);
   const [first, second] = [sent.get(b), sent.get(c)];
@@ -64,7 +64,7 @@ test('two followers share one snapshot, the third waits for one of them to end',
 
   execute(writer, ['INSERT INTO x VALUES (1)']);
   first?.onEnd({ kind: 'complete' });
-  await until('the third', () => sent.size === 3);
+  await until('the third transfer has started', () => sent.size === 3);
   // The snapshot is shared for as long as a transfer reads it.
   assert.deepEqual(sent.get(d)?.announcement, second?.announcement);
   const { bytes = 0, digest } = second?.announcement ?? {};
@@ -72,7 +72,7 @@ test('two followers share one snapshot, the third waits for one of them to end',
   assert.equal(createHash('sha256').update(content).digest('hex'), digest);
   second?.onEnd({ kind: 'complete' });
   sent.get(d)?.onEnd({ kind: 'complete' });
-  assert.deepEqual(ends, ['b complete', 'c complete', 'd complete']);
+  assert.deepEqual(results, ['b complete', 'c complete', 'd complete']);
   assert.equal(sender.heldIndex, undefined);
 
   sender.request(b, 3);
@@ -81,67 +81,67 @@ test('two followers share one snapshot, the third waits for one of them to end',
 });
 
 test('a failed transfer is reported after a pause', async (t) => {
-  const { sender, sent, ends, isClean } = setUp(t);
+  const { sender, sent, results, isClean } = setUp(t);
   sender.request(b, 2);
-  await until('a snapshot is on its way', () => sent.size === 1);
-  const since = performance.now();
+  await until('the transfer has started', () => sent.size === 1);
+  const startMs = performance.now();
   sent.get(b)?.onEnd({ kind: 'failed', reason: 'no space' });
-  assert.deepEqual(ends, []);
+  assert.deepEqual(results, []);
   // A request during the pause is ignored.
   sender.request(b, 2);
   assert.equal(sent.size, 1);
-  await until('the pause is over', () => ends.length > 0);
-  assert.ok(performance.now() - since > 900);
-  assert.deepEqual(ends, ['b failed']);
-  await until('its files are gone', isClean);
+  await until('the failure is reported', () => results.length > 0);
+  assert.ok(performance.now() - startMs > 900);
+  assert.deepEqual(results, ['b failed']);
+  await until('the snapshot files are deleted', isClean);
 });
 
 test('a database that cannot be copied fails the transfer, with nothing left over', async (t) => {
-  const { directory, sender, sent, ends, writer, isClean } = setUp(t);
+  const { directory, sender, sent, results, writer, isClean } = setUp(t);
   writer.close();
   rmSync(join(directory, 'db'), { recursive: true });
   sender.request(b, 2);
-  await until('the failure is reported', () => ends.length > 0);
-  assert.deepEqual(ends, ['b failed']);
+  await until('the failure is reported', () => results.length > 0);
+  assert.deepEqual(results, ['b failed']);
   assert.equal(sent.size, 0);
-  await until('its files are gone', isClean);
+  await until('the snapshot files are deleted', isClean);
 });
 
 test('a stopping node aborts its transfers and leaves no files', async (t) => {
-  const { sender, sent, aborted, ends, isClean } = setUp(t);
+  const { sender, sent, aborted, results, isClean } = setUp(t);
   sender.request(b, 2);
-  await until('a snapshot is on its way', () => sent.size === 1);
+  await until('the transfer has started', () => sent.size === 1);
   sender.request(c, 2);
   sender.stop();
-  await until('its files are gone', isClean);
+  await until('the snapshot files are deleted', isClean);
   assert.ok(aborted.includes(b));
-  assert.deepEqual(ends, []);
+  assert.deepEqual(results, []);
   await assert.rejects(sent.get(b)?.read(0, 10) ?? Promise.resolve());
 });
 
 test('a quarantined or deposed node sends no snapshot', async (t) => {
-  const { node, sender, sent, ends } = setUp(t);
+  const { node, sender, sent, results } = setUp(t);
   sender.request(b, 2);
   node.isQuarantined = true;
   sender.request(c, 2);
-  await until('both have failed', () => ends.length === 2);
+  await until('both have failed', () => results.length === 2);
   node.isQuarantined = false;
   sender.request(d, 2);
-  node.ledTerm = undefined;
-  await until('the third has failed', () => ends.length === 3);
-  assert.deepEqual([ends.toSorted(), sent.size], [['b failed', 'c failed', 'd failed'], 0]);
+  node.leaderTerm = undefined;
+  await until('the third has failed', () => results.length === 3);
+  assert.deepEqual([results.toSorted(), sent.size], [['b failed', 'c failed', 'd failed'], 0]);
 });
 
 test('a quarantine aborts a running transfer', async (t) => {
   const { node, sender, sent } = setUp(t);
   sender.request(b, 2);
-  await until('it is on its way', () => sent.size === 1);
+  await until('the transfer has started', () => sent.size === 1);
   node.isQuarantined = true;
   await assert.rejects(async () => sent.get(b)?.read(0, 1), /quarantined/);
 });
 
 test('a retry checks the local pages, and the third failure raises an alarm', async (t) => {
-  const { directory, writer, sender, sent, ends, reported } = setUp(t);
+  const { directory, writer, sender, sent, results, events } = setUp(t);
   execute(writer, ["INSERT INTO x VALUES ('the mark')"]);
   writer.close();
   const path = currentDatabaseFiles(directory, effects.files).database;
@@ -149,12 +149,12 @@ test('a retry checks the local pages, and the third failure raises an alarm', as
   const page = bytes.indexOf('the mark') & ~4095;
   writeFileSync(path, bytes.fill(0xff, page, page + 4096));
   sender.request(b, 2);
-  await until('it is on its way', () => sent.size === 1);
+  await until('the transfer has started', () => sent.size === 1);
   sent.get(b)?.onEnd({ kind: 'failed', reason: 'its pages are damaged' });
   for (const failures of [1, 2]) {
-    await until('the pause is over', () => ends.length === failures);
+    await until('the failure is reported', () => results.length === failures);
     sender.request(b, 2);
   }
-  await until('the alarm', () => reported.length === 3);
-  assert.deepEqual(reported, ['damaged, for b', 'damaged, for b', 'snapshot_failed']);
+  await until('the alarm is raised', () => events.length === 3);
+  assert.deepEqual(events, ['damaged, for b', 'damaged, for b', 'snapshot_failed']);
 });

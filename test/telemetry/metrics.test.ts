@@ -19,7 +19,7 @@ import { WriterMetrics } from '#workers/writer/writer-metrics.ts';
 
 const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
 
-const numberOf = (samples: readonly Sample[], name: string): number | undefined =>
+const sampleValue = (samples: readonly Sample[], name: string): number | undefined =>
   samples.find((sample) => sample.name === name)?.value;
 
 const state = (role: Role, number: number, leader?: string): SoftState => ({
@@ -45,16 +45,16 @@ test('a campaign counts once regardless of its PreVote result, as does an unchan
   metrics.roleChanged(state('follower', 3));
   metrics.roleChanged(state('follower', 3, 'n1'));
   const samples = metrics.samples();
-  assert.equal(numberOf(samples, 'stockade_raft_campaigns_total'), 1);
-  assert.equal(numberOf(samples, 'stockade_raft_elections_won_total'), 1);
-  assert.equal(numberOf(samples, 'stockade_raft_leader_changes_total'), 2);
+  assert.equal(sampleValue(samples, 'stockade_raft_campaigns_total'), 1);
+  assert.equal(sampleValue(samples, 'stockade_raft_elections_won_total'), 1);
+  assert.equal(sampleValue(samples, 'stockade_raft_leader_changes_total'), 2);
 });
 
 test('commit latency is measured per batch on the leader only', () => {
   let nowMs = 0;
   const metrics = new RaftMetrics(() => nowMs);
   const count = (): number | undefined =>
-    numberOf(metrics.samples(), 'stockade_raft_commit_duration_seconds_count');
+    sampleValue(metrics.samples(), 'stockade_raft_commit_duration_seconds_count');
   metrics.appended(barriers(1));
   metrics.committed(logIndex(1));
   assert.equal(count(), 0);
@@ -64,7 +64,7 @@ test('commit latency is measured per batch on the leader only', () => {
   nowMs = 30;
   metrics.committed(logIndex(3));
   assert.equal(count(), 1);
-  assert.equal(numberOf(metrics.samples(), 'stockade_raft_commit_duration_seconds_sum'), 0.03);
+  assert.equal(sampleValue(metrics.samples(), 'stockade_raft_commit_duration_seconds_sum'), 0.03);
   // After leadership is lost, pending batches may never commit.
   metrics.roleChanged(state('follower', 3, 'n2'));
   metrics.committed(logIndex(4));
@@ -82,16 +82,16 @@ test('log syncs are recorded by duration', () => {
         name === 'stockade_log_sync_duration_seconds_bucket' && labels['le'] === le,
     )?.value;
   assert.deepEqual([upTo('0.0005'), upTo('0.025'), upTo('0.05'), upTo('+Inf')], [1, 1, 2, 2]);
-  assert.equal(numberOf(samples, 'stockade_log_last_sync_seconds'), 0.03);
+  assert.equal(sampleValue(samples, 'stockade_log_last_sync_seconds'), 0.03);
 });
 
 test('a process reports memory, CPU and descriptors, and an exited one reports no memory', () => {
   const samples = new ProcessMetrics('writer', systemFiles, () => 0).samples();
-  assert.ok((numberOf(samples, 'stockade_process_resident_memory_bytes') ?? 0) > 10_000_000);
-  assert.ok((numberOf(samples, 'stockade_process_cpu_seconds_total') ?? 0) > 0);
+  assert.ok((sampleValue(samples, 'stockade_process_resident_memory_bytes') ?? 0) > 10_000_000);
+  assert.ok((sampleValue(samples, 'stockade_process_cpu_seconds_total') ?? 0) > 0);
   assert.ok(samples.every(({ labels }) => labels['process'] === 'writer'));
   if (process.platform !== 'linux') return;
-  assert.ok((numberOf(samples, 'stockade_process_open_fds') ?? 0) > 2);
+  assert.ok((sampleValue(samples, 'stockade_process_open_fds') ?? 0) > 2);
   const [own] = residentSamples('reader', [process.pid, 2 ** 30], systemFiles);
   assert.ok((own?.value ?? 0) > 10_000_000);
   assert.deepEqual(residentSamples('reader', [2 ** 30], systemFiles), []);
@@ -106,20 +106,20 @@ test('the writer counts batches, entries and checkpoints, and disk usage comes f
   metrics.commit(0, () => writer.apply(barriers(1, 2).map((entry) => ({ ...entry, render: 0 }))));
   metrics.maintain(writer);
   const samples = metrics.samples();
-  assert.equal(numberOf(samples, 'stockade_writer_batch_duration_seconds_count'), 1);
-  assert.equal(numberOf(samples, 'stockade_writer_entries_total'), 2);
+  assert.equal(sampleValue(samples, 'stockade_writer_batch_duration_seconds_count'), 1);
+  assert.equal(sampleValue(samples, 'stockade_writer_entries_total'), 2);
   // The WAL is too small to be checkpointed.
-  assert.equal(numberOf(samples, 'stockade_wal_checkpoint_duration_seconds_count'), 0);
+  assert.equal(sampleValue(samples, 'stockade_wal_checkpoint_duration_seconds_count'), 0);
   metrics.maintain({ ...writer, maintain: () => true });
-  assert.equal(numberOf(metrics.samples(), 'stockade_wal_checkpoint_duration_seconds_count'), 1);
+  assert.equal(sampleValue(metrics.samples(), 'stockade_wal_checkpoint_duration_seconds_count'), 1);
   const space = { freeBytes: 5, totalBytes: 9 };
   const before = diskSamples(directory, space, systemFiles);
-  assert.ok((numberOf(before, 'stockade_wal_bytes') ?? 0) > 0);
-  assert.equal(numberOf(before, 'stockade_disk_total_bytes'), 9);
+  assert.ok((sampleValue(before, 'stockade_wal_bytes') ?? 0) > 0);
+  assert.equal(sampleValue(before, 'stockade_disk_total_bytes'), 9);
   // No log exists yet, so its size is omitted rather than zero.
-  assert.equal(numberOf(before, 'stockade_log_bytes'), undefined);
+  assert.equal(sampleValue(before, 'stockade_log_bytes'), undefined);
   mkdirSync(join(directory, 'raft'));
   writeFileSync(join(directory, 'raft', 'segment'), Buffer.alloc(1234));
-  assert.equal(numberOf(diskSamples(directory, space, systemFiles), 'stockade_log_bytes'), 1234);
+  assert.equal(sampleValue(diskSamples(directory, space, systemFiles), 'stockade_log_bytes'), 1234);
   writer.close();
 });

@@ -5,7 +5,7 @@ import { setTimeout } from 'node:timers/promises';
 import { IdleStreams, idleStreamsMax } from '#transactions/idle-streams.ts';
 
 test("abandoned streams are bounded in number and size, and do not evict another user's", () => {
-  for (const [state, kept] of [
+  for (const [state, retainedCount] of [
     ['small', idleStreamsMax],
     ['x'.repeat(1_000_000), 8],
   ] as const) {
@@ -15,7 +15,7 @@ test("abandoned streams are bounded in number and size, and do not evict another
     for (const baton of batons) streams.save('flooder', baton, state);
     assert.deepEqual(
       batons.filter((baton) => streams.resume('flooder', baton) !== ''),
-      batons.slice(-kept),
+      batons.slice(-retainedCount),
     );
     assert.equal(streams.resume('other', 'baton'), 'state');
   }

@@ -1,6 +1,6 @@
 // Starts the load process and drives it from the API server.
 
-import { uncompressed } from '#backup/fetch-backup.ts';
+import { decompressIfGzip } from '#backup/fetch-backup.ts';
 import { clearDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -23,7 +23,12 @@ const clearUploads = (directory: string): void => {
   }
 };
 
-/** @throws CodedError `storage_failed` */
+/**
+ * Starts a load process for a data directory. `ended` resolves when the process has exited and its
+ * files are removed.
+ *
+ * @throws CodedError `storage_failed`
+ */
 export const openLoad = async (
   directory: string,
 ): Promise<LoadJob & { readonly ended: Promise<unknown> }> => {
@@ -43,7 +48,7 @@ export const openLoad = async (
   let workBytes = 0;
   const load: LoadJob = {
     receive: async (chunks, replace) => {
-      for await (const chunk of inBlocks(decompressed(inBlocks(chunks)))) {
+      for await (const chunk of joinIntoBlocks(decompressUpload(joinIntoBlocks(chunks)))) {
         await call(writeLoad, chunk);
         workBytes += chunk.length;
       }
@@ -53,10 +58,10 @@ export const openLoad = async (
     },
     build: async () => {
       killIfOrphaned(job);
-      const { value: built } = await call(buildLoad, undefined, workBytes);
+      const { value: file } = await call(buildLoad, undefined, workBytes);
       return {
-        ...built,
-        digest: Buffer.from(built.digest, 'hex'),
+        ...file,
+        digest: Buffer.from(file.digest, 'hex'),
         read: (position, bytes) => call(readLoad, { position, bytes }),
       };
     },
@@ -78,22 +83,22 @@ export const openLoad = async (
 const blockBytes = 256 * 1024;
 
 /** Joins small chunks: each block costs a round trip, and the first must show the file type. */
-async function* inBlocks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  const held: Buffer[] = [];
+async function* joinIntoBlocks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const pending: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of chunks) {
-    held.push(chunk);
+    pending.push(chunk);
     bytes += chunk.length;
     if (bytes < blockBytes) continue;
-    yield Buffer.concat(held.splice(0));
+    yield Buffer.concat(pending.splice(0));
     bytes = 0;
   }
-  if (bytes > 0) yield Buffer.concat(held);
+  if (bytes > 0) yield Buffer.concat(pending);
 }
 
-async function* decompressed(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+async function* decompressUpload(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   try {
-    yield* uncompressed(chunks);
+    yield* decompressIfGzip(chunks);
   } catch (cause) {
     if (systemErrorCode(cause)?.startsWith('Z_') !== true) throw cause;
     throw new CodedError('bad_request', 'the gzip data is truncated or corrupt', {

@@ -6,9 +6,9 @@ import { fetchBackup, fetchChunks } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import {
   type BackupOrigin,
-  type Fetched,
-  fetchOne,
-  readFetched,
+  fetchRestoreFile,
+  type RestoreFileInfo,
+  readRestoreFile,
 } from '#backup/scheduled/scheduled-rpc.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
 import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
@@ -31,10 +31,10 @@ const channel = serveJob(async () => {
 
 lowerPriority();
 
-const contentFrom = async (
+const fetchToFile = async (
   origin: BackupOrigin,
   path: string,
-): Promise<Omit<Fetched, 'kind' | 'bytes' | 'digest'>> => {
+): Promise<Omit<RestoreFileInfo, 'kind' | 'bytes' | 'digest'>> => {
   if (origin.kind === 'file') {
     await requireCompleteFile(origin.path);
     const { stream } = await openStream(origin.path);
@@ -52,9 +52,9 @@ const contentFrom = async (
 };
 
 /** Fetches the backup and builds the database file to replicate. */
-const fetchInto = async (directory: string, origin: BackupOrigin): Promise<Fetched> => {
+const prepareFile = async (directory: string, origin: BackupOrigin): Promise<RestoreFileInfo> => {
   const path = backupPath({ dataDirectory: directory, ...systemEffects });
-  const content = await contentFrom(origin, path);
+  const content = await fetchToFile(origin, path);
   try {
     upload = new Upload({ dataDirectory: directory, ...systemEffects });
     const { stream } = await openStream(path);
@@ -67,11 +67,11 @@ const fetchInto = async (directory: string, origin: BackupOrigin): Promise<Fetch
   }
 };
 
-channel.serve(fetchOne, ({ directory, origin }, reply) => {
-  work = fetchInto(directory, origin).then(reply, (error: unknown) => reply(failureOf(error)));
+channel.serve(fetchRestoreFile, ({ directory, origin }, reply) => {
+  work = prepareFile(directory, origin).then(reply, (error: unknown) => reply(failureOf(error)));
 });
 
-channel.serve(readFetched, ({ position, bytes }, reply) => {
+channel.serve(readRestoreFile, ({ position, bytes }, reply) => {
   const chunk = Buffer.allocUnsafe(bytes);
   reply(chunk.subarray(0, upload?.read(chunk, position) ?? 0));
 });

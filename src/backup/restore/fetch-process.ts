@@ -2,9 +2,9 @@
 
 import {
   type BackupOrigin,
-  type Fetched,
-  fetchOne,
-  readFetched,
+  fetchRestoreFile,
+  type RestoreFileInfo,
+  readRestoreFile,
 } from '#backup/scheduled/scheduled-rpc.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { processEnvironment } from '#config/process-environment.ts';
@@ -12,30 +12,34 @@ import { startJob } from '#ipc/job.ts';
 import type { LoadableFile } from '#protocol/backend.ts';
 
 /** A verified backup, readable until it is released. */
-export interface OpenFetched {
-  readonly about: Fetched;
+export interface RestoreSource {
+  readonly info: RestoreFileInfo;
   readonly file: LoadableFile;
   readonly release: () => void;
 }
 
-/** @throws CodedError `store_failed`, `backup_invalid`, `not_found`, `disk_full`, `bad_request` */
-export const openFetched = async (
+/**
+ * Fetches a backup into the data directory and verifies it, in a child process.
+ *
+ * @throws CodedError `store_failed`, `backup_invalid`, `not_found`, `disk_full`, `bad_request`
+ */
+export const openRestoreSource = async (
   directory: string,
   origin: BackupOrigin,
-): Promise<OpenFetched> => {
+): Promise<RestoreSource> => {
   const job = startJob(new URL('./fetch-main.ts', import.meta.url), 'stockade-restore', {
     environment: credentialEnvironment(processEnvironment()),
   });
   const { release } = job;
   try {
-    const about = await job.call(fetchOne, { directory, origin });
+    const info = await job.call(fetchRestoreFile, { directory, origin });
     const file: LoadableFile = {
       baseIndex: 0,
-      bytes: about.bytes,
-      digest: Buffer.from(about.digest, 'hex'),
-      read: (position, bytes) => job.call(readFetched, { position, bytes }),
+      bytes: info.bytes,
+      digest: Buffer.from(info.digest, 'hex'),
+      read: (position, bytes) => job.call(readRestoreFile, { position, bytes }),
     };
-    return { about, file, release };
+    return { info, file, release };
   } catch (error) {
     release();
     throw error;

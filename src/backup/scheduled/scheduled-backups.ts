@@ -12,7 +12,7 @@ import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { version } from '#version.ts';
-import { scheduledProgress, takeScheduled } from './scheduled-rpc.ts';
+import { scheduledProgress, takeScheduledBackup } from './scheduled-rpc.ts';
 import type { BackupProgress, BackupResult, BackupTask } from './take-backup.ts';
 
 /** A new leader lets its cluster settle first. */
@@ -42,7 +42,7 @@ export interface ScheduledBackupsOptions {
 type RunResult = 'stored' | 'unchanged' | 'failed';
 
 /** The last backup that this node stored. */
-type LastStored = Extract<BackupResult, { kind: 'stored' }> & { readonly tookMs: number };
+type StoredBackup = Extract<BackupResult, { kind: 'stored' }> & { readonly tookMs: number };
 
 /** The delay after a number of consecutive failures. */
 export const retryDelayMs = (failures: number, intervalMs: number): number =>
@@ -54,13 +54,13 @@ export class ScheduledBackups {
   #storeDescription: string;
   readonly #counts: Record<RunResult, number> = { stored: 0, unchanged: 0, failed: 0 };
   /** The monotonic time of the next attempt; undefined unless this node is the leader. */
-  #nextMs: number | undefined;
+  #nextAttemptMs: number | undefined;
   #job: Job | undefined;
-  #jobSinceMs = 0;
+  #jobStartMs = 0;
   #progress: BackupProgress | undefined;
-  #failuresInRow = 0;
+  #consecutiveFailures = 0;
   #lastFailure: { readonly message: string; readonly atMs: number } | undefined;
-  #lastStored: LastStored | undefined;
+  #lastStored: StoredBackup | undefined;
   /** The time of the newest backup in the store; 0 if unknown. */
   #newestMs = 0;
 
@@ -78,18 +78,18 @@ export class ScheduledBackups {
       interval_seconds: task.intervalMs / 1000,
       running: this.#job === undefined ? null : { pid: this.#job.pid, ...this.#progress },
       runs: { ...this.#counts },
-      newest: timeText(this.#newestMs),
-      last_stored: this.#lastStored === undefined ? null : storedText(this.#lastStored),
+      newest: formatTime(this.#newestMs),
+      last_stored: this.#lastStored === undefined ? null : describeBackup(this.#lastStored),
       last_failure:
         this.#lastFailure === undefined
           ? null
-          : { error: this.#lastFailure.message, at: timeText(this.#lastFailure.atMs) },
+          : { error: this.#lastFailure.message, at: formatTime(this.#lastFailure.atMs) },
     };
   }
 
   /** For `/metrics`. */
   samples(): readonly Sample[] {
-    const plain = (name: string, value: number): Sample => ({ name, labels: {}, value });
+    const sample = (name: string, value: number): Sample => ({ name, labels: {}, value });
     const last = this.#lastStored;
     return [
       ...Object.entries(this.#counts).map(([result, value]) => ({
@@ -97,15 +97,15 @@ export class ScheduledBackups {
         labels: { result },
         value,
       })),
-      plain('stockade_backup_running', this.#job === undefined ? 0 : 1),
+      sample('stockade_backup_running', this.#job === undefined ? 0 : 1),
       ...(this.#newestMs === 0
         ? []
-        : [plain('stockade_backup_newest_timestamp_seconds', this.#newestMs / 1000)]),
+        : [sample('stockade_backup_newest_timestamp_seconds', this.#newestMs / 1000)]),
       ...(last === undefined
         ? []
         : [
-            plain('stockade_backup_last_bytes', last.bytes),
-            plain('stockade_backup_last_duration_seconds', last.tookMs / 1000),
+            sample('stockade_backup_last_bytes', last.bytes),
+            sample('stockade_backup_last_duration_seconds', last.tookMs / 1000),
           ]),
     ];
   }
@@ -121,29 +121,29 @@ export class ScheduledBackups {
     const { mayRun, monotonicMs, alarms } = this.#options;
     const now = monotonicMs();
     if (!mayRun()) {
-      if (this.#nextMs === undefined) return;
+      if (this.#nextAttemptMs === undefined) return;
       // The new leader takes over the schedule and the alarm.
-      this.#nextMs = undefined;
-      this.#failuresInRow = 0;
+      this.#nextAttemptMs = undefined;
+      this.#consecutiveFailures = 0;
       alarms.clear('backup_failed');
       this.#job?.release();
       this.#job = undefined;
       return;
     }
-    this.#nextMs ??= now + settleMs;
+    this.#nextAttemptMs ??= now + settleMs;
     if (this.#job !== undefined) {
-      if (now - this.#jobSinceMs > backupMsMax) this.#job.release();
-    } else if (now >= this.#nextMs) this.#start(now);
+      if (now - this.#jobStartMs > backupMsMax) this.#job.release();
+    } else if (now >= this.#nextAttemptMs) this.#start(now);
   }
 
   #start(now: number): void {
     const { task } = this.#options;
-    this.#jobSinceMs = now;
+    this.#jobStartMs = now;
     let store: StoreSettings;
     try {
       store = this.#options.store();
     } catch (error) {
-      this.#failed(error instanceof Error ? error : new Error(String(error)));
+      this.#onFailure(error instanceof Error ? error : new Error(String(error)));
       return;
     }
     this.#storeDescription = describeStore(store);
@@ -157,57 +157,61 @@ export class ScheduledBackups {
     job.channel.on(scheduledProgress, (progress) => {
       this.#progress = progress;
     });
-    job.channel.call(takeScheduled, { task, store }, (response) => {
+    job.channel.call(takeScheduledBackup, { task, store }, (response) => {
       job.release();
       // A backup cancelled by a leader change is not a failure.
       if (this.#job !== job) return;
       this.#job = undefined;
-      if (response.kind === 'gone') this.#failed(new Error('the backup process exited'));
-      else if (response.reply.kind === 'failed') this.#failed(errorOf(response.reply));
-      else this.#ended(response.reply);
+      if (response.kind === 'gone') this.#onFailure(new Error('the backup process exited'));
+      else if (response.reply.kind === 'failed') this.#onFailure(errorOf(response.reply));
+      else this.#onSuccess(response.reply);
     });
   }
 
-  #ended(end: BackupResult): void {
+  #onSuccess(result: BackupResult): void {
     const { alarms, log, wallMs, monotonicMs, task } = this.#options;
-    this.#failuresInRow = 0;
-    this.#newestMs = end.lastMs;
+    this.#consecutiveFailures = 0;
+    this.#newestMs = result.lastMs;
     alarms.clear('backup_failed');
     const now = monotonicMs();
-    this.#nextMs = now + task.intervalMs;
-    if (end.kind === 'early') {
-      this.#nextMs = now + Math.max(0, end.lastMs + task.intervalMs - wallMs());
+    this.#nextAttemptMs = now + task.intervalMs;
+    if (result.kind === 'early') {
+      this.#nextAttemptMs = now + Math.max(0, result.lastMs + task.intervalMs - wallMs());
       return;
     }
-    this.#counts[end.kind] += 1;
-    if (end.kind === 'unchanged') {
+    this.#counts[result.kind] += 1;
+    if (result.kind === 'unchanged') {
       log.debug({ backup: 'unchanged' }, 'nothing changed since the last backup');
       return;
     }
-    this.#lastStored = { ...end, tookMs: Math.round(now - this.#jobSinceMs) };
-    log.info({ backup: storedText(this.#lastStored) }, 'a backup is in the store, and verified');
-    if (end.pruneError !== '') {
-      log.warn({ reason: end.pruneError }, 'old backups could not be removed');
+    this.#lastStored = { ...result, tookMs: Math.round(now - this.#jobStartMs) };
+    log.info({ backup: describeBackup(this.#lastStored) }, 'backup stored and verified');
+    if (result.pruneError !== '') {
+      log.warn({ reason: result.pruneError }, 'old backups could not be removed');
     }
   }
 
-  #failed(error: Error): void {
+  #onFailure(error: Error): void {
     const { alarms, wallMs, monotonicMs, task } = this.#options;
-    this.#failuresInRow += 1;
+    this.#consecutiveFailures += 1;
     this.#counts.failed += 1;
     const hint = error instanceof CodedError ? ` ${error.details.hint ?? ''}` : '';
     const message = `a scheduled backup failed: ${error.message}.${hint}`.trim();
     this.#lastFailure = { message, atMs: wallMs() };
-    this.#nextMs = monotonicMs() + retryDelayMs(this.#failuresInRow, task.intervalMs);
+    this.#nextAttemptMs = monotonicMs() + retryDelayMs(this.#consecutiveFailures, task.intervalMs);
     alarms.raise('backup_failed', message);
   }
 }
 
-const timeText = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
+const formatTime = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
 
-const storedText = ({ kind: _kind, lastMs, ...rest }: LastStored): Record<string, unknown> => ({
+const describeBackup = ({
+  kind: _kind,
+  lastMs,
+  ...rest
+}: StoredBackup): Record<string, unknown> => ({
   ...rest,
-  at: timeText(lastMs),
+  at: formatTime(lastMs),
 });
 
 export interface OpenScheduledOptions {

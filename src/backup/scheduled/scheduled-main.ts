@@ -5,7 +5,7 @@ import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
-import { scheduledProgress, takeScheduled } from './scheduled-rpc.ts';
+import { scheduledProgress, takeScheduledBackup } from './scheduled-rpc.ts';
 import { takeBackup } from './take-backup.ts';
 
 const cancellation = new AbortController();
@@ -18,7 +18,7 @@ const channel = serveJob(() => {
 
 lowerPriority();
 
-channel.serve(takeScheduled, ({ task, store: settings }, reply) => {
+channel.serve(takeScheduledBackup, ({ task, store: settings }, reply) => {
   work = openStore(settings, systemEffects.files, cancellation.signal)
     .then((store) =>
       takeBackup({ ...task, recipients: settings.recipients }, store, systemEffects, (progress) => {

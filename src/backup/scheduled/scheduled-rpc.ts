@@ -8,7 +8,7 @@ import { type ChunkRange, chunkRangeCodec } from '#snapshot/snapshot-rpc.ts';
 import type { BackupProgress, BackupResult, BackupTask } from './take-backup.ts';
 
 /** Takes a backup if one is due. Called once per process. */
-export const takeScheduled: Method<
+export const takeScheduledBackup: Method<
   { readonly task: BackupTask; readonly store: StoreSettings },
   BackupResult | JobFailure
 > = { kind: 1, request: jsonCodec(), reply: jsonCodec() };
@@ -21,7 +21,7 @@ export type BackupOrigin =
   | { readonly kind: 'file'; readonly path: string };
 
 /** A fetched and verified backup. */
-export interface Fetched {
+export interface RestoreFileInfo {
   readonly kind: 'fetched';
   readonly name: string;
   /** Content hash, hexadecimal. */
@@ -33,13 +33,13 @@ export interface Fetched {
 }
 
 /** Fetches and checks a backup. */
-export const fetchOne: Method<
+export const fetchRestoreFile: Method<
   { readonly directory: string; readonly origin: BackupOrigin },
-  Fetched | JobFailure
+  RestoreFileInfo | JobFailure
 > = { kind: 3, request: jsonCodec(), reply: jsonCodec() };
 
 /** Reads a chunk of the file to replicate. */
-export const readFetched: Method<ChunkRange, Uint8Array> = {
+export const readRestoreFile: Method<ChunkRange, Uint8Array> = {
   kind: 4,
   request: chunkRangeCodec,
   reply: bytesCodec,

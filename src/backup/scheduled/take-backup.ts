@@ -2,7 +2,7 @@
 // compresses, encrypts, uploads and verifies it, writes the manifest and removes expired backups.
 
 import { encrypt } from '#backup/encryption.ts';
-import { fetchChunks, verified } from '#backup/fetch-backup.ts';
+import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
 import type { BackupStore, UploadSource } from '#backup/store/backup-store.ts';
 import {
   completeBackups,
@@ -50,7 +50,7 @@ export interface BackupProgress {
   readonly bytesAll: number;
 }
 
-/** `lastMs` is the time of the newest backup in the store. */
+/** `early`: no backup is due yet. `lastMs` is the time of the newest backup in the store. */
 export type BackupResult =
   | { readonly kind: 'early'; readonly lastMs: number }
   | { readonly kind: 'unchanged'; readonly lastMs: number }
@@ -68,9 +68,12 @@ export type BackupResult =
     };
 
 /** Aborts the copy when the data has not changed. */
-class Unchanged extends Error {}
+class DataUnchanged extends Error {}
 
-const lastBackup = async (store: BackupStore, cluster: string): Promise<Manifest | undefined> => {
+const readLatestManifest = async (
+  store: BackupStore,
+  cluster: string,
+): Promise<Manifest | undefined> => {
   const [newest] = filterByCluster(completeBackups(await store.list()), cluster);
   return newest === undefined ? undefined : readManifest(store, newest.name);
 };
@@ -79,7 +82,7 @@ const lastBackup = async (store: BackupStore, cluster: string): Promise<Manifest
 const isEarly = (last: Manifest | undefined, intervalMs: number, nowMs: number): boolean =>
   last !== undefined && last.createdMs <= nowMs && nowMs - last.createdMs < intervalMs;
 
-const bytesOf = (text: string): UploadSource => {
+const textSource = (text: string): UploadSource => {
   const content = Buffer.from(text);
   return {
     bytes: content.length,
@@ -87,13 +90,13 @@ const bytesOf = (text: string): UploadSource => {
   };
 };
 
-async function* chunksOf(file: UploadSource): AsyncGenerator<Buffer> {
+async function* readChunks(file: UploadSource): AsyncGenerator<Buffer> {
   const chunkBytes = 1024 * 1024;
-  for (let at = 0; at < file.bytes; ) {
-    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, file.bytes - at));
-    const length = file.read(chunk, at);
+  for (let offset = 0; offset < file.bytes; ) {
+    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, file.bytes - offset));
+    const length = file.read(chunk, offset);
     if (length === 0) return;
-    at += length;
+    offset += length;
     yield chunk.subarray(0, length);
   }
 }
@@ -118,37 +121,37 @@ class BackupRun {
 
   async run(): Promise<BackupResult> {
     const { cluster, intervalMs, compress } = this.#task;
-    this.#phase('checking');
-    const last = await lastBackup(this.#store, cluster);
+    this.#reportPhase('checking');
+    const last = await readLatestManifest(this.#store, cluster);
     const createdMs = Math.floor(this.#effects.clock.wallMs() / 1000) * 1000;
     if (last !== undefined && isEarly(last, intervalMs, createdMs)) {
       return { kind: 'early', lastMs: last.createdMs };
     }
-    this.#phase('copying');
+    this.#reportPhase('copying');
     let state: BackupState | undefined;
-    let created: CreatedBackup;
+    let backup: CreatedBackup;
     // A backup for other keys does not count, because those keys may have been lost.
     const sameKeys = String(last?.recipients) === String(this.#task.recipients);
     try {
-      created = await makeBackup(this.#source, this.#task.vacuum, (snapshot) => {
+      backup = await makeBackup(this.#source, this.#task.vacuum, (snapshot) => {
         const { index, term } = positionIn(snapshot);
-        if (sameKeys && last?.index === index && last.term === term) throw new Unchanged();
+        if (sameKeys && last?.index === index && last.term === term) throw new DataUnchanged();
         state = backupStateOf(snapshot);
-        if (sameKeys && last?.content === state.digest) throw new Unchanged();
+        if (sameKeys && last?.content === state.digest) throw new DataUnchanged();
       });
     } catch (error) {
-      if (!(error instanceof Unchanged)) throw error;
+      if (!(error instanceof DataUnchanged)) throw error;
       return { kind: 'unchanged', lastMs: last?.createdMs ?? 0 };
     }
     if (state === undefined)
       throw new CodedError('internal', 'the state of the copy was not recorded');
-    const databaseBytes = created.bytes;
+    const databaseBytes = backup.bytes;
     const { files } = this.#effects;
-    const form = await storedForm(created, compress, backupPath(this.#source), files);
+    const file = await storedForm(backup, compress, backupPath(this.#source), files);
     try {
-      return await this.#send(form, { ...state, createdMs, databaseBytes });
+      return await this.#send(file, { ...state, createdMs, databaseBytes });
     } finally {
-      form.close();
+      file.close();
     }
   }
 
@@ -156,17 +159,17 @@ class BackupRun {
     return { dataDirectory: this.#task.directory, ...this.#effects };
   }
 
-  #phase(phase: BackupPhase): void {
+  #reportPhase(phase: BackupPhase): void {
     this.#onProgress({ phase, bytes: 0, bytesAll: 0 });
   }
 
   async #send(
-    form: StoredForm,
-    taken: BackupState & { readonly createdMs: number; readonly databaseBytes: number },
+    file: StoredForm,
+    state: BackupState & { readonly createdMs: number; readonly databaseBytes: number },
   ): Promise<BackupResult> {
     const { cluster, node, version, compress: compressed } = this.#task;
-    const { index, term, createdMs, databaseBytes, digest: content, rows } = taken;
-    const { bytes, sha256 } = form;
+    const { index, term, createdMs, databaseBytes, digest: content, rows } = state;
+    const { bytes, sha256 } = file;
     const name = formatBackupName({
       createdMs,
       cluster: shortClusterId(cluster),
@@ -190,27 +193,32 @@ class BackupRun {
     };
     const { recipients, readBack } = this.#task;
     // The node has no private key, so it checks the content before it encrypts.
-    if (!readBack || recipients !== undefined) await this.#verify(chunksOf(form), manifest);
-    if (recipients === undefined) return this.#upload(name, form, manifest);
+    if (!readBack || recipients !== undefined) await this.#verify(readChunks(file), manifest);
+    if (recipients === undefined) return this.#upload(name, file, manifest);
     const path = backupPath(this.#source);
-    const encrypted = await spool(encrypt(chunksOf(form), recipients), path, this.#effects.files);
+    const encrypted = await spool(encrypt(readChunks(file), recipients), path, this.#effects.files);
     try {
-      const stored = { ...manifest, recipients, bytes: encrypted.bytes, sha256: encrypted.sha256 };
-      return await this.#upload(`${name}.age`, encrypted, stored);
+      const encryptedManifest = {
+        ...manifest,
+        recipients,
+        bytes: encrypted.bytes,
+        sha256: encrypted.sha256,
+      };
+      return await this.#upload(`${name}.age`, encrypted, encryptedManifest);
     } finally {
       encrypted.close();
     }
   }
 
-  async #upload(name: string, form: StoredForm, manifest: Manifest): Promise<BackupResult> {
+  async #upload(name: string, file: StoredForm, manifest: Manifest): Promise<BackupResult> {
     const { createdMs, index, content, bytes, databaseBytes } = manifest;
     this.#onProgress({ phase: 'sending', bytes: 0, bytesAll: bytes });
-    await this.#store.put(name, form, (sent) => {
-      this.#onProgress({ phase: 'sending', bytes: sent, bytesAll: bytes });
+    await this.#store.put(name, file, (sentBytes) => {
+      this.#onProgress({ phase: 'sending', bytes: sentBytes, bytesAll: bytes });
     });
     try {
       if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest);
-      await this.#store.put(manifestNameOf(name), bytesOf(encodeManifest(manifest)));
+      await this.#store.put(manifestNameOf(name), textSource(encodeManifest(manifest)));
     } catch (error) {
       await this.#store.remove(name).catch(() => undefined);
       throw error;
@@ -228,9 +236,9 @@ class BackupRun {
   }
 
   async #verify(chunks: AsyncIterable<Buffer>, manifest: Manifest): Promise<void> {
-    this.#phase('verifying');
+    this.#reportPhase('verifying');
     if (manifest.recipients !== undefined) {
-      for await (const _chunk of verified(chunks, manifest));
+      for await (const _chunk of verifyChunks(chunks, manifest));
       return;
     }
     const path = backupPath(this.#source);
@@ -241,7 +249,7 @@ class BackupRun {
 
   /** Removes expired backups. A failure here does not fail the new backup. */
   async #prune(): Promise<{ readonly removed: number; readonly pruneError: string }> {
-    this.#phase('pruning');
+    this.#reportPhase('pruning');
     let removed = 0;
     try {
       const { cluster, keep } = this.#task;

@@ -29,9 +29,9 @@ export const formatBackupName = ({ createdMs, cluster, index, compressed }: Back
 
 /** Returns undefined if `name` is not a backup name. */
 export const parseBackupName = (name: string): BackupName | undefined => {
-  const found = namePattern.exec(name);
-  if (found === null) return undefined;
-  const [, year, month, day, hour, minute, second, cluster = '', index, gz] = found;
+  const match = namePattern.exec(name);
+  if (match === null) return undefined;
+  const [, year, month, day, hour, minute, second, cluster = '', index, gz] = match;
   const createdMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
   if (Number.isNaN(createdMs)) return undefined;
   return { createdMs, cluster, index: Number(index), compressed: gz !== undefined };
@@ -155,8 +155,8 @@ export const expiredObjects = (
   const complete = new Set([newest, ...older].map(({ name }) => name));
   const unfinished = objects.flatMap(({ name }) => {
     const parsed = parseBackupName(name);
-    const own = parsed?.cluster === shortClusterId(cluster) && !complete.has(name);
-    return own && nowMs - parsed.createdMs > unfinishedMsMax ? [name] : [];
+    const isOwnIncomplete = parsed?.cluster === shortClusterId(cluster) && !complete.has(name);
+    return isOwnIncomplete && nowMs - parsed.createdMs > unfinishedMsMax ? [name] : [];
   });
   const expired = new Set([...tooMany, ...tooOld].map(({ name }) => name));
   return [...[...expired].flatMap((name) => [manifestNameOf(name), name]), ...unfinished];
@@ -181,22 +181,23 @@ export const readManifest = async (store: BackupStore, name: string): Promise<Ma
  */
 export const selectBackup = (
   objects: readonly StoredObject[],
-  wanted: string | undefined,
+  backupName: string | undefined,
   location: string,
 ): ListedBackup => {
   const backups = completeBackups(objects);
-  const found = wanted === undefined ? backups[0] : backups.find(({ name }) => name === wanted);
-  if (found === undefined) {
-    const what = wanted === undefined ? 'no backup' : `no backup ${wanted}`;
-    throw new CodedError('not_found', `there is ${what} in ${location}`, {
+  const backup =
+    backupName === undefined ? backups[0] : backups.find(({ name }) => name === backupName);
+  if (backup === undefined) {
+    const description = backupName === undefined ? 'no backup' : `no backup ${backupName}`;
+    throw new CodedError('not_found', `there is ${description} in ${location}`, {
       hint: 'List the backups: stockade backups --store FILE',
     });
   }
   const clusters = new Set(backups.map(({ cluster }) => cluster));
-  if (wanted === undefined && clusters.size > 1) {
+  if (backupName === undefined && clusters.size > 1) {
     throw new CodedError('not_found', `${location} holds backups of ${clusters.size} clusters`, {
       hint: 'Specify a backup by name. List them with: stockade backups --store FILE',
     });
   }
-  return found;
+  return backup;
 };

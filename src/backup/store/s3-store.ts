@@ -28,7 +28,7 @@ const requestTimeoutMs = 10 * 60_000;
 const attemptsMax = 4;
 
 /** The smallest part size that keeps a file within S3's limit on the number of parts. */
-export const partBytesOf = (bytes: number): number =>
+export const choosePartBytes = (bytes: number): number =>
   Math.min(partBytesMax, Math.max(partBytesMin, Math.ceil(bytes / partsMax)));
 
 export class S3Store implements BackupStore {
@@ -110,7 +110,7 @@ export class S3Store implements BackupStore {
     const upload = { ...object, UploadId: created.UploadId };
     try {
       const parts: CompletedPart[] = [];
-      const partBytes = partBytesOf(source.bytes);
+      const partBytes = choosePartBytes(source.bytes);
       for (let offset = 0; offset < source.bytes; offset += partBytes) {
         const part = {
           ...upload,

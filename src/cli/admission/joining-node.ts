@@ -15,10 +15,10 @@ import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.t
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
 import { foreignKeysIn } from '#config/config.ts';
 import {
+  formatIdentity,
+  formatMemberList,
   identityFileName,
-  identityFrom,
-  identityText,
-  memberListText,
+  parseIdentity,
   seedsFileName,
 } from '#data-directory/identity-file.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
@@ -66,7 +66,7 @@ export const openJoiningDirectory = (
   }
   const directory = nodeDirectory(root);
   const path = join(directory.data, identityFileName);
-  const identity = identityFrom(path, readPrivateText(path, effects.files));
+  const identity = parseIdentity(path, readPrivateText(path, effects.files));
   if (identity.cluster !== joiningNode.cluster || identity.name !== joiningNode.name) {
     throw new CodedError(
       'already_exists',
@@ -96,7 +96,7 @@ const fill = (
   const { name, cluster } = joiningNode;
   write(
     join(directory.data, identityFileName),
-    identityText({ name, cluster, store, hasLog: false }),
+    formatIdentity({ name, cluster, store, hasLog: false }),
   );
 };
 
@@ -121,7 +121,7 @@ export const completeJoiningDirectory = (
     put(directory.auth, response.authFile);
     const { members } = decodeClusterRecord(response.clusterRecord);
     const voters = members.filter(({ readReplica }) => readReplica !== true);
-    put(join(directory.data, seedsFileName), memberListText(voters));
+    put(join(directory.data, seedsFileName), formatMemberList(voters));
     const foreignKeys = foreignKeysIn(response.clusterRecord);
     put(directory.config, configText('stockade join', joiningNode.name, addresses, foreignKeys));
   } catch (cause) {

@@ -16,7 +16,7 @@ import {
   offlineRequestFrom,
   offlineRequestText,
 } from '#cluster/join/offline-files.ts';
-import { identityFileName, identityFrom } from '#data-directory/identity-file.ts';
+import { identityFileName, parseIdentity } from '#data-directory/identity-file.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
@@ -147,7 +147,7 @@ const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
       hint: 'First, on this machine: stockade join --prepare NAME --cluster ID --advertise HOST; or name its directory with --data DIR.',
     });
   }
-  const identity = identityFrom(identityPath, readPrivateText(identityPath, files));
+  const identity = parseIdentity(identityPath, readPrivateText(identityPath, files));
   const path = requestFile(root, identity.name);
   const request = offlineRequestFrom(path, readPublicText(path, files));
   const peer = hostPortFrom(request.peerAddress);

@@ -17,9 +17,9 @@ import { adminName, newAdministrator, nodeConfigText } from '#cli/initial-files.
 import { addressText } from '#config/config.ts';
 import {
   bootstrapFileName,
+  formatIdentity,
+  formatMemberList,
   identityFileName,
-  identityText,
-  memberListText,
 } from '#data-directory/identity-file.ts';
 import { type ClusterId, type NodeName, storeIdFrom } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
@@ -104,7 +104,7 @@ const fill = (
   files.createDirectory(directory.data);
   write(
     join(directory.data, identityFileName),
-    identityText({ name, cluster, store, hasLog: false }),
+    formatIdentity({ name, cluster, store, hasLog: false }),
   );
   const member = {
     name,
@@ -113,7 +113,7 @@ const fill = (
     peerAddress: addresses.peerAddress,
     apiUrl: `https://${addresses.httpAddress}`,
   };
-  write(join(directory.data, bootstrapFileName), memberListText([member]));
+  write(join(directory.data, bootstrapFileName), formatMemberList([member]));
   return cluster;
 };
 

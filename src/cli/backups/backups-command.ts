@@ -9,7 +9,7 @@ import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { tableText } from '#table.ts';
+import { formatTable } from '#table.ts';
 import { withTemporaryFile } from './verified-download.ts';
 
 const example = 'stockade backups --store backups.json';
@@ -78,7 +78,7 @@ const list = async (input: CommandInput): Promise<void> => {
   process.stdout.write(
     input.flag('json')
       ? `${JSON.stringify(backups, undefined, 2)}\n`
-      : tableText([heads, ...backups.map(cellsOf)]),
+      : formatTable([heads, ...backups.map(cellsOf)]),
   );
 };
 

@@ -2,7 +2,7 @@
 
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { contentInPlace, type FetchedContent, fetchChunks } from '#backup/fetch-backup.ts';
+import { type FetchedContent, fetchChunks, verifyInPlace } from '#backup/fetch-backup.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -46,7 +46,7 @@ export const withUncompressed = <Value>(
 export const contentOfBackup = (file: string): Promise<Pick<FetchedContent, 'rows' | 'digest'>> =>
   isGzipFile(file)
     ? withUncompressed(file, [], (_path, content) => Promise.resolve(content))
-    : Promise.resolve().then(() => contentInPlace(resolve(file)));
+    : Promise.resolve().then(() => verifyInPlace(resolve(file)));
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 

@@ -18,7 +18,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import { recoverSegments } from '#log/recover-log.ts';
-import { refuseWeakening } from '#server/environment.ts';
+import { requireSafeEnvironment } from '#server/environment.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import {
   ageOf,
@@ -170,7 +170,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   );
   const process = runCheck(
     'environment',
-    () => refuseWeakening(environment),
+    () => requireSafeEnvironment(environment),
     () => 'no unsafe variables are set',
   );
   const stores = [config.backup?.storeFile, storeFileOf(config)].flatMap((path) =>

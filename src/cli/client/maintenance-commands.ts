@@ -2,7 +2,7 @@
 import { jsonOption } from '#cli/cluster/options.ts';
 import type { Command } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
-import { tableText } from '#table.ts';
+import { formatTable } from '#table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
 import { connectionOptions } from './connection-options.ts';
 
@@ -113,7 +113,7 @@ const tableOf = (running: readonly Running[]): string => {
       ),
     ]),
   ];
-  return tableText(rows);
+  return formatTable(rows);
 };
 
 export const queriesCommand: Command = {

@@ -1,6 +1,6 @@
 // Options and argument parsers shared by the cluster and admission commands.
 import type { CommandOption } from '#cli/command.ts';
-import { durationMsOf } from '#duration.ts';
+import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { defaultDirectory } from './node-directory.ts';
@@ -87,7 +87,7 @@ export const durationMsFrom = (
   minMs: number,
   maxMs: number,
 ): number => {
-  const ms = durationMsOf(text);
+  const ms = parseDurationMs(text);
   if (ms !== undefined && ms >= minMs && ms <= maxMs) return ms;
   throw new CodedError('usage', `--${option} is ${JSON.stringify(text)}`, {
     hint: `Use ${minMs / 1000}s to ${maxMs / 60_000}m, for example 15m.`,

@@ -4,7 +4,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { isOutputClosed, type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type AdminMember, type AdminStatus, adminStatus } from '#ipc/admin-rpc.ts';
-import { tableText } from '#table.ts';
+import { formatTable } from '#table.ts';
 import { requestLocalNode } from './admin-client.ts';
 import { dataOption, jsonOption, watchOption } from './options.ts';
 
@@ -82,7 +82,7 @@ const secondsText = (ms: number): string => {
 
 /** The member table. Only the leader knows the replication lag. */
 const nodesText = ({ members, leader }: AdminStatus): string =>
-  tableText([
+  formatTable([
     heads,
     ...members.map((member) => [
       member.name,
@@ -105,7 +105,7 @@ const statusText = (status: AdminStatus): string => {
     ['version', status.version],
     ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),
   ];
-  return `${tableText(facts)}\n${nodesText(status)}`;
+  return `${formatTable(facts)}\n${nodesText(status)}`;
 };
 
 const readyText = (ready: boolean): string => (ready ? 'ready' : 'not ready');

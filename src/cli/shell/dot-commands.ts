@@ -6,7 +6,7 @@ import { loadFile, saveBackup } from '#cli/client/transfer.ts';
 import { closestName } from '#config/spelling.ts';
 import { CodedError } from '#errors.ts';
 import { appendText, openStream } from '#io/file-streams.ts';
-import { tableText } from '#table.ts';
+import { formatTable } from '#table.ts';
 import { modes, safeText } from './render.ts';
 import { scriptLines } from './script.ts';
 import { levels, type RunCommand, type Session } from './session.ts';
@@ -194,7 +194,7 @@ const help = async (session: Session): Promise<void> => {
     `${name} ${args}`.trim(),
     description,
   ]);
-  await session.write(tableText(rows));
+  await session.write(formatTable(rows));
 };
 
 const command = (

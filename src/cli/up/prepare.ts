@@ -18,9 +18,9 @@ import {
 import { adminName, newAdministrator, nodeConfigText } from '#cli/initial-files.ts';
 import {
   bootstrapFileName,
+  formatIdentity,
+  formatMemberList,
   identityFileName,
-  identityText,
-  memberListText,
   seedsFileName,
 } from '#data-directory/identity-file.ts';
 import { type ClusterId, clusterIdFromBytes, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
@@ -94,7 +94,10 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
       write(pathOf(`${kind}-ca.crt`), trust, publicMode);
     }
     write(node.config, configText(node));
-    write(join(node.data, identityFileName), identityText({ name, cluster, store, hasLog: false }));
+    write(
+      join(node.data, identityFileName),
+      formatIdentity({ name, cluster, store, hasLog: false }),
+    );
     return {
       name: node.name,
       storeId: store,
@@ -105,7 +108,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   });
   // Only the first node bootstraps the cluster. The others wait to hear from it.
   for (const [at, node] of layout.nodes.entries()) {
-    write(join(node.data, at === 0 ? bootstrapFileName : seedsFileName), memberListText(members));
+    write(join(node.data, at === 0 ? bootstrapFileName : seedsFileName), formatMemberList(members));
   }
   write(layout.mark, markText({ nodes: layout.nodes.length, portBase: options.portBase }));
 };

@@ -6,7 +6,7 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
-import { tableText } from '#table.ts';
+import { formatTable } from '#table.ts';
 import { authFileOf, fileOptions, type RawUser } from './auth-file-edit.ts';
 import { jsonOption } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
@@ -49,7 +49,7 @@ const list = async (input: CommandInput): Promise<number> => {
     ].map((cell) => (cell.length === 0 ? '-' : cell.join(','))),
   );
   const head = ['USER', 'PERMISSIONS', 'PASSWORD', 'TOKENS', 'FROM', 'READS', 'WRITES'];
-  process.stdout.write(tableText([head, ...rows]));
+  process.stdout.write(formatTable([head, ...rows]));
   return exitCodes.done;
 };
 

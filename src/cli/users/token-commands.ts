@@ -4,10 +4,10 @@
 import { newToken } from '#auth/credentials.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { durationMsOf } from '#duration.ts';
+import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
-import { tableText } from '#table.ts';
+import { formatTable } from '#table.ts';
 import { fileOptions, type RawToken, userNamed, withUser } from './auth-file-edit.ts';
 import { jsonOption, listFrom, oneName, permissionsFrom } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
@@ -21,7 +21,7 @@ const ttlMsMax = 366 * 86_400_000;
  * @throws CodedError `usage`
  */
 const ttlMsFrom = (text: string): number => {
-  const ms = durationMsOf(text) ?? 0;
+  const ms = parseDurationMs(text) ?? 0;
   if (ms >= 60_000 && ms <= ttlMsMax) return ms;
   throw new CodedError('usage', `--ttl is ${JSON.stringify(text)}`, {
     hint: 'Use 1m to 366d, for example 30d.',
@@ -71,7 +71,7 @@ const list = async (input: CommandInput): Promise<number> => {
   process.stdout.write(
     input.flag('json')
       ? `${JSON.stringify(tokens, null, 2)}\n`
-      : tableText([
+      : formatTable([
           ['TOKEN', 'USER', 'EXPIRES', 'PERMISSIONS', 'NOTE'],
           ...tokens.map(({ id, user, expires, perms, note }) => [
             id,

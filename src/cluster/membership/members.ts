@@ -10,7 +10,7 @@ import type {
 } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
-import { ClusterRecords, type PlacedRecord } from '#replication/cluster-records.ts';
+import { ClusterRecords, type LoggedRecord } from '#replication/cluster-records.ts';
 import { type CertificateId, denialOf } from '#tls/deny-list.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
 
@@ -106,7 +106,7 @@ export class Members {
   }
 
   /** The record in the log's newest configuration entry. */
-  get latest(): PlacedRecord {
+  get latest(): LoggedRecord {
     return this.#records.latest;
   }
 

@@ -33,7 +33,7 @@ export interface PeerHealthContext {
   readonly monotonicMs: () => number;
   /** How long this node's database has made no progress on committed entries. */
   readonly stalledMs: () => number;
-  readonly disk: { readonly appends: boolean; votersAreFull(names: readonly string[]): void };
+  readonly disk: { readonly canAppend: boolean; setFullVoters(names: readonly string[]): void };
   /** Transfers leadership to another node. */
   readonly giveUpLeadership: () => void;
 }
@@ -59,7 +59,7 @@ export class PeerHealth {
     if (raft.softState.role !== 'leader') {
       this.#known.clear();
       alarms.clear('clock_differs');
-      disk.votersAreFull([]);
+      disk.setFullVoters([]);
       return;
     }
     this.#checkClocks();
@@ -76,7 +76,7 @@ export class PeerHealth {
     const payload = Buffer.alloc(replyBytes);
     payload.writeBigUInt64LE(BigInt(wallMs()), 0);
     payload.writeBigUInt64LE(BigInt(Math.round(stalledMs())), 8);
-    payload.writeUInt8(disk.appends ? 0 : 1, 16);
+    payload.writeUInt8(disk.canAppend ? 0 : 1, 16);
     reply(payload);
     return true;
   }
@@ -116,7 +116,7 @@ export class PeerHealth {
       (name) =>
         name === nodeId(self) || (isNodeName(name) && transport.isUp(name) && !full.includes(name)),
     );
-    disk.votersAreFull(able.length * 2 > voters.length ? [] : full);
+    disk.setFullVoters(able.length * 2 > voters.length ? [] : full);
   }
 
   /** Needs readings from a quorum of voters. */

@@ -2,7 +2,7 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { parseStrictJson } from '#auth/strict-json.ts';
-import { goDurationText } from '#duration.ts';
+import { formatGoDuration } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { jsonType } from '#http/go-json.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
@@ -133,7 +133,10 @@ const nodeObject = (node: ClusterNode): Record<string, unknown> => ({
   leader: node.leader,
   ...(node.seconds === 0
     ? {}
-    : { time: Math.round(node.seconds * 1e9) / 1e9, time_s: goDurationText(node.seconds * 1000) }),
+    : {
+        time: Math.round(node.seconds * 1e9) / 1e9,
+        time_s: formatGoDuration(node.seconds * 1000),
+      }),
   ...(node.error === '' ? {} : { error: node.error }),
 });
 

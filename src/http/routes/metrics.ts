@@ -2,7 +2,7 @@
 import type { FastifyInstance } from 'fastify';
 import type { NodeMetrics, NodeView } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
-import { exposition, expositionType, type Sample, sumSamples } from '#telemetry/exposition.ts';
+import { expositionType, formatMetrics, type Sample, sumSamples } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
 import { expirySamples } from '#tls/certificate-expiry.ts';
 
@@ -26,7 +26,7 @@ export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
         ...metrics.samples,
         ...expirySamples(certificateEnds(), wallMs()),
       ];
-      return reply.type(expositionType).send(exposition(families, samples));
+      return reply.type(expositionType).send(formatMetrics(families, samples));
     },
   });
 };

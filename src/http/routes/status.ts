@@ -1,7 +1,7 @@
 // GET /status for operators, and /readyz for load balancers.
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { goDurationText } from '#duration.ts';
+import { formatGoDuration } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { leaderSilentMs } from '#http/backend.ts';
 import { jsonType } from '#http/go-json.ts';
@@ -124,7 +124,7 @@ const queueStatus = (queue: WriteQueue, isAdmin: boolean): Readonly<Record<strin
   _default: {
     max_size: queue.settings.depth,
     batch_size: queue.settings.batch,
-    timeout: goDurationText(queue.settings.timeoutMs),
+    timeout: formatGoDuration(queue.settings.timeoutMs),
     sequence_number: queue.writtenSequence,
   },
   waiting: queue.size,

@@ -20,7 +20,7 @@ import {
 import type { Channel } from '#ipc/channel.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { version } from '#version.ts';
-import type { Audited } from './audited.ts';
+import type { AuditedRunner } from './audited.ts';
 
 export interface AdminContext {
   readonly self: NodeName;
@@ -28,7 +28,7 @@ export interface AdminContext {
   readonly members: Members;
   readonly membership: MembershipChanges;
   readonly admission: Admission;
-  readonly audited: Audited;
+  readonly runAudited: AuditedRunner;
   readonly view: () => ViewPush;
   /** Messages of the active alarms. */
   readonly alarms: () => readonly string[];
@@ -36,7 +36,7 @@ export interface AdminContext {
 
 /** Registers the methods on one connection. */
 export const serveAdmin = (channel: Channel, context: AdminContext): void => {
-  const { membership, admission, audited } = context;
+  const { membership, admission, runAudited } = context;
   channel.serve(adminStatus, (_request, reply) => {
     const { leader, ready, role, voter, term, commitIndex, appliedIndex } = context.view();
     reply({
@@ -54,45 +54,45 @@ export const serveAdmin = (channel: Channel, context: AdminContext): void => {
         // As in /readyz, a node without a leader is not ready.
         ready: ready && (leader !== undefined || role === 'leader'),
         alarms: context.alarms(),
-        members: membersSeen(context),
+        members: describeMembers(context),
       },
     });
   });
   channel.serve(adminRemove, ({ name }, reply) => {
-    audited(`remove ${name}`, reply, () => membership.remove(name).then(() => null));
+    runAudited(`remove ${name}`, reply, () => membership.remove(name).then(() => null));
   });
   channel.serve(adminPromote, ({ name }, reply) => {
-    audited(`promote ${name}`, reply, () => membership.promote(name).then(() => null));
+    runAudited(`promote ${name}`, reply, () => membership.promote(name).then(() => null));
   });
   channel.serve(adminTransfer, ({ to }, reply) => {
     const transfer = () => membership.leadership.transfer(to).then((leader) => ({ leader }));
-    audited(`transfer ${to}`.trim(), reply, transfer);
+    runAudited(`transfer ${to}`.trim(), reply, transfer);
   });
   channel.serve(adminDeny, ({ deny, lift, reason }, reply) => {
-    const action = `deny ${describedDenials(deny)} lift ${describedDenials(lift)}`;
+    const action = `deny ${formatDenials(deny)} lift ${formatDenials(lift)}`;
     const change = () => changeDenied(context, { deny, lift, reason });
-    audited(action, reply, () => change().then(() => context.members.committed.denied));
+    runAudited(action, reply, () => change().then(() => context.members.committed.denied));
   });
   channel.serve(adminGrant, ({ grants, ttlMs }, reply) => {
     const names = grants.map(({ name }) => name).join(', ');
-    audited(`admit ${names}`, reply, () => admission.grant(channel, grants, ttlMs));
+    runAudited(`admit ${names}`, reply, () => admission.grant(channel, grants, ttlMs));
   });
   channel.serve(adminAdmitOffline, (request, reply) => {
-    audited(`admit ${request.name} by file`, reply, () => admission.admitOffline(request));
+    runAudited(`admit ${request.name} by file`, reply, () => admission.admitOffline(request));
   });
   channel.serve(adminAdmitNode, ({ member, readReplica }, reply) => {
-    audited(`admit ${member.name} with key ${member.keyPin}`, reply, () =>
+    runAudited(`admit ${member.name} with key ${member.keyPin}`, reply, () =>
       admission.admitNode(member, readReplica).then(() => null),
     );
   });
   channel.serve(adminSignFor, ({ names }, reply) => {
-    audited(`sign for ${names.join(', ')}`, reply, () =>
+    runAudited(`sign for ${names.join(', ')}`, reply, () =>
       admission.signFor(channel, names).then(() => null),
     );
   });
 };
 
-const describedDenials = (denials: AdminDeny['deny']): string =>
+const formatDenials = (denials: AdminDeny['deny']): string =>
   `[${denials.map(({ name, serial }) => (name === '' ? serial : name)).join(', ')}]`;
 
 const changeDenied = async (
@@ -103,7 +103,7 @@ const changeDenied = async (
   if (lift.length > 0) await membership.lift(lift);
 };
 
-const membersSeen = ({ self, members, membership }: AdminContext): readonly AdminMember[] =>
+const describeMembers = ({ self, members, membership }: AdminContext): readonly AdminMember[] =>
   members.all.map(({ name, readReplica, keyPin, peerAddress, apiUrl }) => {
     const up = name === self || membership.isUp(name);
     // A connected member has a new certificate, even if an old one with the same key is denied.

@@ -9,16 +9,14 @@ import { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { SocketPool } from '#transport/handshake-queue.ts';
 
-/**
- * Applies separately to connections before and after their first request. The oldest is evicted.
- */
+/** Counted separately before and after a connection's first request. The oldest is evicted. */
 const connectionsMax = 128;
 
 /** Longest path that a Unix socket can have on Linux (sockaddr_un, 108 with the final zero). */
 const pathBytesMax = 107;
 
 /** The umask that yields mode 0600. */
-const othersAndExecute = 0o177;
+const socketUmask = 0o177;
 
 export interface AdminSocket {
   close(): Promise<void>;
@@ -37,7 +35,7 @@ export const openAdminSocket = async (
   dataDirectory: string,
   files: FileSystem,
   log: Logger,
-  serve: (channel: Channel) => { readonly closed: () => void },
+  serve: (channel: Channel) => { readonly onClose: () => void },
 ): Promise<AdminSocket | undefined> => {
   const path = join(dataDirectory, adminSocketName);
   if (Buffer.byteLength(path) > pathBytesMax) {
@@ -46,27 +44,27 @@ export const openAdminSocket = async (
   }
   // Remove a stale socket. The data directory is locked, so no other node is listening.
   if (files.status(path) !== undefined) files.remove(path);
-  const silent = new SocketPool(connectionsMax, (socket) => socket.destroy());
-  const active = new SocketPool(connectionsMax, (socket) => socket.destroy());
+  const unusedSockets = new SocketPool(connectionsMax, (socket) => socket.destroy());
+  const activeSockets = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const server = createServer((socket) => {
-    silent.add(socket);
+    unusedSockets.add(socket);
     const channel = new Channel(socket, {
       frameBytesMax: adminFrameBytesMax,
       closesOnError: true,
       onBatchEnd: () => {
-        if (silent.delete(socket)) active.add(socket);
+        if (unusedSockets.delete(socket)) activeSockets.add(socket);
       },
-      onClose: () => served.closed(),
+      onClose: () => handler.onClose(),
     });
-    const served = serve(channel);
+    const handler = serve(channel);
   });
   await listen(server, path);
   return {
     close: () =>
       new Promise((resolve) => {
         server.close(() => resolve());
-        silent.destroyAll();
-        active.destroyAll();
+        unusedSockets.destroyAll();
+        activeSockets.destroyAll();
       }),
   };
 };
@@ -77,7 +75,7 @@ const listen = (server: Server, path: string): Promise<void> =>
       reject(new CodedError('storage_failed', `cannot listen on ${path}`, { cause }));
     });
     // Binding happens within `listen`, so the socket never exists with a wider mode.
-    const before = process.umask(othersAndExecute);
+    const previousUmask = process.umask(socketUmask);
     server.listen(path, resolve);
-    process.umask(before);
+    process.umask(previousUmask);
   });

@@ -6,36 +6,36 @@ import type { AdminReply } from '#ipc/admin-rpc.ts';
 import { adminFailure } from './admin-socket.ts';
 
 /** Runs a command and replies with its result or error. */
-export type Audited = <Value>(
+export type AuditedRunner = <Value>(
   action: string,
   reply: (value: AdminReply<Value>) => void,
   work: () => Promise<Value>,
 ) => void;
 
-/** @param refuses reject commands that cannot be audited (`audit.onFailure: refuse`) */
-export const auditedBy =
-  (audit: AuditLog, refuses: boolean): Audited =>
+/** @param refuseOnFailure reject commands that cannot be audited (`audit.onFailure: refuse`) */
+export const createAuditedRunner =
+  (audit: AuditLog, refuseOnFailure: boolean): AuditedRunner =>
   (action, reply, work) => {
-    const about = { by: 'socket', action };
-    audit.record([{ event: 'administration', ...about }], (durable) => {
-      if (!durable && refuses) {
-        reply(adminFailure(notKept));
+    const fields = { by: 'socket', action };
+    audit.record([{ event: 'administration', ...fields }], (durable) => {
+      if (!durable && refuseOnFailure) {
+        reply(adminFailure(auditFailed));
         return;
       }
       work().then(
         (value) => {
-          audit.record([{ event: 'administered', ...about }]);
+          audit.record([{ event: 'administered', ...fields }]);
           reply({ kind: 'done', value });
         },
         (error: unknown) => {
           const failure = adminFailure(error);
-          audit.record([{ event: 'administered', ...about, code: failure.code }]);
+          audit.record([{ event: 'administered', ...fields, code: failure.code }]);
           reply(failure);
         },
       );
     });
   };
 
-const notKept = new CodedError('audit_failed', 'the audit log cannot be written', {
+const auditFailed = new CodedError('audit_failed', 'the audit log cannot be written', {
   hint: 'Free space on its disk, or set audit.onFailure to alarm to allow unaudited commands.',
 });

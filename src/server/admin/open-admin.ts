@@ -7,7 +7,7 @@ import type { RaftNode } from '#server/raft-node.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { serveAdmin } from './admin-service.ts';
 import { openAdminSocket } from './admin-socket.ts';
-import { auditedBy } from './audited.ts';
+import { createAuditedRunner } from './audited.ts';
 
 export interface OpenAdmin {
   close(): Promise<void>;
@@ -33,19 +33,19 @@ export const openAdmin = async (
     wallMs: () => effects.clock.wallMs(),
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
-    const audited = auditedBy(audit, config.audit.refuses);
-    users.serveAdmin(channel, audited);
+    const runAudited = createAuditedRunner(audit, config.audit.refuses);
+    users.serveAdmin(channel, runAudited);
     serveAdmin(channel, {
       self: identity.name,
       cluster: identity.cluster,
       members,
       membership,
       admission,
-      audited,
+      runAudited,
       view: () => node.view(),
       alarms: () => node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
     });
-    return { closed: () => admission.removeSigner(channel) };
+    return { onClose: () => admission.removeSigner(channel) };
   });
   return {
     close: async () => {

@@ -35,7 +35,7 @@ import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import { WalWatch, walBytesIn, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
+import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 import { ApiServerBackend } from './node-client.ts';
 import {
   type ApiServerStart,
@@ -56,10 +56,10 @@ import {
 } from './node-rpc.ts';
 
 /** Interval for closing connections with expired certificates and cancelling abandoned reads. */
-const sweepMs = 1000;
+const sweepIntervalMs = 1000;
 
 /** With this few cores, a node's processes do not run in parallel, so larger batches are better. */
-const crowdedCoresMax = 2;
+const fewCoresMax = 2;
 
 /**
  * Connections survive a garbage collection, which takes 10 ms once a thousand of them fill the
@@ -67,7 +67,7 @@ const crowdedCoresMax = 2;
  */
 const connectionsPerCollection = 128;
 
-interface OpenApiServer {
+interface RunningApiServer {
   readonly apiServer: ApiServer;
   readonly readers: ReaderPool;
   readonly reload: () => string;
@@ -78,7 +78,7 @@ const openApiServer = async (
   start: ApiServerStart,
   channel: Channel,
   log: Logger,
-): Promise<OpenApiServer> => {
+): Promise<RunningApiServer> => {
   const nowMs = (): number => systemClock.monotonicMs();
   const material = openHttpsMaterial(start, systemEffects);
   let { authText } = start;
@@ -101,11 +101,13 @@ const openApiServer = async (
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log,
   });
-  const walBytes = withoutLargestCommit(() => walBytesIn(start.dataDirectory, systemEffects.files));
+  const walBytes = withoutLargestCommit(() =>
+    readWalBytes(start.dataDirectory, systemEffects.files),
+  );
   new WalWatch(walBytes, readers, nowMs).start();
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
   channel.on(pushView, (view) => backend.update(view, machineMs()));
-  const ends = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
+  const getHttpsExpiries = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
     tls: httpsServerOptions(material.current(), start.verifyClient),
@@ -129,10 +131,10 @@ const openApiServer = async (
     certificates: {
       identify: (socket) =>
         identifyUser(socket, clusterIdFrom(start.cluster), start.certificateUser),
-      denied: (shown) => denialOf(denied, shown) !== undefined,
+      denied: (certificate) => denialOf(denied, certificate) !== undefined,
       wallMs: () => systemClock.wallMs(),
     },
-    certificateEnds: () => [...nodeEnds, ...ends()],
+    certificateEnds: () => [...peerExpiries, ...getHttpsExpiries()],
     allowOrigins: start.allowOrigins,
     alwaysUnauthorized: start.alwaysUnauthorized,
     queue: start.queue,
@@ -140,7 +142,7 @@ const openApiServer = async (
     firstSequence: BigInt(systemClock.wallMs()) * 1_000_000n + BigInt(randomInt(1_000_000)),
     slowMs: start.slowStatementMs,
     doubleQuotedStrings: start.doubleQuotedStrings,
-    onSlow: (slow) => log.warn({ ...slow }, 'a slow request'),
+    onSlow: (slow) => log.warn({ ...slow }, 'slow request'),
     onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
     audit: {
       refuse: start.auditRefuses,
@@ -158,20 +160,20 @@ const openApiServer = async (
     connections += 1;
     if (connections % connectionsPerCollection === 0) collectYoung();
   });
-  setInterval(() => apiServer.sweepCertificates(), sweepMs).unref();
-  setInterval(() => apiServer.endAbandoned(), sweepMs).unref();
+  setInterval(() => apiServer.sweepCertificates(), sweepIntervalMs).unref();
+  setInterval(() => apiServer.endAbandoned(), sweepIntervalMs).unref();
   const watch = new MaterialWatch({
     material,
     what: 'https',
     log,
-    onReloaded: (before, now) => {
-      apiServer.server.setSecureContext(httpsServerOptions(now, start.verifyClient));
+    onReloaded: (previous, current) => {
+      apiServer.server.setSecureContext(httpsServerOptions(current, start.verifyClient));
       // The client CA changed: clients must present their certificates again.
-      if (before.clientCa !== now.clientCa) apiServer.sweepCertificates(true);
+      if (previous.clientCa !== current.clientCa) apiServer.sweepCertificates(true);
     },
   });
   setInterval(() => watch.poll(), materialPollIntervalMs).unref();
-  const expiryMonitor = new ExpiryMonitor(ends, log, () => systemClock.wallMs());
+  const expiryMonitor = new ExpiryMonitor(getHttpsExpiries, log, () => systemClock.wallMs());
   setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs).unref();
   expiryMonitor.poll();
   channel.serve(serveForwarded, (request, reply) => {
@@ -199,8 +201,8 @@ const openApiServer = async (
     readers,
     reload: () => {
       const certificate = watch.poll();
-      const kept = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
-      return `https certificate ${certificate.kind}${kept}`;
+      const detail = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
+      return `https certificate ${certificate.kind}${detail}`;
     },
     replaceUsers: (text) => {
       authText = text;
@@ -214,7 +216,7 @@ const openApiServer = async (
   };
 };
 
-const failureOf = (error: unknown): ApiServerStarted => {
+const startFailure = (error: unknown): ApiServerStarted => {
   const coded = error instanceof CodedError ? error : undefined;
   return {
     code: coded?.code ?? 'internal',
@@ -226,28 +228,28 @@ const failureOf = (error: unknown): ApiServerStarted => {
 // The handle is the first message, so a later listener would miss it.
 const listeningHandle = handleFromParent();
 
-let open: OpenApiServer | undefined;
+let running: RunningApiServer | undefined;
 /** Both are pushed before `startApiServer`, so they are set before the first request. */
-let nodeEnds: readonly CertificateExpiry[] = [];
+let peerExpiries: readonly CertificateExpiry[] = [];
 let denied: readonly DeniedRecord[] = [];
 
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
   // The fixed cost of a batch in the node, log and writer equals that of about thirty writes.
-  gathers: availableParallelism() <= crowdedCoresMax,
+  gathers: availableParallelism() <= fewCoresMax,
   onClose: () => exitNow(0),
 });
 
 // Readers exit when their pipe closes, but one that is busy in SQLite would not notice.
-process.on('exit', () => open?.readers.close());
+process.on('exit', () => running?.readers.close());
 
 channel.on(pushDenied, (list) => {
   denied = list;
-  open?.apiServer.sweepCertificates();
+  running?.apiServer.sweepCertificates();
 });
 
-channel.on(pushCertificates, (ends) => {
-  nodeEnds = ends;
+channel.on(pushCertificates, (expiries) => {
+  peerExpiries = expiries;
 });
 
 channel.serve(startApiServer, (start, reply) => {
@@ -260,11 +262,11 @@ channel.serve(startApiServer, (start, reply) => {
   });
   openApiServer(start, channel, log).then(
     (opened) => {
-      open = opened;
+      running = opened;
       reply({ code: '', message: '', hint: '' });
     },
     (error: unknown) => {
-      reply(failureOf(error));
+      reply(startFailure(error));
     },
   );
 });
@@ -272,16 +274,16 @@ channel.serve(startApiServer, (start, reply) => {
 channel.serve(pingApiServer, (_request, reply) => reply(undefined));
 
 channel.serve(reloadApiServer, (_request, reply) => {
-  reply({ report: open?.reload() ?? 'not open' });
+  reply({ report: running?.reload() ?? 'not open' });
 });
 
 channel.serve(replaceUsers, ({ text }, reply) => {
-  reply(open?.replaceUsers(text) ?? { kind: 'kept', code: 'not_ready', message: 'not open' });
+  reply(running?.replaceUsers(text) ?? { kind: 'kept', code: 'not_ready', message: 'not open' });
 });
 
 channel.serve(drainApiServer, ({ graceMs }, reply) => {
-  void (open?.apiServer.close(graceMs) ?? Promise.resolve()).then(() => {
-    open?.readers.close();
+  void (running?.apiServer.close(graceMs) ?? Promise.resolve()).then(() => {
+    running?.readers.close();
     reply(undefined);
     channel.flush();
   });

@@ -35,7 +35,7 @@ export interface ApiServerProcessEvents {
   /** All messages of one read from the pipe were dispatched. */
   readonly onBatchEnd: () => void;
   /** The process is unresponsive and is being killed. `onLost` follows. */
-  readonly onSilent: () => void;
+  readonly onUnresponsive: () => void;
   /** The process exited unexpectedly. */
   readonly onLost: () => void;
 }
@@ -57,7 +57,7 @@ export interface ApiServerProcess {
   reload(): Promise<string>;
   /** Replaces the users. An invalid auth file leaves them unchanged. */
   replaceUsers(text: string): Promise<UsersReply>;
-  /** Drains running requests, then ends the process. Kills it after `graceMs`. */
+  /** Waits up to `graceMs` for running requests, then kills the process. */
   stop(graceMs: number): Promise<void>;
 }
 
@@ -94,15 +94,15 @@ export const startApiServerProcess = async (
       hint: 'See its error earlier in the log.',
     });
   });
-  const listens = handle.then((open) => child.process.send('listen', open.forChild()));
-  const [response] = await Promise.all([starting, listens]);
+  const handleSent = handle.then((bound) => child.process.send('listen', bound.forChild()));
+  const [response] = await Promise.all([starting, handleSent]);
   if (response.code !== '') {
     child.kill();
     throw new CodedError(response.code, response.message, { hint: response.hint });
   }
   running = true;
   watchLiveness(channel, pingApiServer, missedPingsMax, () => {
-    events.onSilent();
+    events.onUnresponsive();
     child.kill();
   });
   return {

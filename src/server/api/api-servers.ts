@@ -29,7 +29,7 @@ import {
   type ViewPush,
 } from './node-rpc.ts';
 
-const restartPauseMs = 200;
+const restartDelayMs = 200;
 /** Half of the cores that the node and the writer leave free, between one and eight. */
 const apiServerCount = (cores: number): number =>
   Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
@@ -115,8 +115,8 @@ export class ApiServers {
     const reply = replies.find((each) => each !== undefined);
     if (reply === undefined) throw new CodedError('not_ready', 'no API server is running');
     if (reply.kind === 'kept') return reply;
-    const cut = replies.map((each) => (each?.kind === 'reloaded' ? each.cutOff : 0));
-    return { ...reply, cutOff: cut.reduce((sum, count) => sum + count, 0) };
+    const cutOffCounts = replies.map((each) => (each?.kind === 'reloaded' ? each.cutOff : 0));
+    return { ...reply, cutOff: cutOffCounts.reduce((sum, count) => sum + count, 0) };
   }
 
   /** Reloads certificates in every server and returns their reports. */
@@ -156,7 +156,7 @@ export class ApiServers {
     );
   }
 
-  /** Drains and ends all API servers. */
+  /** Drains and stops all API servers. */
   async stop(graceMs: number): Promise<void> {
     this.#stopped = true;
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
@@ -177,7 +177,7 @@ export class ApiServers {
           onChannel(channel);
         },
         onBatchEnd,
-        onSilent: () => this.#options.log.error('an API server is unresponsive; killing it'),
+        onUnresponsive: () => this.#options.log.error('an API server is unresponsive; killing it'),
         onLost: () => {
           this.#running[slot] = undefined;
           this.restarts += 1;
@@ -199,6 +199,6 @@ export class ApiServers {
         this.#options.log.error({ err: error }, 'an API server cannot be started');
         this.#restartLater(slot);
       });
-    }, restartPauseMs);
+    }, restartDelayMs);
   }
 }

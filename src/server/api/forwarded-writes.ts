@@ -22,7 +22,7 @@ const fieldTypes = {
   [field.clientAddress]: 'bytes',
 } as const;
 
-const readOnly = errorResponse(
+const replicaWriteRefusal = errorResponse(
   'permission_denied',
   'Read replicas may forward only /db/query, because cluster.replicaWrites is off. Send this request to a voter.',
   'no',
@@ -62,14 +62,14 @@ export class ForwardedWrites {
     const event: AuditEvent = {
       event: 'forwarded',
       by: `node ${from}`,
-      ...(isAllowed ? {} : { code: readOnly.code }),
+      ...(isAllowed ? {} : { code: replicaWriteRefusal.code }),
     };
     const details = { action: kind, requestId, address: text(field.clientAddress) };
     this.#record(from, text(field.user), event, details);
     if (isAllowed) return undefined;
     return encodeForwardReply({
-      status: readOnly.status,
-      json: codedBody(readOnly, requestId),
+      status: replicaWriteRefusal.status,
+      json: codedBody(replicaWriteRefusal, requestId),
       error: '',
       raftIndex: 0,
       servedBy: '',

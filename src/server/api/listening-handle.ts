@@ -30,14 +30,14 @@ export interface ListeningHandle {
 
 const isCreateHandle = (value: unknown): value is CreateHandle => typeof value === 'function';
 
-const failureAt = (address: Address, error: number): CodedError => {
-  const place = addressText(address);
+const bindError = (address: Address, error: number): CodedError => {
+  const location = addressText(address);
   const name = getSystemErrorName(error);
   return name === 'EADDRINUSE'
-    ? new CodedError('address_in_use', `another program listens on ${place}`, {
+    ? new CodedError('address_in_use', `another program listens on ${location}`, {
         hint: 'Stop it, or set http.listen to a free port.',
       })
-    : new CodedError('config_invalid', `cannot listen on ${place}: ${name}`, {
+    : new CodedError('config_invalid', `cannot listen on ${location}: ${name}`, {
         hint: 'http.listen must be an address of this machine and a port it may open.',
       });
 };
@@ -53,12 +53,12 @@ export const bindAddress = (address: Address): ListeningHandle => {
   }
   const host = address.host === 'localhost' ? '127.0.0.1' : address.host;
   const handle = create(host, address.port, net.isIPv6(host) ? 6 : 4, -1, 0);
-  if (typeof handle === 'number') throw failureAt(address, handle);
+  if (typeof handle === 'number') throw bindError(address, handle);
   // With an unbound handle, a child would listen on a random port on all addresses.
-  const late = handle.getsockname({});
-  if (late !== 0) {
+  const deferredError = handle.getsockname({});
+  if (deferredError !== 0) {
     handle.close();
-    throw failureAt(address, late);
+    throw bindError(address, deferredError);
   }
   return {
     // `send` accepts a raw handle, although its type declares only servers and sockets.

@@ -21,38 +21,38 @@ import type { ReaderPool } from '#workers/reader/reader-pool.ts';
 import {
   type ApiServerStart,
   abandonQuery,
-  beginWork,
+  acquirePermit,
   consistencyReport,
-  endWork,
   forward,
   killQuery,
   listQueries,
   nodeMetrics,
   nodeStatus,
+  type PermitKind,
   probeNodes,
   propose,
   readIndex,
   reapDisk,
+  releasePermit,
   reloadAuthFile,
   removeMember,
   stepDown,
   takeSnapshot,
   transact,
   type ViewPush,
-  type WorkKind,
 } from './node-rpc.ts';
 
 /** A running node pushes its view every 20 ms. */
 const nodeSilenceMs = 30_000;
 
-const gone: BackendRefusal = {
+const nodeLost: BackendRefusal = {
   kind: 'refused',
   code: 'not_ready',
   message: 'this API server has lost its node process',
   applied: 'unknown',
 };
 
-const late = (applied: BackendRefusal['applied']): BackendRefusal => ({
+const timedOut = (applied: BackendRefusal['applied']): BackendRefusal => ({
   kind: 'refused',
   code: 'timeout',
   message:
@@ -62,7 +62,7 @@ const late = (applied: BackendRefusal['applied']): BackendRefusal => ({
   applied,
 });
 
-const capturesNothing: BackendRefusal = {
+const captureDisabled: BackendRefusal = {
   kind: 'refused',
   code: 'changes_off',
   message: 'change capture is disabled on this node; set cdc.enabled and restart it',
@@ -86,7 +86,7 @@ export class ApiServerBackend implements Backend {
   /** When the view was produced, by this process's clock. */
   #viewAtMs: number;
   readonly #directory: string;
-  readonly #captures: boolean;
+  readonly #capturesChanges: boolean;
 
   constructor(
     {
@@ -101,7 +101,7 @@ export class ApiServerBackend implements Backend {
   ) {
     this.electionMs = electionMs;
     this.#directory = dataDirectory;
-    this.#captures = capturesChanges;
+    this.#capturesChanges = capturesChanges;
     this.#channel = channel;
     this.#readers = readers;
     this.#nowMs = nowMs;
@@ -145,7 +145,7 @@ export class ApiServerBackend implements Backend {
       done(tooLarge);
       return;
     }
-    this.#whileNodeRuns<ProposeReply>(late('unknown'), done, (onReply) => {
+    this.#callWhileNodeResponds<ProposeReply>(timedOut('unknown'), done, (onReply) => {
       this.#channel.call(propose, proposal, (response) => onReply(replyOf(response)));
     });
   };
@@ -157,13 +157,13 @@ export class ApiServerBackend implements Backend {
     }
     // Only a commit step can have changed data.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
-    this.#whileNodeRuns<TransactionReply>(late(applied), done, (onReply) => {
+    this.#callWhileNodeResponds<TransactionReply>(timedOut(applied), done, (onReply) => {
       this.#channel.call(transact, step, (response) => onReply(replyOf(response)));
     });
   };
 
   readIndex: Backend['readIndex'] = (kind, deadlineMs, done) => {
-    this.#within<ReadIndexReply>(deadlineMs, late('no'), done, (onReply) => {
+    this.#callWithTimeout<ReadIndexReply>(deadlineMs, timedOut('no'), done, (onReply) => {
       this.#channel.call(readIndex, { kind }, (response) => onReply(replyOf(response)));
     });
   };
@@ -174,11 +174,11 @@ export class ApiServerBackend implements Backend {
       return;
     }
     let waiter: IndexWaiter;
-    const over = (applied: boolean): void => {
+    const finish = (applied: boolean): void => {
       this.#indexWaiters.delete(waiter);
       done(applied);
     };
-    this.#within<boolean>(deadlineMs, false, over, (onReply) => {
+    this.#callWithTimeout<boolean>(deadlineMs, false, finish, (onReply) => {
       waiter = { index, done: onReply };
       this.#indexWaiters.add(waiter);
     });
@@ -208,37 +208,37 @@ export class ApiServerBackend implements Backend {
   };
 
   changes: Backend['changes'] = (request, done) => {
-    if (!this.#captures) {
-      done(capturesNothing);
+    if (!this.#capturesChanges) {
+      done(captureDisabled);
       return;
     }
     const { user, requestId, after, bytesMax, deadlineMs } = request;
     this.#readers.changes({ user, requestId }, { after, bytesMax }, deadlineMs, (reply) => {
       if ('kind' in reply) done(reply);
-      else done(reply.found === null ? capturesNothing : { kind: 'changes', ...reply.found });
+      else done(reply.found === null ? captureDisabled : { kind: 'changes', ...reply.found });
     });
   };
 
   forward: Backend['forward'] = (request, done) => {
     const { timeoutMs } = request;
-    const encoded = forwardable(request);
+    const encoded = encodeForLeader(request);
     if ('kind' in encoded) {
       done(encoded);
       return;
     }
     // Only the leader determines whether a `request` is read-only.
     const applied = request.kind === 'query' ? 'no' : 'unknown';
-    this.#within<ForwardedReply>(timeoutMs, late(applied), done, (onReply) => {
+    this.#callWithTimeout<ForwardedReply>(timeoutMs, timedOut(applied), done, (onReply) => {
       this.#channel.call(forward, { deadlineMs: timeoutMs, request: encoded }, (response) => {
         const reply = replyOf(response);
         if (reply.kind === 'refused') onReply(reply);
-        else onReply(forwardedFrom(reply.bytes));
+        else onReply(decodeLeaderReply(reply.bytes));
       });
     });
   };
 
   backup: Backend['backup'] = (request, mayBeStale) =>
-    this.#permitted(
+    this.#withPermit(
       'backup',
       'This node is running the maximum number of backups; try again later',
       async () => {
@@ -251,7 +251,7 @@ export class ApiServerBackend implements Backend {
     );
 
   openLoad: Backend['openLoad'] = () =>
-    this.#permitted('load', 'Another load is running on this node; try again later', () =>
+    this.#withPermit('load', 'Another load is running on this node; try again later', () =>
       openLoad(this.#directory),
     );
 
@@ -287,63 +287,63 @@ export class ApiServerBackend implements Backend {
 
   status: Backend['status'] = singleFlight(() => this.#channel.request(nodeStatus, undefined));
 
-  /** Runs `open` under a node-wide permit, which is held until the job's process exits. */
-  async #permitted<Opened extends { readonly ended: Promise<unknown> }>(
-    kind: WorkKind,
-    full: string,
-    open: () => Promise<Opened>,
-  ): Promise<Opened> {
-    const { granted } = await this.#channel.request(beginWork, { kind });
-    if (!granted) throw new CodedError('queue_full', full, { applied: 'no' });
-    const over = (): void => this.#channel.notify(endWork, { kind });
+  /** Runs `isPending` under a node-wide permit, which is held until the job's process exits. */
+  async #withPermit<Job extends { readonly ended: Promise<unknown> }>(
+    kind: PermitKind,
+    busyMessage: string,
+    open: () => Promise<Job>,
+  ): Promise<Job> {
+    const { granted } = await this.#channel.request(acquirePermit, { kind });
+    if (!granted) throw new CodedError('queue_full', busyMessage, { applied: 'no' });
+    const releasePermit = (): void => this.#channel.notify(releasePermit, { kind });
     try {
-      const opened = await open();
-      void opened.ended.then(over);
-      return opened;
+      const job = await open();
+      void job.ended.then(releasePermit);
+      return job;
     } catch (error) {
-      over();
+      releasePermit();
       throw error;
     }
   }
 
-  /** Like `#within`, for calls whose deadline the node enforces. Fails only if the node hangs. */
-  #whileNodeRuns<Reply>(
-    otherwise: Reply,
+  /** Like `#callWithTimeout`, for calls whose deadline the node enforces. Fails only if the node hangs. */
+  #callWhileNodeResponds<Reply>(
+    timeoutReply: Reply,
     done: (reply: Reply) => void,
     start: (onReply: (reply: Reply) => void) => void,
   ): void {
-    let open = true;
+    let isPending = true;
     const finish = (reply: Reply): void => {
-      if (open) done(reply);
-      open = false;
+      if (isPending) done(reply);
+      isPending = false;
     };
     const check = (): void => {
-      if (this.viewAgeMs() > nodeSilenceMs / 2) finish(otherwise);
+      if (this.viewAgeMs() > nodeSilenceMs / 2) finish(timeoutReply);
       else deadline = this.#deadlines.after(nodeSilenceMs, check);
     };
     let deadline = this.#deadlines.after(nodeSilenceMs, check);
     start((reply) => {
-      if (open) deadline.cancel();
+      if (isPending) deadline.cancel();
       finish(reply);
     });
   }
 
-  /** Calls `done` with the reply from `start`, or with `otherwise` after `ms`. */
-  #within<Reply>(
+  /** Calls `done` with the reply from `start`, or with `timeoutReply` after `ms`. */
+  #callWithTimeout<Reply>(
     ms: number,
-    otherwise: Reply,
+    timeoutReply: Reply,
     done: (reply: Reply) => void,
     start: (onReply: (reply: Reply) => void) => void,
   ): void {
-    let open = true;
+    let isPending = true;
     const deadline = this.#deadlines.after(ms, () => {
-      if (!open) return;
-      open = false;
-      done(otherwise);
+      if (!isPending) return;
+      isPending = false;
+      done(timeoutReply);
     });
     start((reply) => {
-      if (!open) return;
-      open = false;
+      if (!isPending) return;
+      isPending = false;
       deadline.cancel();
       done(reply);
     });
@@ -351,7 +351,7 @@ export class ApiServerBackend implements Backend {
 }
 
 /** If the leader's reply is malformed, the outcome of the request is unknown. */
-const forwardedFrom = (bytes: Buffer): ForwardedReply => {
+const decodeLeaderReply = (bytes: Buffer): ForwardedReply => {
   try {
     return { kind: 'reply', ...decodeForwardReply(bytes) };
   } catch {
@@ -361,14 +361,14 @@ const forwardedFrom = (bytes: Buffer): ForwardedReply => {
 };
 
 const replyOf = <Reply>(response: CallResult<Reply>): Reply | BackendRefusal =>
-  response.kind === 'reply' ? response.reply : gone;
+  response.kind === 'reply' ? response.reply : nodeLost;
 
 const tooLarge = refused(
   'body_too_large',
   `The encoded request exceeds ${payloadBytesMax} bytes; split it`,
 );
 
-const forwardable = (request: ForwardRequest): Uint8Array | BackendRefusal => {
+const encodeForLeader = (request: ForwardRequest): Uint8Array | BackendRefusal => {
   try {
     const encoded = encodeForwardRequest(request);
     return encoded.length > payloadBytesMax ? tooLarge : encoded;

@@ -98,7 +98,7 @@ export type ApiServerForwarded =
   | BackendRefusal;
 
 /** Fields 1 to 3 of a reply are reserved for a refusal. */
-const refusalFields = (out: WireWriter, refusal: BackendRefusal): void => {
+const writeRefusal = (out: WireWriter, refusal: BackendRefusal): void => {
   out.stringField(1, refusal.code);
   out.stringField(2, refusal.message);
   out.stringField(3, refusal.applied);
@@ -169,7 +169,7 @@ const proposalCodec: ChannelCodec<BackendProposal> = {
 const proposeReplyCodec: ChannelCodec<ProposeReply> = {
   encode: (reply) => {
     const out = scratch;
-    if (reply.kind === 'refused') refusalFields(out, reply);
+    if (reply.kind === 'refused') writeRefusal(out, reply);
     else {
       out.varintField(4, reply.index);
       out.bytesField(5, reply.outcome);
@@ -196,7 +196,7 @@ const proposeReplyCodec: ChannelCodec<ProposeReply> = {
 const readIndexReplyCodec: ChannelCodec<ReadIndexReply> = {
   encode: (reply) => {
     const out = scratch;
-    if (reply.kind === 'refused') refusalFields(out, reply);
+    if (reply.kind === 'refused') writeRefusal(out, reply);
     else out.varintField(4, reply.index);
     return out.lend();
   },
@@ -238,7 +238,7 @@ const forwardCodec: ChannelCodec<ApiServerForward> = {
 const forwardedCodec: ChannelCodec<ApiServerForwarded> = {
   encode: (reply) => {
     const out = scratch;
-    if (reply.kind === 'refused') refusalFields(out, reply);
+    if (reply.kind === 'refused') writeRefusal(out, reply);
     else out.bytesField(4, reply.bytes);
     return out.lend();
   },
@@ -300,9 +300,9 @@ const viewCodec: ChannelCodec<ViewPush> = {
     const texts = ['', '', ''];
     while (!input.done) {
       const tag = input.tag();
-      const at = Math.floor(tag / 8);
-      if (tag % 8 === wireType.varint && at <= 14) numbers[at] = input.varint();
-      else if (tag % 8 === wireType.bytes && at <= 10) texts[at - 8] = input.string();
+      const field = Math.floor(tag / 8);
+      if (tag % 8 === wireType.varint && field <= 14) numbers[field] = input.varint();
+      else if (tag % 8 === wireType.bytes && field <= 10) texts[field - 8] = input.string();
       else input.skip(tag);
     }
     const [, role = 0, flags = 0, term = 0, commitIndex = 0, appliedIndex = 0] = numbers;
@@ -441,17 +441,20 @@ export const stepDown: Method<StepDownRequest, DoneReply> = {
 };
 
 /** Jobs whose concurrency is limited per node. */
-export type WorkKind = 'backup' | 'load';
+export type PermitKind = 'backup' | 'load';
 
 /** API server to node: acquire a permit. */
-export const beginWork: Method<{ readonly kind: WorkKind }, { readonly granted: boolean }> = {
+export const acquirePermit: Method<{ readonly kind: PermitKind }, { readonly granted: boolean }> = {
   kind: 17,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
 /** API server to node: release a permit. */
-export const endWork: ChannelEvent<{ readonly kind: WorkKind }> = { kind: 18, value: jsonCodec() };
+export const releasePermit: ChannelEvent<{ readonly kind: PermitKind }> = {
+  kind: 18,
+  value: jsonCodec(),
+};
 
 /** API server to node: sync the database and compact the log. */
 export const takeSnapshot: Method<{ readonly trailing: number }, SnapshotReply> = {

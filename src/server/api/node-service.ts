@@ -13,12 +13,11 @@ import type { BackendRefusal, DoneReply, ReadIndexReply } from '#protocol/backen
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
 import { collectMetrics } from '#server/metrics.ts';
 import type { RaftNode } from '#server/raft-node.ts';
-import { statusOf } from '#server/status.ts';
+import { collectStatus } from '#server/status.ts';
 import {
   abandonQuery,
-  beginWork,
+  acquirePermit,
   consistencyReport,
-  endWork,
   forward,
   killQuery as killQueryMethod,
   listQueries,
@@ -28,6 +27,7 @@ import {
   propose,
   readIndex,
   reapDisk,
+  releasePermit,
   removeMember,
   stepDown as stepDownMethod,
   takeSnapshot,
@@ -39,25 +39,25 @@ import type { Permits } from './permits.ts';
 export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permits): void => {
   const { writes, rounds, peerCallsContext: calls } = node;
   channel.serve(propose, (proposal, reply) => {
-    const closed = node.writeRefusal(proposal.frees);
-    if (closed === undefined) writes.submit(proposal, reply);
-    else reply(closed);
+    const refusal = node.writeRefusal(proposal.frees);
+    if (refusal === undefined) writes.submit(proposal, reply);
+    else reply(refusal);
   });
   channel.serve(transact, (step, reply) => {
-    const closed =
+    const refusal =
       step.kind === 'rollback' || 'baton' in step ? undefined : node.writeRefusal(false);
     if (!node.isLeader) reply(notLeader);
-    else if (closed === undefined) node.transactions.transact(step, reply);
-    else reply(closed);
+    else if (refusal === undefined) node.transactions.transact(step, reply);
+    else reply(refusal);
   });
   channel.serve(readIndex, ({ kind }, reply) => {
     const { sequencer } = writes;
-    const confirmed = (result: ReadIndexReply | WriteReply): void => {
+    const onConfirmed = (result: ReadIndexReply | WriteReply): void => {
       if (result.kind === 'refused') reply(result);
       else reply({ kind: 'index', index: sequencer.readableIndex(result.index) });
     };
-    if (kind === 'strong') sequencer.submitBarrier(confirmed);
-    else if (node.isLeader) rounds.request(confirmed);
+    if (kind === 'strong') sequencer.submitBarrier(onConfirmed);
+    else if (node.isLeader) rounds.request(onConfirmed);
     else leaderReadIndex(calls, reply);
   });
   channel.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
@@ -83,8 +83,10 @@ export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permit
       .reap()
       .then((reaped) => reply({ kind: 'reaped', ...reaped }), replyWithError(reply));
   });
-  channel.serve(beginWork, ({ kind }, reply) => reply({ granted: permits.take(channel, kind) }));
-  channel.on(endWork, ({ kind }) => permits.release(channel, kind));
+  channel.serve(acquirePermit, ({ kind }, reply) =>
+    reply({ granted: permits.acquire(channel, kind) }),
+  );
+  channel.on(releasePermit, ({ kind }) => permits.release(channel, kind));
   channel.serve(nodeMetrics, (_request, reply) => void collectMetrics(node).then(reply));
   channel.serve(consistencyReport, ({ check, waitMs }, reply) => {
     void node.checker.report(check, waitMs).then(reply);
@@ -95,7 +97,7 @@ export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permit
   channel.serve(killQueryMethod, ({ id }, reply) => {
     void killRunningQuery(id, node).then(reply);
   });
-  channel.serve(nodeStatus, (_request, reply) => reply(statusOf(node)));
+  channel.serve(nodeStatus, (_request, reply) => reply(collectStatus(node)));
 };
 
 const replyWithError =
@@ -107,8 +109,8 @@ const replyWithError =
       return;
     }
     const { hint, applied = 'no' } = error.details;
-    const whole = hint === undefined ? message : `${message}. ${hint}`;
-    reply({ ...refused(error.code, whole), applied });
+    const messageWithHint = hint === undefined ? message : `${message}. ${hint}`;
+    reply({ ...refused(error.code, messageWithHint), applied });
   };
 
 const killedWrite: BackendRefusal = refused(
@@ -132,19 +134,19 @@ const killRunningQuery = async (id: string, node: RaftNode): Promise<DoneReply> 
   const states = (await node.apiServers?.kill(id)) ?? [];
   if (states.includes('killed')) return { kind: 'done' };
   if (states.includes('proposed')) {
-    const ended = node.writes.sequencer.cancel(id, killedWrite);
-    return ended ? { kind: 'done' } : refused('not_killable', inTheLog);
+    const isCancelled = node.writes.sequencer.cancel(id, killedWrite);
+    return isCancelled ? { kind: 'done' } : refused('not_killable', alreadyLoggedMessage);
   }
   if (states.includes('forwarded')) {
     const url = node.view().leader?.apiUrl;
-    const there = url ? ` (${url})` : '';
+    const location = url ? ` (${url})` : '';
     return refused(
       'not_killable',
-      `The leader${there} runs this request: cancel it there, by its id`,
+      `The leader${location} runs this request: cancel it there, by its id`,
     );
   }
   return refused('not_found', 'No request with this id is running on this node');
 };
 
-const inTheLog =
+const alreadyLoggedMessage =
   'The write is in the log and cannot be killed; it is applied as soon as it is committed';

@@ -19,7 +19,7 @@ import {
   type ViewPush,
 } from './node-rpc.ts';
 
-/** Nodes that start together form their cluster sooner, and are spared the extra processes. */
+/** Nodes that start together form their cluster within this time and never need these servers. */
 const startAfterMs = 2000;
 
 interface WaitingApiOptions {
@@ -51,7 +51,7 @@ const emptyView = (): ViewPush => ({
 
 export class WaitingApi {
   readonly #options: WaitingApiOptions;
-  readonly #opened = new AsyncDisposableStack();
+  readonly #resources = new AsyncDisposableStack();
   readonly #timer: NodeJS.Timeout;
   #starting: Promise<void> | undefined;
   #reason = 'looking for the other nodes';
@@ -73,16 +73,16 @@ export class WaitingApi {
   async [Symbol.asyncDispose](): Promise<void> {
     clearTimeout(this.#timer);
     await this.#starting;
-    await this.#opened.disposeAsync();
+    await this.#resources.disposeAsync();
   }
 
   async #start(): Promise<void> {
     const { config, effects, log, start, certificates, openAudit } = this.#options;
     const authText = readPrivateText(config.auth.file, effects.files);
     const handle = bindAddress(config.http.listen);
-    this.#opened.defer(() => handle.close());
+    this.#resources.defer(() => handle.close());
     const audit = openAudit();
-    this.#opened.defer(() => audit.close({ event: 'stop' }));
+    this.#resources.defer(() => audit.close({ event: 'stop' }));
     audit.begin();
     const servers = await ApiServers.start({
       start: { ...start, awaitsCluster: true },
@@ -95,7 +95,7 @@ export class WaitingApi {
       onChannel: (channel) => this.#serve(channel, audit),
       onBatchEnd: () => undefined,
     });
-    this.#opened.defer(() => servers.stop(0));
+    this.#resources.defer(() => servers.stop(0));
   }
 
   #serve(channel: Channel, audit: AuditLog): void {

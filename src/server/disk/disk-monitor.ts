@@ -19,7 +19,7 @@ import {
   ReserveFile,
   reserveBytesOf,
   segmentsAhead,
-  stalledChecks,
+  stallPolls,
   transferIntervalMs,
 } from './disk-space.ts';
 
@@ -35,7 +35,7 @@ export interface DiskMonitorOptions {
   /** Size of the database's free pages. Undefined, or rejected, without a writer. */
   readonly reusableBytes: () => Promise<number> | undefined;
   /** The oldest log append that is not yet durable, if any. */
-  readonly waitsFor: () => number | undefined;
+  readonly pendingAppend: () => number | undefined;
   /** Calls back once the file system accepts writes. */
   readonly whenWritable: (done: () => void) => void;
   /** Transfers leadership if this node is the leader. */
@@ -43,21 +43,21 @@ export interface DiskMonitorOptions {
 }
 
 const levelMessages: Readonly<Record<DiskState['level'], string>> = {
-  ample: 'the disk has free space again: writes are accepted',
+  ok: 'the disk has free space again: writes are accepted',
   low: 'the disk is nearly full: new writes are refused, unless the database has enough free pages',
   critical: 'disk space is critically low: this node cannot append entries or be the leader',
 };
 
-const stalled =
+const stallMessage =
   'the Raft log has been unwritable for several seconds: this node refuses writes and gives up leadership until the disk recovers. ';
-const stalledBecause = {
+const stallCauses = {
   full: 'The disk has no space for this node: free some, or check its quota',
-  silent: 'The disk does not respond: check the kernel log and the health of the disk',
+  unresponsive: 'The disk does not respond: check the kernel log and the health of the disk',
 } as const;
 
-const tooLittle = 'the disk of the leader has too little space left';
+const lowSpaceMessage = 'the disk of the leader has too little space left';
 
-const noQuorum = (names: string): string =>
+const noQuorumMessage = (names: string): string =>
   `the disks of ${names} are full or do not respond, and without them no write is committed`;
 
 export class DiskMonitor {
@@ -66,7 +66,7 @@ export class DiskMonitor {
   readonly #reserve: ReserveFile;
   readonly #stall: LogStall;
   /** Probed separately: on a frozen file system readers hang, so no write reaches the log. */
-  readonly #frozen = new LogStall(() => (this.#isProbing ? this.#probes : undefined));
+  readonly #probeStall = new LogStall(() => (this.#isProbing ? this.#probes : undefined));
   #probes = 0;
   /** Measured only while space is low. */
   #reusableBytes = 0;
@@ -86,7 +86,7 @@ export class DiskMonitor {
     this.#options = options;
     this.#watch = new DiskWatch(options.files, options.directory);
     this.#reserve = new ReserveFile(options.files, options.directory);
-    this.#stall = new LogStall(options.waitsFor);
+    this.#stall = new LogStall(options.pendingAppend);
   }
 
   get state(): DiskState {
@@ -104,62 +104,63 @@ export class DiskMonitor {
 
   /** Whether disk writes have stopped completing. */
   get isStalled(): boolean {
-    return this.#stall.isStalled || this.#frozen.isStalled;
+    return this.#stall.isStalled || this.#probeStall.isStalled;
   }
 
   /** Whether this node can append to its log. */
-  get appends(): boolean {
+  get canAppend(): boolean {
     return !this.isStalled && this.#watch.state.level !== 'critical';
   }
 
   /** Whether appends are blocked indefinitely. */
-  get holdsUp(): boolean {
+  get isBlocked(): boolean {
     return this.#isLogFull || this.isStalled;
   }
 
   /** Why a write is refused, if it is. `frees`: the write can only free space. */
-  closed(frees: boolean): BackendRefusal | undefined {
+  writeRefusal(frees: boolean): BackendRefusal | undefined {
     const { level } = this.#watch.state;
-    if (this.#isLogFull || level === 'critical') return refused('disk_full', tooLittle);
-    if (this.#fullVoters !== '') return refused('disk_full', noQuorum(this.#fullVoters));
+    if (this.#isLogFull || level === 'critical') return refused('disk_full', lowSpaceMessage);
+    if (this.#fullVoters !== '') return refused('disk_full', noQuorumMessage(this.#fullVoters));
     if (level === 'low' && !frees && !this.#hasReusableSpace()) {
-      return refused('disk_full', `${tooLittle}; DELETE and DROP are still accepted`);
+      return refused('disk_full', `${lowSpaceMessage}; DELETE and DROP are still accepted`);
     }
-    if (!this.isStalled) return frees ? undefined : this.#options.quota.closed;
+    if (!this.isStalled) return frees ? undefined : this.#options.quota.writeRefusal;
     return refused('not_ready', 'the disk of the leader does not respond; try again later');
   }
 
   /** The log ran out of space, or has space again. Reads continue meanwhile. */
-  logIsFull(full: boolean): void {
+  setLogFull(full: boolean): void {
     this.#isLogFull = full;
-    const what = full
+    const message = full
       ? 'the disk is full: writes wait, new ones are refused'
       : 'the disk has free space';
-    this.#options.log.warn(what);
+    this.#options.log.warn(message);
     if (full) this.#transferLeadership();
   }
 
   /** Reports the voters that cannot append. Empty if the leader has a quorum without them. */
-  votersAreFull(names: readonly string[]): void {
+  setFullVoters(names: readonly string[]): void {
     if (names.join(', ') === this.#fullVoters) return;
     this.#fullVoters = names.join(', ');
-    this.#alarm();
+    this.#updateAlarm();
   }
 
   start(): void {
-    this.#act();
+    this.#applyLevel();
     void this.#options.quota.poll();
     this.#timer = setInterval(() => this.poll(), pollIntervalMs);
   }
 
   poll(): void {
     void this.#options.quota.poll();
-    if (this.#tried(() => this.#watch.poll(), 'free disk space cannot be determined')) this.#act();
+    if (this.#attempt(() => this.#watch.poll(), 'free disk space cannot be determined'))
+      this.#applyLevel();
     void this.#countReusable();
     const isCritical = this.#watch.state.level === 'critical';
-    if (isCritical) this.#releaseWhenNothingIsLeft();
+    if (isCritical) this.#releaseReserveIfFull();
     this.#checkLog(isCritical);
-    if (!isCritical && !this.holdsUp) return;
+    if (!isCritical && !this.isBlocked) return;
     this.#pollsSinceTransfer += 1;
     if (this.#pollsSinceTransfer * pollIntervalMs >= transferIntervalMs) this.#transferLeadership();
   }
@@ -171,27 +172,27 @@ export class DiskMonitor {
     this.#reserve.close();
   }
 
-  #act(): void {
+  #applyLevel(): void {
     const { level, freeBytes, totalBytes } = this.#watch.state;
     const { log, raftLog } = this.#options;
-    if (level === 'ample') {
-      if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, levelMessages.ample);
+    if (level === 'ok') {
+      if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, levelMessages.ok);
     } else log.error({ freeBytes, totalBytes, space: level }, levelMessages[level]);
-    this.#alarm();
+    this.#updateAlarm();
     raftLog.hold(level === 'critical');
     if (level === 'critical') this.#transferLeadership();
-    if (level === 'ample') this.#fill();
+    if (level === 'ok') this.#fillReserve();
   }
 
-  #alarm(): void {
+  #updateAlarm(): void {
     const { level } = this.#watch.state;
     const { alarms } = this.#options;
-    if (level === 'ample' && this.#fullVoters === '') {
+    if (level === 'ok' && this.#fullVoters === '') {
       alarms.clear('disk_full');
       return;
     }
-    const what = level === 'ample' ? noQuorum(this.#fullVoters) : levelMessages[level];
-    alarms.raise('disk_full', `${what}; see "A disk is full" in docs/guides/recovery.md`);
+    const message = level === 'ok' ? noQuorumMessage(this.#fullVoters) : levelMessages[level];
+    alarms.raise('disk_full', `${message}; see "A disk is full" in docs/guides/recovery.md`);
   }
 
   /**
@@ -202,11 +203,11 @@ export class DiskMonitor {
     const { freeBytes, totalBytes } = this.#watch.state;
     const afterLogs = freeBytes - segmentsAhead * this.#options.segmentBytes;
     if (levelOf({ freeBytes: afterLogs, totalBytes }, 'critical') === 'critical') return false;
-    return levelOf({ freeBytes: freeBytes + this.#reusableBytes, totalBytes }, 'low') === 'ample';
+    return levelOf({ freeBytes: freeBytes + this.#reusableBytes, totalBytes }, 'low') === 'ok';
   }
 
   async #countReusable(): Promise<void> {
-    if (this.#watch.state.level === 'ample') this.#reusableBytes = 0;
+    if (this.#watch.state.level === 'ok') this.#reusableBytes = 0;
     else if (!this.#isCounting) {
       this.#isCounting = true;
       this.#reusableBytes = (await this.#options.reusableBytes()?.catch(() => 0)) ?? 0;
@@ -214,18 +215,21 @@ export class DiskMonitor {
     }
   }
 
-  #checkLog(held: boolean): void {
+  #checkLog(isSuspended: boolean): void {
     const { alarms } = this.#options;
-    const before = this.isStalled;
-    this.#stall.poll(held);
-    this.#frozen.poll(false);
+    const wasStalled = this.isStalled;
+    this.#stall.poll(isSuspended);
+    this.#probeStall.poll(false);
     this.#probe();
     if (!this.isStalled) {
       alarms.clear('log_stalled');
       return;
     }
-    alarms.raise('log_stalled', stalled + stalledBecause[this.#isLogFull ? 'full' : 'silent']);
-    if (!before) this.#transferLeadership();
+    alarms.raise(
+      'log_stalled',
+      stallMessage + stallCauses[this.#isLogFull ? 'full' : 'unresponsive'],
+    );
+    if (!wasStalled) this.#transferLeadership();
   }
 
   #probe(): void {
@@ -241,41 +245,39 @@ export class DiskMonitor {
     this.#options.giveUpLeadership();
   }
 
-  #releaseWhenNothingIsLeft(): void {
+  #releaseReserveIfFull(): void {
     const { freeBytes } = this.#watch.state;
-    if (freeBytes >= reserveBytesOf(this.#watch.state) || !this.#release()) return;
-    this.#options.log.error(
-      'the reserve on the disk was freed; it is recreated when there is space',
-    );
+    if (freeBytes >= reserveBytesOf(this.#watch.state) || !this.#releaseReserve()) return;
+    this.#options.log.error('the reserve file was deleted; it is recreated when there is space');
   }
 
-  #release(): boolean {
-    return this.#tried(() => this.#reserve.release(), 'the reserve on the disk cannot be freed');
+  #releaseReserve(): boolean {
+    return this.#attempt(() => this.#reserve.release(), 'the reserve file cannot be deleted');
   }
 
   /** A failed check is not fatal. If the disk is broken, the Raft log reports it. */
-  #tried(step: () => boolean, otherwise: string): boolean {
+  #attempt(step: () => boolean, failureMessage: string): boolean {
     try {
       return step();
     } catch (error) {
-      this.#options.log.warn({ err: error }, otherwise);
+      this.#options.log.warn({ err: error }, failureMessage);
       return false;
     }
   }
 
   /** Writes the reserve file, syncing each chunk before the next. */
-  #fill(): void {
+  #fillReserve(): void {
     clearImmediate(this.#filler);
     const filler = setImmediate(() => {
-      if (this.#watch.state.level !== 'ample') return;
+      if (this.#watch.state.level !== 'ok') return;
       try {
         if (!this.#reserve.fillChunk(this.#watch.state)) return;
-        void this.#reserve.written().then(() => {
-          if (this.#filler === filler) this.#fill();
+        void this.#reserve.sync().then(() => {
+          if (this.#filler === filler) this.#fillReserve();
         });
       } catch (error) {
-        this.#release();
-        this.#options.log.warn({ err: error }, 'the reserve on the disk could not be created');
+        this.#releaseReserve();
+        this.#options.log.warn({ err: error }, 'the reserve file could not be created');
       }
     });
     this.#filler = filler;
@@ -295,38 +297,38 @@ export const freeReserveForStart = (files: FileSystem, directory: string): boole
  * while no write completes.
  */
 export class LogStall {
-  readonly #waitsFor: () => number | undefined;
+  readonly #pendingAppend: () => number | undefined;
   #oldest: number | undefined;
   /** Consecutive polls that saw the same append. Unlike elapsed time, a pause counts only once. */
   #polls = 0;
 
-  /** `waitsFor`: the number of the oldest append that is not durable, undefined when all are. */
-  constructor(waitsFor: () => number | undefined) {
-    this.#waitsFor = waitsFor;
+  /** `pendingAppend`: the number of the oldest append that is not durable, undefined when all are. */
+  constructor(pendingAppend: () => number | undefined) {
+    this.#pendingAppend = pendingAppend;
   }
 
   get isStalled(): boolean {
-    return this.#polls > stalledChecks;
+    return this.#polls > stallPolls;
   }
 
-  /** @param held the log is suspended on purpose, which is not a stall */
-  poll(held: boolean): void {
-    const oldest = held ? undefined : this.#waitsFor();
+  /** @param isSuspended the log is suspended on purpose, which is not a stall */
+  poll(isSuspended: boolean): void {
+    const oldest = isSuspended ? undefined : this.#pendingAppend();
     this.#polls = oldest === undefined ? 0 : oldest === this.#oldest ? this.#polls + 1 : 1;
     this.#oldest = oldest;
   }
 }
 
 /** Total size of the files directly in a directory. */
-const bytesIn = (directory: string, files: FileSystem): number =>
+const directoryBytes = (directory: string, files: FileSystem): number =>
   files.list(directory).reduce((sum, name) => sum + fileBytes(join(directory, name), files), 0);
 
 /** Returns no values if the files cannot be read, as during snapshot installation. */
 export const tryMeasure = (
-  poll: () => Readonly<Record<string, number>>,
+  measure: () => Readonly<Record<string, number>>,
 ): Readonly<Record<string, number>> => {
   try {
-    return poll();
+    return measure();
   } catch {
     return {};
   }
@@ -341,7 +343,9 @@ export const diskSamples = (
   const values = {
     stockade_disk_free_bytes: freeBytes,
     stockade_disk_total_bytes: totalBytes,
-    ...tryMeasure(() => ({ stockade_log_bytes: bytesIn(join(dataDirectory, 'raft'), files) })),
+    ...tryMeasure(() => ({
+      stockade_log_bytes: directoryBytes(join(dataDirectory, 'raft'), files),
+    })),
     ...tryMeasure(() => {
       const { databaseBytes, logBytes } = databaseSizes(dataDirectory, files);
       return { stockade_database_bytes: databaseBytes, stockade_wal_bytes: logBytes };

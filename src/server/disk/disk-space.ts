@@ -28,7 +28,7 @@ export const hysteresisShare = 0.05;
 export const pollIntervalMs = 1000;
 
 /** An append that is still pending after this many further polls raises an alarm. */
-export const stalledChecks = 5;
+export const stallPolls = 5;
 
 /** How often a leader with a full or unresponsive disk retries a leadership transfer. */
 export const transferIntervalMs = 5000;
@@ -41,24 +41,29 @@ export const reserveShare = 0.01;
 export const reserveChunkBytes = 1 * mib;
 
 /** At `low`, new writes are refused. At `critical`, the node neither appends nor leads. */
-export type DiskLevel = 'ample' | 'low' | 'critical';
+export type DiskLevel = 'ok' | 'low' | 'critical';
 
 export interface DiskState extends FileSystemSpace {
   readonly level: DiskLevel;
 }
 
-const below = (free: number, total: number, share: number, bytes: number, kept: boolean): boolean =>
-  free < Math.min(bytes, total * share) * (kept ? 1 + hysteresisShare : 1);
+const isBelow = (
+  free: number,
+  total: number,
+  share: number,
+  bytes: number,
+  wasBelow: boolean,
+): boolean => free < Math.min(bytes, total * share) * (wasBelow ? 1 + hysteresisShare : 1);
 
 /** The level for this much free space, given the previous level. */
 export const levelOf = (
   { freeBytes, totalBytes }: FileSystemSpace,
-  before: DiskLevel,
+  previous: DiskLevel,
 ): DiskLevel => {
-  if (below(freeBytes, totalBytes, criticalShare, criticalBytesMax, before === 'critical')) {
+  if (isBelow(freeBytes, totalBytes, criticalShare, criticalBytesMax, previous === 'critical')) {
     return 'critical';
   }
-  return below(freeBytes, totalBytes, lowShare, lowBytesMax, before !== 'ample') ? 'low' : 'ample';
+  return isBelow(freeBytes, totalBytes, lowShare, lowBytesMax, previous !== 'ok') ? 'low' : 'ok';
 };
 
 /** Tracks the free-space level of a directory's file system. */
@@ -71,7 +76,7 @@ export class DiskWatch {
     this.#files = files;
     this.#directory = directory;
     const space = files.space(directory);
-    this.#state = { ...space, level: levelOf(space, 'ample') };
+    this.#state = { ...space, level: levelOf(space, 'ok') };
   }
 
   get state(): DiskState {
@@ -80,10 +85,10 @@ export class DiskWatch {
 
   /** Measures again. Returns whether the level changed. */
   poll(): boolean {
-    const before = this.#state.level;
+    const previous = this.#state.level;
     const space = this.#files.space(this.#directory);
-    this.#state = { ...space, level: levelOf(space, before) };
-    return this.#state.level !== before;
+    this.#state = { ...space, level: levelOf(space, previous) };
+    return this.#state.level !== previous;
   }
 }
 
@@ -112,14 +117,14 @@ export class ReserveFile {
 
   /** Writes one chunk. Returns false once the file is complete. Throws file system errors. */
   fillChunk(space: FileSystemSpace): boolean {
-    const wanted = reserveBytesOf(space);
-    const filling = this.#filling ?? this.#open(wanted);
+    const targetBytes = reserveBytesOf(space);
+    const filling = this.#filling ?? this.#open(targetBytes);
     if (filling === undefined) return false;
-    const bytes = Math.min(reserveChunkBytes, wanted - filling.bytes);
+    const bytes = Math.min(reserveChunkBytes, targetBytes - filling.bytes);
     filling.file.writeZeros(bytes, filling.bytes);
     filling.bytes += bytes;
-    if (filling.bytes < wanted) return true;
-    this.#close();
+    if (filling.bytes < targetBytes) return true;
+    this.close();
     return false;
   }
 
@@ -127,13 +132,13 @@ export class ReserveFile {
    * Syncs the chunks written so far; never rejects. Otherwise the kernel would flush them all at
    * once and delay a sync of the log.
    */
-  written(): Promise<void> {
+  sync(): Promise<void> {
     return syncPath(this.#path).catch(() => undefined);
   }
 
   /** Deletes the file. Returns whether it existed. */
   release(): boolean {
-    this.#close();
+    this.close();
     if (this.#files.status(this.#path) === undefined) return false;
     this.#files.remove(this.#path);
     return true;
@@ -141,22 +146,19 @@ export class ReserveFile {
 
   /** Stops filling. */
   close(): void {
-    this.#close();
+    this.#filling?.file.close();
+    this.#filling = undefined;
   }
 
   /** Opens the file to continue filling it. Undefined if it is complete. */
-  #open(wanted: number): { readonly file: OpenFile; bytes: number } | undefined {
+  #open(targetBytes: number): { readonly file: OpenFile; bytes: number } | undefined {
     const status = this.#files.status(this.#path);
-    if (status !== undefined && status.kind === 'file' && status.bytes >= wanted) return undefined;
+    if (status !== undefined && status.kind === 'file' && status.bytes >= targetBytes)
+      return undefined;
     const file =
       status === undefined ? this.#files.create(this.#path) : this.#files.open(this.#path, 'write');
     this.#filling = { file, bytes: status?.bytes ?? 0 };
     return this.#filling;
-  }
-
-  #close(): void {
-    this.#filling?.file.close();
-    this.#filling = undefined;
   }
 }
 
@@ -190,12 +192,14 @@ export class Quota {
     this.#isQuerying = false;
     if (used === undefined || used > bytesMax === this.#isExceeded) return;
     this.#isExceeded = used > bytesMax;
-    const what = this.#isExceeded ? 'beyond db.quotaBytes: writes are refused' : 'within its quota';
-    log.warn({ usedBytes: used, quotaBytes: bytesMax }, `the database is ${what}`);
+    const status = this.#isExceeded
+      ? 'beyond db.quotaBytes: writes are refused'
+      : 'within its quota';
+    log.warn({ usedBytes: used, quotaBytes: bytesMax }, `the database is ${status}`);
   }
 
   /** The refusal for writes that may add data, while the quota is exceeded. */
-  get closed(): BackendRefusal | undefined {
+  get writeRefusal(): BackendRefusal | undefined {
     if (!this.#isExceeded) return undefined;
     return refused(
       'disk_full',

@@ -34,10 +34,10 @@ export interface NeutralizePlan {
   readonly isMajority: boolean;
 }
 
-const recoveryRefused = (what: string, hint: string): CodedError =>
-  new CodedError('recovery_refused', what, { hint });
+const recoveryRefused = (message: string, hint: string): CodedError =>
+  new CodedError('recovery_refused', message, { hint });
 
-const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
+const findEntry = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
   const { directory, writer, stopped } = node;
   const [entry] = await stopped.log.read(logIndex(index), 1);
   if (entry?.index !== index) {
@@ -70,12 +70,12 @@ export const planNeutralize = async (
   nodes: readonly StoppedNode[],
   index: number,
 ): Promise<NeutralizePlan> => {
-  const found = await Promise.all(nodes.map((node) => find(node, index)));
+  const found = await Promise.all(nodes.map((node) => findEntry(node, index)));
   const [first] = found;
   if (first === undefined)
     throw recoveryRefused('no data directory was named', 'Specify at least one.');
-  const open = found.filter((one) => !one.isNeutral);
-  const digests = new Set(open.map(({ digest }) => digest));
+  const pending = found.filter((copy) => !copy.isNeutral);
+  const digests = new Set(pending.map(({ digest }) => digest));
   const terms = new Set(found.map(({ entry }) => entry.term));
   if (digests.size > 1 || terms.size > 1) {
     throw recoveryRefused(
@@ -84,20 +84,20 @@ export const planNeutralize = async (
     );
   }
   const voters = [...votingNames(first.node.membership)];
-  const here = found.filter(({ node }) => voters.includes(node.identity.name));
+  const voterCopies = found.filter(({ node }) => voters.includes(node.identity.name));
   return {
     index,
     term: first.entry.term,
-    digest: (open[0] ?? first).digest,
+    digest: (pending[0] ?? first).digest,
     found,
     voters,
-    isMajority: here.length * 2 > voters.length,
+    isMajority: voterCopies.length * 2 > voters.length,
   };
 };
 
 /** Rewrites the log in every directory of the plan. */
 export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promise<void> => {
-  for (const { node } of plan.found.filter((one) => !one.isNeutral)) {
+  for (const { node } of plan.found.filter((copy) => !copy.isNeutral)) {
     await rewriteLog(
       node.directory,
       node.stopped,
@@ -108,33 +108,37 @@ export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promi
   }
 };
 
-const nothing = recordedError('an operator neutralized this entry: nothing of it was applied');
+const neutralizedError = recordedError(
+  'an operator neutralized this entry: nothing of it was applied',
+);
 
-const onlyAnError = (of: Pick<Command, 'schemaIndex' | 'user' | 'requestId'>): Buffer =>
+const encodeErrorCommand = (
+  original: Pick<Command, 'schemaIndex' | 'user' | 'requestId'>,
+): Buffer =>
   encodeCommand({
-    schemaIndex: of.schemaIndex,
-    user: of.user,
-    requestId: of.requestId,
+    schemaIndex: original.schemaIndex,
+    user: original.user,
+    requestId: original.requestId,
     transaction: false,
     changesSchema: false,
-    texts: [nothing],
+    texts: [neutralizedError],
     statements: [{ text: 0, positional: [], named: [] }],
   });
 
-const neutralOf = (bytes: Uint8Array): Uint8Array => {
-  if (isMaintenance(bytes)) return onlyAnError({ schemaIndex: 0, user: '', requestId: '' });
+const neutralCommand = (bytes: Uint8Array): Uint8Array => {
+  if (isMaintenance(bytes)) return encodeErrorCommand({ schemaIndex: 0, user: '', requestId: '' });
   if (isLoadStep(bytes)) {
     // Abandoning the load also discards its chunks.
     const { load, user, requestId } = decodeLoadStep(bytes);
     return encodeLoadStep({ kind: 'abandon', load, user, requestId });
   }
-  return onlyAnError(decodeCommand(bytes));
+  return encodeErrorCommand(decodeCommand(bytes));
 };
 
 /** The replacement for a command entry. It keeps the index, term, time, seed and user. */
 export const neutralEntry = (entry: Entry): Entry => {
   const { timeMs, seed, command } = decodeProposal(entry.data);
-  return { ...entry, data: encodeProposal({ timeMs, seed, command: neutralOf(command) }) };
+  return { ...entry, data: encodeProposal({ timeMs, seed, command: neutralCommand(command) }) };
 };
 
 export const isNeutral = (entry: Entry): boolean =>

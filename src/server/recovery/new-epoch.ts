@@ -35,15 +35,15 @@ export interface EpochPlan {
   readonly isDone: boolean;
 }
 
-const recoveryRefused = (what: string, hint: string): CodedError =>
-  new CodedError('recovery_refused', what, { hint });
+const recoveryRefused = (message: string, hint: string): CodedError =>
+  new CodedError('recovery_refused', message, { hint });
 
 /** The cluster record without the lost members, whose stores and keys can never return. */
-const recordOf = (record: ClusterRecord, survivors: readonly Survivor[]): ClusterRecord => {
+const survivorsRecord = (record: ClusterRecord, survivors: readonly Survivor[]): ClusterRecord => {
   const byName = new Map(survivors.map((survivor) => [survivor.name, survivor]));
   const lost = record.members.filter(({ name }) => !byName.has(name));
-  const left = lost.reduce((rest, { name }) => withoutMember(rest, name), record);
-  const members = left.members.map((member) => {
+  const remaining = lost.reduce((rest, { name }) => withoutMember(rest, name), record);
+  const members = remaining.members.map((member) => {
     const survivor = byName.get(member.name);
     const { readReplica: _, ...rest } = member;
     const role = survivor?.voter === true ? {} : { readReplica: true };
@@ -51,13 +51,13 @@ const recordOf = (record: ClusterRecord, survivors: readonly Survivor[]): Cluste
     return { ...rest, ...role, peerAddress };
   });
   const voters = members.filter(({ name }) => byName.get(name)?.voter === true);
-  const denied = left.denied.filter((denial) => !isOfOne(voters, denial));
+  const denied = remaining.denied.filter((denial) => !deniesAny(voters, denial));
   // Grants for the old cluster are void.
-  return { ...left, members, grants: [], denied };
+  return { ...remaining, members, grants: [], denied };
 };
 
 /** Uses only the record, so that every survivor gets the same result. */
-const isOfOne = (
+const deniesAny = (
   members: readonly MemberRecord[],
   { name, keyPin }: Pick<DeniedRecord, 'name' | 'keyPin'>,
 ): boolean =>
@@ -74,12 +74,12 @@ export const planEpoch = (
   survivors: readonly Survivor[],
 ): EpochPlan => {
   const { record, lastIndex, lastTerm } = node;
-  const known = record.members.map(({ name }) => name);
-  const nonMembers = survivors.filter(({ name }) => !known.includes(name));
+  const memberNames = record.members.map(({ name }) => name);
+  const nonMembers = survivors.filter(({ name }) => !memberNames.includes(name));
   if (nonMembers.length > 0) {
     throw recoveryRefused(
       `${nonMembers.map(({ name }) => name).join(' and ')} is not a member of this cluster`,
-      `The members are ${known.join(', ')}. Add new nodes after the recovery.`,
+      `The members are ${memberNames.join(', ')}. Add new nodes after the recovery.`,
     );
   }
   const voters = survivors.filter(({ voter }) => voter).map(({ name }) => name);
@@ -98,20 +98,21 @@ export const planEpoch = (
     learnersNext: [],
     autoLeave: false,
   });
-  const next = recordOf(record, survivors);
+  const next = survivorsRecord(record, survivors);
   const context = encodeClusterRecord(next);
-  const same = JSON.stringify(membership) === JSON.stringify(node.membership);
-  const isDone = same && epochOf(lastTerm) > 0 && context.equals(encodeClusterRecord(record));
-  const itsTerm = isDone ? lastTerm : recoveryTermAfter(lastTerm);
-  if (itsTerm === undefined) {
+  const isSameMembership = JSON.stringify(membership) === JSON.stringify(node.membership);
+  const isDone =
+    isSameMembership && epochOf(lastTerm) > 0 && context.equals(encodeClusterRecord(record));
+  const entryTerm = isDone ? lastTerm : recoveryTermAfter(lastTerm);
+  if (entryTerm === undefined) {
     throw recoveryRefused(
       'the log ends with a recovery after which no leader was elected',
       'Start the survivors of that recovery first.',
     );
   }
   return {
-    epoch: epochOf(itsTerm),
-    fenced: known.filter((name) => !next.members.some((member) => member.name === name)),
+    epoch: epochOf(entryTerm),
+    fenced: memberNames.filter((name) => !next.members.some((member) => member.name === name)),
     lifted: record.denied
       .filter((denial) => !next.denied.includes(denial))
       .map(({ name, serial }) => name || serial),
@@ -119,7 +120,7 @@ export const planEpoch = (
     isDone,
     entry: {
       index: indexAfter(lastIndex),
-      term: itsTerm,
+      term: entryTerm,
       kind: 'configuration',
       data: configurationCodec.encode({ membership, context }),
     },

@@ -14,37 +14,38 @@ import { logDirectory, newestConfiguration, openStoppedLog } from './stopped-nod
 
 const fileBytesMax = 64 * 1024;
 
-const invalid = (path: string, reason: string): CodedError =>
+const invalidFileError = (path: string, reason: string): CodedError =>
   new CodedError('config_invalid', `${path} cannot be used: ${reason}`, {
     hint: 'Expected format: [{"id": "n1", "address": "host:4002", "non_voter": false}]. Remove the file unless the quorum is lost.',
   });
 
-const survivorFrom = (path: string, value: unknown): Survivor => {
+const parseSurvivor = (path: string, value: unknown): Survivor => {
   if (typeof value !== 'object' || value === null)
-    throw invalid(path, 'an element is not an object');
+    throw invalidFileError(path, 'an element is not an object');
   const fields: Readonly<Record<string, unknown>> = { ...value };
   const { id, address, non_voter: nonVoter = false } = fields;
-  if (typeof id !== 'string' || id === '') throw invalid(path, 'an element has no id');
+  if (typeof id !== 'string' || id === '') throw invalidFileError(path, 'an element has no id');
   if (typeof address !== 'string' || !/^[^\s:]+:\d+$|^\[[^\s\]]+\]:\d+$/.test(address)) {
-    throw invalid(path, `the address of ${id} is not host:port`);
+    throw invalidFileError(path, `the address of ${id} is not host:port`);
   }
-  if (typeof nonVoter !== 'boolean') throw invalid(path, `non_voter of ${id} is not a boolean`);
+  if (typeof nonVoter !== 'boolean')
+    throw invalidFileError(path, `non_voter of ${id} is not a boolean`);
   return { name: id, voter: !nonVoter, peerAddress: address };
 };
 
 /** Parses peers.json. @throws CodedError `config_invalid` */
-export const survivorsFrom = (path: string, text: string): readonly Survivor[] => {
+export const parsePeersFile = (path: string, text: string): readonly Survivor[] => {
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch {
-    throw invalid(path, 'it is not JSON');
+    throw invalidFileError(path, 'it is not JSON');
   }
   if (!Array.isArray(value) || value.length === 0)
-    throw invalid(path, 'it must be a non-empty list of nodes');
-  const survivors = value.map((item: unknown) => survivorFrom(path, item));
+    throw invalidFileError(path, 'it must be a non-empty list of nodes');
+  const survivors = value.map((item: unknown) => parseSurvivor(path, item));
   if (new Set(survivors.map(({ name }) => name)).size < survivors.length) {
-    throw invalid(path, 'it names a node twice');
+    throw invalidFileError(path, 'it names a node twice');
   }
   return survivors;
 };
@@ -62,19 +63,19 @@ export const applyPeersFile = async (
   log: Logger,
 ): Promise<void> => {
   const path = peersFilePath(directory);
-  const survivors = survivorsFrom(path, readPrivateFile(path, fileBytesMax, files).toString());
-  const stopped = await openStoppedLog(logDirectory(directory));
+  const survivors = parsePeersFile(path, readPrivateFile(path, fileBytesMax, files).toString());
+  const stoppedLog = await openStoppedLog(logDirectory(directory));
   try {
-    const { recovered } = stopped.log;
+    const { recovered } = stoppedLog.log;
     const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
     const configuration = newestConfiguration(database, recovered.configurationEntries);
     const node = { ...configuration, lastIndex: recovered.lastIndex, lastTerm };
     const plan = planEpoch(node, identity.name, survivors);
-    await beginEpoch(stopped, recovered, plan);
+    await beginEpoch(stoppedLog, recovered, plan);
     const { epoch, fenced, lifted } = plan;
-    log.warn({ epoch, fenced, lifted }, 'peers.json: a new epoch begins');
+    log.warn({ epoch, fenced, lifted }, 'peers.json applied: starting a new epoch');
   } finally {
-    await stopped.close();
+    await stoppedLog.close();
   }
   files.rename(path, join(logDirectory(directory), 'peers.info'));
   files.syncDirectory(logDirectory(directory));

@@ -3,7 +3,7 @@
 // is never overwritten.
 
 import { join } from 'node:path';
-import { type OpenFetched, openFetched } from '#backup/restore/fetch-process.ts';
+import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
 import type { BackupOrigin } from '#backup/scheduled/scheduled-rpc.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import type { RestoreConfig } from '#config/backup-config.ts';
@@ -25,14 +25,14 @@ export interface RestoreOptions {
   readonly effects: NodeEffects;
   readonly log: Logger;
   /** This node has no log and is about to create a cluster. */
-  readonly creates: boolean;
+  readonly createsCluster: boolean;
   /** The index of the last schema change. 0 means that the database is empty. */
   readonly schemaIndex: number;
 }
 
 /** What the restore needs from the running node. */
-export interface RestoreLoop {
-  readonly leads: () => boolean;
+export interface RestoreContext {
+  readonly isLeader: () => boolean;
   readonly schemaIndex: () => number;
   /** Proposes even though the node refuses other writes. */
   readonly propose: Backend['propose'];
@@ -43,16 +43,16 @@ export interface RestoreLoop {
 /** A verified backup that has yet to be replicated. */
 export class RestoreAtStart {
   readonly #options: Pick<RestoreOptions, 'directory' | 'effects' | 'log'>;
-  readonly #fetched: OpenFetched;
+  readonly #source: RestoreSource;
   #isPending = true;
   #stopped = false;
 
   constructor(
     options: Pick<RestoreOptions, 'directory' | 'effects' | 'log'>,
-    fetched: OpenFetched,
+    source: RestoreSource,
   ) {
     this.#options = options;
-    this.#fetched = fetched;
+    this.#source = source;
   }
 
   /** While this is true, the node serves no reads or writes. */
@@ -61,13 +61,13 @@ export class RestoreAtStart {
   }
 
   /** Waits for leadership and replicates the backup, retrying until it succeeds. */
-  async run(loop: RestoreLoop): Promise<void> {
+  async run(context: RestoreContext): Promise<void> {
     const { log } = this.#options;
     while (this.#isPending && !this.#stopped) {
-      if (loop.schemaIndex() > 0) {
-        this.#end(loop);
+      if (context.schemaIndex() > 0) {
+        this.#finish(context);
         log.error('the backup was not restored: the cluster has data already');
-      } else if (loop.leads()) await this.#attempt(loop);
+      } else if (context.isLeader()) await this.#attempt(context);
       else await new Promise((resolve) => setTimeout(resolve, leaderPollMs));
     }
   }
@@ -75,51 +75,51 @@ export class RestoreAtStart {
   /** Cancels the restore. The marker file remains, so the next start resumes it. */
   stop(): void {
     this.#stopped = true;
-    this.#fetched.release();
+    this.#source.release();
   }
 
-  async #attempt(loop: RestoreLoop): Promise<void> {
+  async #attempt(context: RestoreContext): Promise<void> {
     const { log } = this.#options;
-    const { about, file } = this.#fetched;
-    const started = performance.now();
+    const { info, file } = this.#source;
+    const startMs = performance.now();
     try {
       await new LoadReplication(
         {
-          data: { run: (request, done) => void runStep(loop, request, done) },
+          data: { run: (request, done) => void runStep(context, request, done) },
           nowMs: () => performance.now(),
         },
         { user: '', requestId: 'restore', clientAddress: '' },
       ).send(file);
     } catch (error) {
       if (this.#stopped) return;
-      log.error({ err: error }, 'the backup is not restored yet; trying again');
+      log.error({ err: error }, 'restoring the backup failed; retrying');
       await new Promise((resolve) => setTimeout(resolve, retryMs));
       // The last step may have been applied even though its reply was lost.
-      if (loop.schemaIndex() > 0) this.#end(loop);
+      if (context.schemaIndex() > 0) this.#finish(context);
       return;
     }
-    this.#end(loop);
-    const { name, rows, content, bytes } = about;
-    const tookMs = Math.round(performance.now() - started);
-    log.info({ name, rows, content, bytes, tookMs }, 'the cluster begins with a backup');
+    this.#finish(context);
+    const { name, rows, content, bytes } = info;
+    const tookMs = Math.round(performance.now() - startMs);
+    log.info({ name, rows, content, bytes, tookMs }, 'the cluster was initialized from a backup');
   }
 
-  #end({ done }: RestoreLoop): void {
+  #finish({ done }: RestoreContext): void {
     this.#isPending = false;
     const { directory, effects } = this.#options;
-    removeRestoreMark(directory, effects.files);
-    this.#fetched.release();
+    removeRestoreMarker(directory, effects.files);
+    this.#source.release();
     done();
   }
 }
 
 /** Never rejects; errors become replies. */
 const runStep = async (
-  loop: RestoreLoop,
+  context: RestoreContext,
   request: DataRequest,
   done: (reply: DataReply) => void,
 ): Promise<void> => {
-  done(await proposeLoadStep(loop, request));
+  done(await proposeLoadStep(context, request));
 };
 
 const originOf = ({ from }: RestoreConfig, effects: NodeEffects): BackupOrigin => {
@@ -137,23 +137,23 @@ const originOf = ({ from }: RestoreConfig, effects: NodeEffects): BackupOrigin =
 export const prepareRestore = async (
   options: RestoreOptions,
 ): Promise<RestoreAtStart | undefined> => {
-  const { directory, restore, effects, log, creates, schemaIndex } = options;
-  const marked = hasRestoreMark(directory, effects.files);
+  const { directory, restore, effects, log, createsCluster, schemaIndex } = options;
+  const hasMarker = hasRestoreMarker(directory, effects.files);
   if (restore === undefined || schemaIndex > 0) {
-    if (marked) removeRestoreMark(directory, effects.files);
+    if (hasMarker) removeRestoreMarker(directory, effects.files);
     return undefined;
   }
-  if (!marked && !creates) return undefined;
+  if (!hasMarker && !createsCluster) return undefined;
   try {
     const origin = originOf(restore, effects);
-    const fetched = await openFetched(directory, origin);
-    log.info({ name: fetched.about.name }, 'fetched and verified the backup to restore');
-    if (!marked) writeRestoreMark(directory, fetched.about.name, effects);
-    return new RestoreAtStart(options, fetched);
+    const source = await openRestoreSource(directory, origin);
+    log.info({ name: source.info.name }, 'fetched and verified the backup to restore');
+    if (!hasMarker) writeRestoreMarker(directory, source.info.name, effects);
+    return new RestoreAtStart(options, source);
   } catch (error) {
     if (!(error instanceof CodedError) || !restore.continues) throw error;
-    log.error({ err: error }, 'no backup is restored: the cluster begins empty');
-    removeRestoreMark(directory, effects.files);
+    log.error({ err: error }, 'the backup could not be restored: starting with an empty database');
+    removeRestoreMarker(directory, effects.files);
     return undefined;
   }
 };
@@ -161,19 +161,23 @@ export const prepareRestore = async (
 // The marker file exists from before the cluster is created until the backup is in the log, so that
 // a node killed in between resumes the restore.
 
-const markName = 'restore-pending';
+const markerName = 'restore-pending';
 
-const hasRestoreMark = (directory: string, files: FileSystem): boolean =>
-  files.status(join(directory, markName)) !== undefined;
+const hasRestoreMarker = (directory: string, files: FileSystem): boolean =>
+  files.status(join(directory, markerName)) !== undefined;
 
-/** `what` names the backup, for an operator who finds the file. */
-const writeRestoreMark = (directory: string, what: string, effects: AtomicWriteEffects): void => {
-  const content = Buffer.from(`${what}\n`);
-  writeFileAtomically({ path: join(directory, markName), content }, effects);
+/** `backupName` names the backup, for an operator who finds the file. */
+const writeRestoreMarker = (
+  directory: string,
+  backupName: string,
+  effects: AtomicWriteEffects,
+): void => {
+  const content = Buffer.from(`${backupName}\n`);
+  writeFileAtomically({ path: join(directory, markerName), content }, effects);
 };
 
-const removeRestoreMark = (directory: string, files: FileSystem): void => {
-  if (!hasRestoreMark(directory, files)) return;
-  files.remove(join(directory, markName));
+const removeRestoreMarker = (directory: string, files: FileSystem): void => {
+  if (!hasRestoreMarker(directory, files)) return;
+  files.remove(join(directory, markerName));
   files.syncDirectory(directory);
 };

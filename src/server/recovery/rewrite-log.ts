@@ -9,7 +9,7 @@ import type { DurableLog } from '#log/durable-log.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
 import { logDirectory, openStoppedLog, readBytesMax, type StoppedLog } from './stopped-node.ts';
 
-const remove = (directory: string, files: FileSystem): void => {
+const removeIfExists = (directory: string, files: FileSystem): void => {
   if (files.status(directory) === undefined) return;
   clearDirectory(directory, files);
   files.removeDirectory(directory);
@@ -17,37 +17,37 @@ const remove = (directory: string, files: FileSystem): void => {
 
 /** Copies every entry to a new log, passing it through `replace`. */
 const copyLog = async (
-  from: DurableLog,
+  source: DurableLog,
   directory: string,
   replace: (entry: Entry) => Entry,
 ): Promise<void> => {
-  const { compactedIndex, compactedTerm, lastIndex, hardState } = from.recovered;
-  const to = await openStoppedLog(directory);
-  const nothing = { snapshot: undefined, truncateFrom: undefined, entries: [] };
+  const { compactedIndex, compactedTerm, lastIndex, hardState } = source.recovered;
+  const target = await openStoppedLog(directory);
+  const emptyAppend = { snapshot: undefined, truncateFrom: undefined, entries: [] };
   try {
     if (compactedIndex > 0) {
       const snapshot = { index: compactedIndex, term: compactedTerm };
-      await to.append({ ...nothing, snapshot, hardState: undefined });
+      await target.append({ ...emptyAppend, snapshot, hardState: undefined });
     }
     for (let next: LogIndex = indexAfter(compactedIndex); next <= lastIndex; ) {
-      const entries = await from.read(next, readBytesMax);
+      const entries = await source.read(next, readBytesMax);
       const last = entries.at(-1);
       if (last === undefined) break;
-      await to.append({ ...nothing, entries: entries.map(replace), hardState: undefined });
+      await target.append({ ...emptyAppend, entries: entries.map(replace), hardState: undefined });
       next = indexAfter(last.index);
     }
-    await to.append({ ...nothing, hardState });
+    await target.append({ ...emptyAppend, hardState });
   } finally {
-    await to.close();
+    await target.close();
   }
 };
 
 /** Completes a rewrite that a crash interrupted between its renames. */
 export const finishRewrite = (dataDirectory: string, files: FileSystem): void => {
-  const place = logDirectory(dataDirectory);
-  const ready = join(dataDirectory, 'raft.ready');
-  if (files.status(place) !== undefined || files.status(ready) === undefined) return;
-  files.rename(ready, place);
+  const logPath = logDirectory(dataDirectory);
+  const readyPath = join(dataDirectory, 'raft.ready');
+  if (files.status(logPath) !== undefined || files.status(readyPath) === undefined) return;
+  files.rename(readyPath, logPath);
   files.syncDirectory(dataDirectory);
 };
 
@@ -59,19 +59,19 @@ export const finishRewrite = (dataDirectory: string, files: FileSystem): void =>
  */
 export const rewriteLog = async (
   dataDirectory: string,
-  from: StoppedLog,
+  source: StoppedLog,
   label: string,
   replace: (entry: Entry) => Entry,
   files: FileSystem,
 ): Promise<void> => {
-  const [fresh, ready] = [join(dataDirectory, 'raft.new'), join(dataDirectory, 'raft.ready')];
-  const kept = join(dataDirectory, `raft.before-${label}`);
-  for (const leftover of [fresh, ready, kept]) remove(leftover, files);
-  await copyLog(from.log, fresh, replace);
-  await from.close();
-  files.rename(fresh, ready);
+  const [newPath, readyPath] = [join(dataDirectory, 'raft.new'), join(dataDirectory, 'raft.ready')];
+  const backupPath = join(dataDirectory, `raft.before-${label}`);
+  for (const leftover of [newPath, readyPath, backupPath]) removeIfExists(leftover, files);
+  await copyLog(source.log, newPath, replace);
+  await source.close();
+  files.rename(newPath, readyPath);
   files.syncDirectory(dataDirectory);
-  files.rename(logDirectory(dataDirectory), kept);
-  files.rename(ready, logDirectory(dataDirectory));
+  files.rename(logDirectory(dataDirectory), backupPath);
+  files.rename(readyPath, logDirectory(dataDirectory));
   files.syncDirectory(dataDirectory);
 };

@@ -37,27 +37,29 @@ export interface StoppedLog {
   close(): Promise<void>;
 }
 
-const noSpace = (directory: string): CodedError =>
+const diskFullError = (directory: string): CodedError =>
   new CodedError('disk_full', `the disk has no space for writing to ${directory}`, {
     hint: 'Free some space, then run the same command again. Its partial work is discarded.',
   });
 
 /** @throws CodedError if the log cannot be opened */
 export const openStoppedLog = async (directory: string): Promise<StoppedLog> => {
-  let settle: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
+  let pendingAppend:
+    | { readonly resolve: () => void; readonly reject: (error: Error) => void }
+    | undefined;
   let failure: Error | undefined;
   const fail = (error: Error): void => {
     failure ??= error;
-    settle?.reject(failure);
+    pendingAppend?.reject(failure);
   };
   let sequence = 0;
-  let closed: Promise<void> | undefined;
+  let closing: Promise<void> | undefined;
   const log = await openDurableLog(
     { directory, segmentBytes, recentBytesMax: readBytesMax },
     {
-      onDurable: () => settle?.resolve(),
+      onDurable: () => pendingAppend?.resolve(),
       onDiskFull: (full) => {
-        if (full) fail(noSpace(directory));
+        if (full) fail(diskFullError(directory));
       },
       onFailed: fail,
     },
@@ -66,7 +68,7 @@ export const openStoppedLog = async (directory: string): Promise<StoppedLog> => 
     log,
     append: (append) =>
       new Promise((resolve, reject) => {
-        settle = { resolve, reject };
+        pendingAppend = { resolve, reject };
         // After a failure between two appends, the log would drop this one silently.
         if (failure !== undefined) {
           reject(failure);
@@ -76,8 +78,8 @@ export const openStoppedLog = async (directory: string): Promise<StoppedLog> => 
         log.append(sequence, append);
       }),
     close: () => {
-      closed ??= log.close();
-      return closed;
+      closing ??= log.close();
+      return closing;
     },
   };
 };
@@ -104,10 +106,10 @@ export const newestConfiguration = (
   { appliedIndex, membership, clusterRecord }: DatabaseConfiguration,
   entries: readonly Entry[],
 ): { readonly record: ClusterRecord; readonly membership: Membership } => {
-  const later = entries.filter(({ index }) => index > appliedIndex);
+  const unapplied = entries.filter(({ index }) => index > appliedIndex);
   const records = new ClusterRecords(logIndex(appliedIndex), Buffer.from(clusterRecord, 'base64'));
-  records.appended(later);
-  const last = later.at(-1);
+  records.appended(unapplied);
+  const last = unapplied.at(-1);
   return {
     record: records.latest.record,
     membership:

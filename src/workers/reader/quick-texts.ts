@@ -6,31 +6,31 @@ export const textsMax = 1000;
 /** Longer texts are unlikely to repeat. */
 export const textCharactersMax = 4096;
 /** One run of this length makes a text slow. */
-const quickMs = 2;
+const fastMsMax = 2;
 /**
  * Fast runs needed, per millisecond of a slow run, to count as fast again. On a busy machine every
  * statement is preempted sooner or later.
  */
-const runsOwedPerMs = 4;
+const penaltyRunsPerMs = 4;
 
-export class QuickTexts {
+export class FastStatements {
   /** Fast runs that each text still needs. */
-  readonly #owed = new Map<string, number>();
+  readonly #runsNeeded = new Map<string, number>();
 
-  /** Whether every one of the texts is known to be quick. */
-  all(texts: readonly string[]): boolean {
-    return texts.every((text) => this.#owed.get(text) === 0);
+  /** Whether all of the texts are known to be fast. */
+  includesAll(texts: readonly string[]): boolean {
+    return texts.every((text) => this.#runsNeeded.get(text) === 0);
   }
 
   /** Records the total duration of texts that ran together. */
-  ran(texts: readonly string[], ms: number): void {
-    const more = ms < quickMs ? 0 : Math.ceil(ms * runsOwedPerMs);
+  recordRun(texts: readonly string[], ms: number): void {
+    const penalty = ms < fastMsMax ? 0 : Math.ceil(ms * penaltyRunsPerMs);
     for (const text of texts) {
-      const before = this.#owed.get(text);
-      const owed = Math.max(more, (before ?? 0) - 1);
-      if (before === owed || text.length > textCharactersMax) continue;
-      if (before === undefined && this.#owed.size >= textsMax) this.#owed.clear();
-      this.#owed.set(text, owed);
+      const previous = this.#runsNeeded.get(text);
+      const runsNeeded = Math.max(penalty, (previous ?? 0) - 1);
+      if (previous === runsNeeded || text.length > textCharactersMax) continue;
+      if (previous === undefined && this.#runsNeeded.size >= textsMax) this.#runsNeeded.clear();
+      this.#runsNeeded.set(text, runsNeeded);
     }
   }
 }

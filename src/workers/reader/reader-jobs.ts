@@ -2,6 +2,7 @@
 
 import type { Channel, Method } from '#ipc/channel.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
+import { refused } from '#protocol/write-request.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
 /** The user and request that a job belongs to. */
@@ -13,7 +14,7 @@ export interface Requester {
 }
 
 /** Metadata that accompanies a result. */
-export interface Report {
+export interface JobReport {
   /** If false, the reader must be replaced. */
   readonly intact: boolean;
   /** Execution time. */
@@ -24,7 +25,7 @@ export interface ReaderCall<Request, Reply> {
   readonly method: Method<Request, Reply>;
   readonly request: Request;
   /** Omitted if the reply carries no report. */
-  readonly reportOf?: (reply: Reply) => Report;
+  readonly reportOf?: (reply: Reply) => JobReport;
 }
 
 export interface Job extends Requester {
@@ -34,26 +35,26 @@ export interface Job extends Requester {
   /** Limit on execution time, excluding time in queues. */
   readonly runMs: number;
   /** The time from which the deadline counts. */
-  since: number;
+  sinceMs: number;
   /** Time spent waiting for a WAL reset. */
   heldMs: number;
-  readonly send: (channel: Channel, onReply: (report: Report) => void) => void;
+  readonly send: (channel: Channel, onReply: (report: JobReport) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set on completion or refusal. Later replies are dropped. */
-  over: boolean;
+  isDone: boolean;
 }
 
-/** Creates a job whose deadline counts from `since`. `done` is called once, even on a resend. */
-export const jobOf = <Request, Reply>(
+/** Creates a job whose deadline counts from `sinceMs`. `done` is called once, even on a resend. */
+export const createJob = <Request, Reply>(
   { user, requestId, texts = [] }: Requester,
   { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
-  since: number,
+  sinceMs: number,
   { method, request, reportOf }: ReaderCall<Request, Reply>,
   done: (reply: Reply | BackendRefusal) => void,
 ): Job => {
   const finish = (reply: Reply | BackendRefusal): void => {
-    if (job.over) return;
-    job.over = true;
+    if (job.isDone) return;
+    job.isDone = true;
     done(reply);
   };
   const job: Job = {
@@ -62,9 +63,9 @@ export const jobOf = <Request, Reply>(
     texts,
     deadlineMs,
     runMs,
-    since,
+    sinceMs,
     heldMs: 0,
-    over: false,
+    isDone: false,
     fail: finish,
     send: (channel, onReply) => {
       channel.call(method, request, (response) => {
@@ -78,7 +79,7 @@ export const jobOf = <Request, Reply>(
 };
 
 /** A job that was sent to a reader. */
-export interface Flight {
+export interface InFlightJob {
   readonly job: Job;
   /** The job was also queued for another reader, because this one is slow. */
   moved: boolean;
@@ -87,11 +88,11 @@ export interface Flight {
 export interface PooledReader {
   readonly process: ReaderProcess;
   /** Oldest first, which is the order of the replies. */
-  readonly flights: Flight[];
-  /** Estimated total duration of `flights`. */
-  aheadMs: number;
-  /** When the first of `flights` started to run or, without any, when the reader became idle. */
-  headSince: number;
+  readonly inFlight: InFlightJob[];
+  /** Estimated total duration of `inFlight`. */
+  backlogMs: number;
+  /** When the first of `inFlight` started to run or, without any, when the reader became idle. */
+  headSinceMs: number;
   ready: boolean;
 }
 
@@ -119,26 +120,18 @@ export const authorizeRunMsFor = (texts: readonly string[]): number => {
 };
 
 /** The state of a reader that is still starting. */
-export const pooled = (process: ReaderProcess): PooledReader => ({
+export const createPooledReader = (process: ReaderProcess): PooledReader => ({
   process,
-  flights: [],
-  aheadMs: 0,
-  headSince: 0,
+  inFlight: [],
+  backlogMs: 0,
+  headSinceMs: 0,
   ready: false,
-});
-
-/** Readers change nothing, so `applied` is always "no". */
-export const refusal = (code: BackendRefusal['code'], message: string): BackendRefusal => ({
-  kind: 'refused',
-  code,
-  message,
-  applied: 'no',
 });
 
 /** Requests waiting for a reader, all users together. */
 export const waitingMax = 10_000;
 
-export const tooManyWait = refusal(
+export const queueFull = refused(
   'queue_full',
   'too many reads are waiting for a reader; try again',
 );
@@ -151,25 +144,25 @@ export const evictFromLongestQueue = (
   queues: ReadonlyMap<string, Job[]>,
   user: string,
 ): boolean => {
-  let most: Job[] = [];
-  for (const queue of queues.values()) if (queue.length > most.length) most = queue;
-  if (most.length <= (queues.get(user)?.length ?? 0) + 1) return false;
-  most.pop()?.fail(tooManyWait);
+  let longest: Job[] = [];
+  for (const queue of queues.values()) if (queue.length > longest.length) longest = queue;
+  if (longest.length <= (queues.get(user)?.length ?? 0) + 1) return false;
+  longest.pop()?.fail(queueFull);
   return true;
 };
 
 /** Fails jobs past their deadline. Returns the number removed, including finished ones. */
 export const failOverdue = (queues: Map<string, Job[]>, now: number): number => {
-  let gone = 0;
+  let removed = 0;
   for (const [user, queue] of queues) {
-    const left = queue.filter((job) => {
-      if (now - job.since <= job.deadlineMs) return !job.over;
-      job.fail(refusal('timeout', 'the request timed out waiting for a reader'));
+    const remaining = queue.filter((job) => {
+      if (now - job.sinceMs <= job.deadlineMs) return !job.isDone;
+      job.fail(refused('timeout', 'the request timed out waiting for a reader'));
       return false;
     });
-    gone += queue.length - left.length;
-    if (left.length === 0) queues.delete(user);
-    else queues.set(user, left);
+    removed += queue.length - remaining.length;
+    if (remaining.length === 0) queues.delete(user);
+    else queues.set(user, remaining);
   }
-  return gone;
+  return removed;
 };

@@ -15,7 +15,7 @@ import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { QuickTexts } from './quick-texts.ts';
+import { FastStatements } from './quick-texts.ts';
 import {
   authorizeTexts,
   hashContent,
@@ -24,20 +24,19 @@ import {
   runRead,
   snapshotOpen,
   startReader,
-  stopReader,
 } from './reader-rpc.ts';
-import { ReaderTurns } from './reader-turns.ts';
+import { JobRunner } from './reader-turns.ts';
 
 let reader: Reader | undefined;
 let changes: ChangeReader | undefined;
 let directory = '';
 let doubleQuotedStrings = false;
-const quick = new QuickTexts();
+const fastStatements = new FastStatements();
 
 /** The user of the previous read, whose reply may still be buffered. */
 let lastUser: string | undefined;
 
-const together = (work: () => void): void => {
+const runBatch = (work: () => void): void => {
   try {
     if (reader === undefined) work();
     else reader.together(work);
@@ -55,13 +54,13 @@ const together = (work: () => void): void => {
 
 const channel: Channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
-  onBatchEnd: () => turns.begin(),
+  onBatchEnd: () => runner.run(),
   onClose: () => exitNow(0),
 });
-const turns = new ReaderTurns(channel, together);
+const runner = new JobRunner(channel, runBatch);
 
 /** Jobs other than reads are never batched with their neighbours. */
-const alone = (): boolean => {
+const neverBatch = (): boolean => {
   lastUser = undefined;
   return false;
 };
@@ -84,7 +83,7 @@ channel.serve(startReader, (start, reply) => {
 
 channel.serve(authorizeTexts, (request, reply) => {
   // These texts are new, so their cost is unknown.
-  turns.take(alone, () => {
+  runner.enqueue(neverBatch, () => {
     if (reader !== undefined) reply(reader.authorize({ doubleQuotedStrings, ...request }));
   });
 });
@@ -93,15 +92,15 @@ channel.serve(runRead, (request, reply) => {
   const { texts, statements, transaction, user } = decodeCommand(request.command);
   const { render, rowsMax, bytesMax } = request;
   const read = { texts, statements, transaction, render, rowsMax, bytesMax };
-  turns.take(
+  runner.enqueue(
     // A fast text may never finish with other parameters, and the request whose reply it delays
     // would be killed in its place. So batch only the reads of one user.
-    () => user === lastUser && quick.all(texts),
+    () => user === lastUser && fastStatements.includesAll(texts),
     () => {
       if (reader === undefined) return;
       lastUser = user;
       const rows = reader.read(read);
-      quick.ran(texts, rows.microseconds / 1000);
+      fastStatements.recordRun(texts, rows.microseconds / 1000);
       reply({
         intact: reader.intact(),
         appliedIndex: rows.appliedIndex,
@@ -114,10 +113,10 @@ channel.serve(runRead, (request, reply) => {
   );
 });
 
-channel.serve(readChanges, (wanted, reply) => {
-  turns.take(alone, () => {
+channel.serve(readChanges, (range, reply) => {
+  runner.enqueue(neverBatch, () => {
     changes ??= ChangeReader.open(directory, systemEffects.files);
-    reply(changes?.read(wanted) ?? null);
+    reply(changes?.read(range) ?? null);
   });
 });
 
@@ -132,12 +131,4 @@ channel.serve(hashContent, (_request, reply) => {
   } catch (error) {
     reply({ kind: 'failed', reason: error instanceof Error ? error.message : String(error) });
   }
-});
-
-channel.serve(stopReader, (_request, reply) => {
-  reader?.close();
-  changes?.close();
-  reply(undefined);
-  channel.flush();
-  setImmediate(() => exitNow(0));
 });

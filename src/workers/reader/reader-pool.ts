@@ -1,29 +1,30 @@
-// The reader processes of an API server: started on demand, ended when idle, and replaced when a
+// The reader processes of an API server: started on demand, stopped when idle, and replaced when a
 // read exceeds its deadline. Jobs wait in one FIFO queue per user, served round robin. One user
 // never occupies the whole pool.
 //
 // Jobs are pipelined to amortize IPC. When a reader's current job is slow, the jobs after it are
 // also sent to another reader and the later reply is dropped, so a read can run twice. To bound
 // that duplicate work, a pipeline is limited by the expected duration of its jobs.
+
 import type { ChangesFound, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
+import { refused } from '#protocol/write-request.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { Holding } from '#workers/writer/wal-watch.ts';
+import type { HoldPolicy } from '#workers/writer/wal-watch.ts';
 import { HeldReads } from './held-reads.ts';
 import {
   authorizeRunMsFor,
+  createJob,
+  createPooledReader,
   evictFromLongestQueue,
   failOverdue,
   type Job,
-  jobOf,
   type PooledReader,
-  pooled,
+  queueFull,
   type ReaderCall,
   type Requester,
-  refusal,
-  tooManyWait,
   waitingMax,
 } from './reader-jobs.ts';
 import { startReaderProcess } from './reader-process.ts';
@@ -35,18 +36,18 @@ import {
   runRead,
 } from './reader-rpc.ts';
 import {
-  endOf,
+  findUnusedReader,
   isSlow,
+  killReasonOf,
   longestBusy,
   ReaderScheduler,
   slowMs,
-  unusedReader,
 } from './reader-scheduler.ts';
 
 /** Resolution of deadlines. */
-const turnMs = 10;
+const tickMs = 10;
 /** About the time that a reader needs to start. A shorter delay may just be a busy machine. */
-const startMs = 100;
+const readerStartMs = 100;
 /** After a slow job, more are expected for this long. */
 const slowPeriodMs = 10_000;
 
@@ -98,24 +99,24 @@ export class ReaderPool {
     deadlineMs: number,
     done: (reply: AuthorizeReply | BackendRefusal) => void,
   ): void {
-    const bounds = {
+    const limits = {
       deadlineMs,
       runMs: authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]),
     };
-    this.#submit(requester, bounds, { method: authorizeTexts, request }, done);
+    this.#submit(requester, limits, { method: authorizeTexts, request }, done);
   }
 
   /** Reads captured changes, null when there are none; `done` is called once. */
   changes(
     requester: Requester,
-    wanted: ChangesRange,
+    range: ChangesRange,
     deadlineMs: number,
     done: (reply: { readonly found: ChangesFound | null } | BackendRefusal) => void,
   ): void {
-    const bounds = { deadlineMs, runMs: deadlineMs };
-    const found = (reply: ChangesFound | null | BackendRefusal): void =>
+    const limits = { deadlineMs, runMs: deadlineMs };
+    const onReply = (reply: ChangesFound | null | BackendRefusal): void =>
       done(reply !== null && 'kind' in reply ? reply : { found: reply });
-    this.#submit(requester, bounds, { method: readChanges, request: wanted }, found);
+    this.#submit(requester, limits, { method: readChanges, request: range }, onReply);
   }
 
   /** Runs a read; `done` is called once. */
@@ -125,8 +126,8 @@ export class ReaderPool {
     deadlineMs: number,
     done: (reply: ReaderRows | BackendRefusal) => void,
   ): void {
-    const bounds = { deadlineMs, runMs: deadlineMs };
-    this.#submit(requester, bounds, { method: runRead, request, reportOf: (rows) => rows }, done);
+    const limits = { deadlineMs, runMs: deadlineMs };
+    this.#submit(requester, limits, { method: runRead, request, reportOf: (rows) => rows }, done);
   }
 
   /** Replaces all readers after the database file was replaced. Jobs in flight run again. */
@@ -135,7 +136,7 @@ export class ReaderPool {
   }
 
   /** Whether any reader has work that is slow or expected to be. */
-  hasSlow(): boolean {
+  hasSlowReads(): boolean {
     const now = this.#options.now();
     return [...this.#readers].some((reader) => isSlow(reader, now));
   }
@@ -143,12 +144,12 @@ export class ReaderPool {
   /** Age of the oldest running read, or 0. */
   oldestMs(): number {
     const now = this.#options.now();
-    return now - (longestBusy(this.#readers)?.headSince ?? now);
+    return now - (longestBusy(this.#readers)?.headSinceMs ?? now);
   }
 
   /** Sets which reads are delayed. */
-  hold(holding: Holding): void {
-    for (const job of this.#held.hold(holding, this.#options.now())) this.#enqueue(job);
+  hold(policy: HoldPolicy): void {
+    for (const job of this.#held.hold(policy, this.#options.now())) this.#enqueue(job);
     this.#dispatch();
   }
 
@@ -156,15 +157,15 @@ export class ReaderPool {
    * Kills the oldest read if it has run for at least `ranMs`, because its snapshot prevents a WAL
    * reset. Returns whether there was one.
    */
-  endOldest(ranMs: number): boolean {
+  killOldest(ranMs: number): boolean {
     const oldest = longestBusy(this.#readers);
-    const job = oldest?.flights[0]?.job;
+    const job = oldest?.inFlight[0]?.job;
     if (oldest === undefined || job === undefined || this.oldestMs() < ranMs) return false;
-    this.#held.ran(job, this.oldestMs());
+    this.#held.recordRun(job, this.oldestMs());
     this.killed += 1;
     const reason =
       'the read was killed: it blocked a checkpoint of the write-ahead log, which had grown too large';
-    job.fail(refusal('timeout', reason));
+    job.fail(refused('timeout', reason));
     this.#options.log.warn({ pid: oldest.process.pid }, 'a read blocked a checkpoint; killed');
     this.#replace(oldest, job.user);
     return true;
@@ -173,26 +174,26 @@ export class ReaderPool {
   /** Cancels a request's jobs and kills any reader that runs one. Returns whether any existed. */
   cancel(requestId: string): boolean {
     let found = false;
-    const end = (job: Job): boolean => {
-      if (job.over || job.requestId !== requestId) return false;
-      job.fail(refusal('killed', 'the request was ended before its read completed'));
+    const cancelJob = (job: Job): boolean => {
+      if (job.isDone || job.requestId !== requestId) return false;
+      job.fail(refused('killed', 'the request was cancelled before its read completed'));
       found = true;
       return true;
     };
     // Cancelled jobs stay queued, and #dispatch skips them.
     for (const queue of [...this.#queues.values(), this.#held.jobs]) {
-      for (const job of queue) end(job);
+      for (const job of queue) cancelJob(job);
     }
     for (const reader of [...this.#readers]) {
-      const ended = reader.flights.filter(({ job }) => end(job));
-      // A pipelined job has not started. If it turns out to be slow, #turn kills its reader.
-      if (ended.length === 0 || ended[0] !== reader.flights[0]) continue;
+      const cancelled = reader.inFlight.filter(({ job }) => cancelJob(job));
+      // A pipelined job has not started. If it turns out to be slow, #tick kills its reader.
+      if (cancelled.length === 0 || cancelled[0] !== reader.inFlight[0]) continue;
       this.killed += 1;
       this.#options.log.warn(
         { pid: reader.process.pid, requestId },
         'a read was cancelled; killed',
       );
-      this.#replace(reader, ended[0]?.job.user);
+      this.#replace(reader, cancelled[0]?.job.user);
     }
     return found;
   }
@@ -202,26 +203,26 @@ export class ReaderPool {
     this.#closed = true;
     clearInterval(this.#timer);
     for (const reader of this.#readers) reader.process.kill();
-    this.#failWaiting(refusal('shutting_down', 'this node is stopping'));
+    this.#failWaiting(refused('shutting_down', 'this node is stopping'));
   }
 
   #submit<Request, Reply>(
     requester: Requester,
-    bounds: Pick<Job, 'deadlineMs' | 'runMs'>,
+    limits: Pick<Job, 'deadlineMs' | 'runMs'>,
     call: ReaderCall<Request, Reply>,
     done: (reply: Reply | BackendRefusal) => void,
   ): void {
     const { user } = requester;
     const isFull = this.#waiting >= waitingMax;
     if (this.#closed || (isFull && !evictFromLongestQueue(this.#queues, user))) {
-      done(tooManyWait);
+      done(queueFull);
       return;
     }
     if (isFull) this.#waiting -= 1;
-    const job = jobOf(requester, bounds, this.#options.now(), call, done);
-    const reader = this.#waiting === 0 ? this.#scheduler.readerFor(user, job.since) : undefined;
+    const job = createJob(requester, limits, this.#options.now(), call, done);
+    const reader = this.#waiting === 0 ? this.#scheduler.readerFor(user, job.sinceMs) : undefined;
     if (reader !== undefined) {
-      this.#send(reader, job, job.since);
+      this.#send(reader, job, job.sinceMs);
       return;
     }
     this.#enqueue(job);
@@ -234,11 +235,11 @@ export class ReaderPool {
     else queue.push(job);
     this.#waiting += 1;
     // setImmediate lets pending replies be read first, which matters after a machine pause.
-    this.#timer ??= setInterval(() => setImmediate(this.#turn), turnMs).unref();
+    this.#timer ??= setInterval(() => setImmediate(this.#tick), tickMs).unref();
   }
 
-  /** Assigns waiting jobs round robin. With `late`, may start another reader. */
-  #dispatch(late = false): void {
+  /** Assigns waiting jobs round robin. With `mayGrow`, may start another reader. */
+  #dispatch(mayGrow = false): void {
     const now = this.#options.now();
     let starved = false;
     for (let progress = true; progress; ) {
@@ -257,38 +258,38 @@ export class ReaderPool {
         if (job === undefined) continue;
         this.#waiting -= 1;
         progress = true;
-        if (!job.over) this.#send(reader, job, now);
+        if (!job.isDone) this.#send(reader, job, now);
       }
     }
     if (!starved || this.#readers.size >= this.#options.readersMax) return;
     const allReady = [...this.#readers].every((reader) => reader.ready);
-    if (this.#readers.size === 0 || (allReady && late && this.#needsAnotherReader(now)))
+    if (this.#readers.size === 0 || (allReady && mayGrow && this.#needsAnotherReader(now)))
       this.#start();
   }
 
-  /** Beyond the cores that the API server leaves free, a reader only helps to pass slow jobs. */
+  /** Once every free core has a reader, another is useful only to overtake slow jobs. */
   #needsAnotherReader(now: number): boolean {
     if (this.#readers.size < this.#options.cores - 1) return true;
     if ([...this.#queues.keys()].some((user) => this.#scheduler.isOffender(user, now))) return true;
-    return this.oldestMs() > startMs || now - this.#slowJobAtMs < slowPeriodMs;
+    return this.oldestMs() > readerStartMs || now - this.#slowJobAtMs < slowPeriodMs;
   }
 
   #send(reader: PooledReader, job: Job, sentMs: number): void {
     const expectedMs = this.#scheduler.expectedMs(job.user);
-    if (this.#held.keeps(job, expectedMs, sentMs)) return;
-    if (reader.flights.length === 0) reader.headSince = sentMs;
-    reader.flights.push({ job, moved: false });
-    reader.aheadMs += expectedMs;
+    if (this.#held.holdIfNeeded(job, expectedMs, sentMs)) return;
+    if (reader.inFlight.length === 0) reader.headSinceMs = sentMs;
+    reader.inFlight.push({ job, moved: false });
+    reader.backlogMs += expectedMs;
     job.send(reader.process.channel, ({ intact, microseconds }) => {
       const now = this.#options.now();
       // Prefer the reader's own timing: replies arrive in batches.
-      const ranMs = microseconds === undefined ? now - reader.headSince : microseconds / 1000;
-      this.#scheduler.ran(job.user, ranMs, now);
-      this.#held.ran(job, ranMs);
+      const ranMs = microseconds === undefined ? now - reader.headSinceMs : microseconds / 1000;
+      this.#scheduler.recordRun(job.user, ranMs, now);
+      this.#held.recordRun(job, ranMs);
       if (microseconds !== undefined && ranMs > slowMs) this.#slowJobAtMs = now;
-      reader.flights.shift();
-      reader.aheadMs = reader.flights.length === 0 ? 0 : reader.aheadMs - expectedMs;
-      reader.headSince = now;
+      reader.inFlight.shift();
+      reader.backlogMs = reader.inFlight.length === 0 ? 0 : reader.backlogMs - expectedMs;
+      reader.headSinceMs = now;
       if (!intact) {
         this.#options.log.warn(
           'a request changed the connection state of its reader; replacing the reader',
@@ -300,25 +301,28 @@ export class ReaderPool {
   }
 
   /** Enforces deadlines and moves jobs away from slow readers. */
-  readonly #turn = (): void => {
+  readonly #tick = (): void => {
     if (this.#closed) return;
     const now = this.#options.now();
     for (const reader of this.#readers) {
-      const { job: head, moved } = reader.flights[0] ?? {};
-      if (head === undefined || now - reader.headSince <= slowMs) continue;
-      this.#scheduler.ran(head.user, now - reader.headSince, now);
-      this.#moveThoseBehind(reader);
-      const end = endOf(
+      const { job: head, moved } = reader.inFlight[0] ?? {};
+      if (head === undefined || now - reader.headSinceMs <= slowMs) continue;
+      this.#scheduler.recordRun(head.user, now - reader.headSinceMs, now);
+      this.#movePipelinedJobs(reader);
+      const reason = killReasonOf(
         reader,
         head,
         now,
         this.#options.residentBytes,
         this.#options.residentBytesMax,
       );
-      if (end === undefined) continue;
+      if (reason === undefined) continue;
       this.killed += 1;
-      if (!moved) head.fail(end);
-      this.#options.log.warn({ pid: reader.process.pid, reason: end.message }, 'killing a reader');
+      if (!moved) head.fail(reason);
+      this.#options.log.warn(
+        { pid: reader.process.pid, reason: reason.message },
+        'killing a reader',
+      );
       this.#replace(reader, head.user);
     }
     if (this.#waiting === 0) {
@@ -326,13 +330,13 @@ export class ReaderPool {
       return;
     }
     // A failed job's callback may submit again, which changes #waiting.
-    const gone = this.#isCold ? 0 : failOverdue(this.#queues, now);
-    this.#waiting -= gone;
+    const removed = this.#isCold ? 0 : failOverdue(this.#queues, now);
+    this.#waiting -= removed;
     this.#dispatch(true);
   };
 
   #shrink(now: number): void {
-    const unused = unusedReader(this.#readers, now);
+    const unused = findUnusedReader(this.#readers, now);
     if (unused !== undefined) {
       this.#readers.delete(unused);
       unused.process.kill();
@@ -346,14 +350,14 @@ export class ReaderPool {
   #startDeadlines(): void {
     if (!this.#isCold) return;
     this.#isCold = false;
-    for (const job of [...this.#queues.values()].flat()) job.since = this.#options.now();
+    for (const job of [...this.#queues.values()].flat()) job.sinceMs = this.#options.now();
   }
 
-  #moveThoseBehind(reader: PooledReader): void {
-    for (const flight of reader.flights.slice(1)) {
-      if (flight.job.over || flight.moved) continue;
-      flight.moved = true;
-      this.#enqueue(flight.job);
+  #movePipelinedJobs(reader: PooledReader): void {
+    for (const pipelined of reader.inFlight.slice(1)) {
+      if (pipelined.job.isDone || pipelined.moved) continue;
+      pipelined.moved = true;
+      this.#enqueue(pipelined.job);
     }
   }
 
@@ -362,16 +366,16 @@ export class ReaderPool {
     const wasPooled = this.#readers.delete(reader);
     reader.process.kill();
     if (wasPooled && culprit !== undefined) {
-      this.#scheduler.destroyed(culprit, this.#start(), this.#options.now());
+      this.#scheduler.recordKill(culprit, this.#start(), this.#options.now());
     }
-    this.#enqueueAgain(reader);
+    this.#requeueJobs(reader);
     this.#dispatch();
   }
 
   /** Requeues the unfinished jobs of a dead reader, except those already moved. */
-  #enqueueAgain(reader: PooledReader): void {
-    for (const { job, moved } of reader.flights.splice(0)) {
-      if (!job.over && !moved) this.#enqueue(job);
+  #requeueJobs(reader: PooledReader): void {
+    for (const { job, moved } of reader.inFlight.splice(0)) {
+      if (!job.isDone && !moved) this.#enqueue(job);
     }
   }
 
@@ -383,28 +387,28 @@ export class ReaderPool {
       {
         onReady: () => {
           reader.ready = true;
-          reader.headSince = this.#options.now();
+          reader.headSinceMs = this.#options.now();
           this.#startDeadlines();
           this.#dispatch();
         },
         onFailed: (reason) => {
           log.error({ reason }, 'a reader cannot open the database');
           this.#readers.delete(reader);
-          this.#failWaiting(refusal('storage_failed', `the database cannot be opened: ${reason}`));
+          this.#failWaiting(refused('storage_failed', `the database cannot be opened: ${reason}`));
         },
-        onEnded: (reason) => {
+        onExit: (reason) => {
           if (this.#closed || !this.#readers.has(reader)) return;
           log.warn({ pid: process.pid, reason }, 'a reader exited unexpectedly');
           this.#startDeadlines();
           // Do not retry the running job: it might crash the next reader too.
-          const ended = `the reader of this request ended${reason === '' ? '' : `: ${reason}`}`;
-          const job = reader.flights.shift()?.job;
+          const message = `the reader process for this request exited${reason === '' ? '' : `: ${reason}`}`;
+          const job = reader.inFlight.shift()?.job;
           this.#replace(reader, job?.user);
-          job?.fail(refusal('storage_failed', ended));
+          job?.fail(refused('storage_failed', message));
         },
       },
     );
-    const reader = pooled(process);
+    const reader = createPooledReader(process);
     this.#readers.add(reader);
     return reader;
   }

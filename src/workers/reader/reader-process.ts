@@ -18,7 +18,7 @@ const startDeadlineMs = 60_000;
  * No core dumps. Address space in KiB, generous because Node reserves several unused GiB. File size
  * in 512-byte blocks.
  */
-const limitsOf = (tempBytesMax: number): string =>
+const ulimitCommands = (tempBytesMax: number): string =>
   `ulimit -c 0; ulimit -v 16000000; ulimit -f ${Math.ceil(tempBytesMax / 512)}`;
 
 /** Each event fires at most once, and none after `kill`. */
@@ -27,7 +27,7 @@ export interface ReaderProcessEvents {
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
   /** The process exited unexpectedly. `reason` is its last SQLite error, or empty. */
-  readonly onEnded: (reason: string) => void;
+  readonly onExit: (reason: string) => void;
 }
 
 /** A reader process; requests go over its IPC channel once it is ready. */
@@ -44,7 +44,7 @@ const spawnReader = (tempBytesMax: number): Child =>
     execArguments: ['--max-semi-space-size=4'],
     title: 'stockade-reader',
     takesHandle: false,
-    shellLimits: limitsOf(tempBytesMax),
+    shellLimits: ulimitCommands(tempBytesMax),
     inGroup: true,
   });
 
@@ -57,21 +57,21 @@ export const startReaderProcess = (
   events: ReaderProcessEvents,
 ): ReaderProcess => {
   const child = spawnReader(tempBytesMax);
-  let over = false;
+  let hasExited = false;
   let reason = '';
-  const end = (report: () => void): void => {
-    if (over) return;
-    over = true;
+  const terminate = (report: () => void): void => {
+    if (hasExited) return;
+    hasExited = true;
     clearTimeout(timer);
     child.kill();
     report();
   };
   const timer = setTimeout(() => {
-    end(() => events.onFailed('it did not start in time'));
+    terminate(() => events.onFailed('it did not start in time'));
   }, startDeadlineMs);
   const channel = new Channel(child.stream, {
     frameBytesMax: resultFrameBytesMax,
-    onClose: () => end(() => events.onEnded(reason)),
+    onClose: () => terminate(() => events.onExit(reason)),
   });
   channel.on(readerFailed, (failure) => {
     reason = failure;
@@ -79,8 +79,8 @@ export const startReaderProcess = (
   channel.call(startReader, start, (response) => {
     if (response.kind === 'gone') return;
     clearTimeout(timer);
-    if (response.reply.error !== '') end(() => events.onFailed(response.reply.error));
+    if (response.reply.error !== '') terminate(() => events.onFailed(response.reply.error));
     else events.onReady();
   });
-  return { pid: child.pid, channel, kill: () => end(() => undefined) };
+  return { pid: child.pid, channel, kill: () => terminate(() => undefined) };
 };

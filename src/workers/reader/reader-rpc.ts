@@ -107,17 +107,17 @@ export const startReader: Method<ReaderStart, { readonly error: string }> = {
 const authorizationsCodec: ChannelCodec<AuthorizeReply> = {
   encode: ({ schemaIndex, authorizations, indexLiterals }) => {
     const distinct = new Map<string, number>();
-    const numbers = authorizations.map((authorization) => {
+    const indexes = authorizations.map((authorization) => {
       const text = JSON.stringify(authorization);
       if (!distinct.has(text)) distinct.set(text, distinct.size);
       return distinct.get(text);
     });
     const all = [...distinct.keys()].join();
     const literals = JSON.stringify(indexLiterals);
-    return Buffer.from(`[${schemaIndex},[${numbers.join()}],[${all}],${literals}]`);
+    return Buffer.from(`[${schemaIndex},[${indexes.join()}],[${all}],${literals}]`);
   },
   decode: (bytes) => {
-    const [schemaIndex, numbers, distinct, indexLiterals] = JSON.parse(bytes.toString('utf8')) as [
+    const [schemaIndex, indexes, distinct, indexLiterals] = JSON.parse(bytes.toString('utf8')) as [
       number,
       readonly number[],
       AuthorizeReply['authorizations'],
@@ -125,7 +125,7 @@ const authorizationsCodec: ChannelCodec<AuthorizeReply> = {
     ];
     return {
       schemaIndex,
-      authorizations: numbers.flatMap((number) => distinct[number] ?? []),
+      authorizations: indexes.flatMap((index) => distinct[index] ?? []),
       indexLiterals,
     };
   },
@@ -169,12 +169,5 @@ export const snapshotOpen: ChannelEvent<{ readonly appliedIndex: number }> = {
   value: jsonCodec(),
 };
 
-/** Closes the database. The reader exits after replying. */
-export const stopReader: Method<undefined, undefined> = {
-  kind: 4,
-  request: emptyCodec,
-  reply: emptyCodec,
-};
-
-/** The SQLite error that is about to end the reader. */
+/** Reports a fatal SQLite error, after which the reader exits. */
 export const readerFailed: ChannelEvent<string> = { kind: 9, value: jsonCodec() };

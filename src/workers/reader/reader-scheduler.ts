@@ -4,18 +4,19 @@
 import { LRUCache } from 'lru-cache';
 import { readerResidentBytesMax } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import { type Job, type PooledReader, refusal } from './reader-jobs.ts';
+import { refused } from '#protocol/write-request.ts';
+import type { Job, PooledReader } from './reader-jobs.ts';
 
 /** A job that runs longer is slow: no other job is queued after it. */
 export const slowMs = 25;
 /** Jobs in flight to one reader: enough for a batch, few enough to move to another reader. */
-const flightsMax = 64;
+const inFlightMax = 64;
 /** A reader with more expected work than this gets no further job. */
-export const aheadMsMax = 5;
+export const backlogMsMax = 5;
 /** A batch is filled with this much work before another reader is woken. */
 const batchMs = 1;
 /** An abandoned job may run this long, because starting another reader costs as much. */
-const unwantedMs = 250;
+const abandonedMsMax = 250;
 
 /** An idle reader exits after this long. The last one stays longer, since a start takes 80 ms. */
 const idleMs = 20_000;
@@ -34,7 +35,7 @@ const debtMsMax = 6 * debtPerKillMs;
 const toleratedDebtMs = 2 * debtPerKillMs;
 /** After a kill a repeat offender waits for this share of its excess debt: 4 seconds at most. */
 const waitShare = 0.1;
-/** It waits only if another user has had a job this recently. */
+/** An offender waits only if another user has had a job this recently. */
 const contentionMs = 10_000;
 
 interface UserState {
@@ -63,14 +64,14 @@ export class ReaderScheduler {
   }
 
   /** Records that a job took `ms`, or has been running for that long. */
-  ran(user: string, ms: number, now: number): void {
+  recordRun(user: string, ms: number, now: number): void {
     const state = this.#stateOf(user);
     state.expectedMs += (Math.min(ms, sampleMsMax) - state.expectedMs) * sampleWeight;
     state.lastJobMs = now;
   }
 
   /** Records that a user's job caused the loss of a reader. */
-  destroyed(user: string, replacement: PooledReader | undefined, now: number): void {
+  recordKill(user: string, replacement: PooledReader | undefined, now: number): void {
     const state = this.#stateOf(user);
     const debtMs = Math.min(debtMsMax, Math.max(0, state.debtUntilMs - now) + debtPerKillMs);
     state.debtUntilMs = now + debtMs;
@@ -93,20 +94,20 @@ export class ReaderScheduler {
   readerFor(user: string, now: number): PooledReader | undefined {
     if (this.isSuspended(user, now)) return undefined;
     const mustLeaveSpare = this.#readersMax > 1 && this.isOffender(user, now);
-    let held = 0;
-    for (const reader of this.#readers) if (isHeldBy(reader, user)) held += 1;
-    const atShare = held >= Math.max(1, this.#readersMax - 1);
+    let occupied = 0;
+    for (const reader of this.#readers) if (isOccupiedBy(reader, user)) occupied += 1;
+    const isAtLimit = occupied >= Math.max(1, this.#readersMax - 1);
     let best: PooledReader | undefined;
     for (const reader of this.#readers) {
-      if (!takesMore(reader, now) || (atShare && !isHeldBy(reader, user))) continue;
+      if (!canAcceptJob(reader, now) || (isAtLimit && !isOccupiedBy(reader, user))) continue;
       if (mustLeaveSpare && !this.#hasSpareBesides(reader, now)) continue;
-      if (isFilledBy(reader, user)) return reader;
-      if (best === undefined || reader.flights.length < best.flights.length) best = reader;
+      if (isBatchingFor(reader, user)) return reader;
+      if (best === undefined || reader.inFlight.length < best.inFlight.length) best = reader;
     }
     return best;
   }
 
-  /** Such a user's jobs run only while another reader is left for everyone else. */
+  /** Whether the user's jobs killed readers recently, and so must leave one free for others. */
   isOffender(user: string, now: number): boolean {
     const { replacement, debtUntilMs } = this.#stateOf(user);
     if (debtUntilMs - now > toleratedDebtMs) return true;
@@ -119,7 +120,7 @@ export class ReaderScheduler {
       (other) =>
         other !== reader &&
         other.ready &&
-        !other.flights.some(({ job }) => this.isOffender(job.user, now)),
+        !other.inFlight.some(({ job }) => this.isOffender(job.user, now)),
     );
   }
 
@@ -140,63 +141,68 @@ export class ReaderScheduler {
 }
 
 /** Whether a reader is too busy for a checkpoint to wait for it. */
-export const isSlow = ({ flights, aheadMs, headSince }: PooledReader, now: number): boolean =>
-  flights.length > 0 && (aheadMs > aheadMsMax || now - headSince > aheadMsMax);
+export const isSlow = ({ inFlight, backlogMs, headSinceMs }: PooledReader, now: number): boolean =>
+  inFlight.length > 0 && (backlogMs > backlogMsMax || now - headSinceMs > backlogMsMax);
 
 /** The reader whose current job started first; undefined when all are idle. */
 export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | undefined =>
   [...readers]
-    .filter(({ flights }) => flights.length > 0)
-    .sort((left, right) => left.headSince - right.headSince)[0];
+    .filter(({ inFlight }) => inFlight.length > 0)
+    .sort((left, right) => left.headSinceMs - right.headSinceMs)[0];
 
 /** A reader that can exit. While others are busy, one stays free for the next user. */
-export const unusedReader = (
+export const findUnusedReader = (
   readers: ReadonlySet<PooledReader>,
   now: number,
 ): PooledReader | undefined => {
-  const idle = [...readers].filter(({ ready, flights }) => ready && flights.length === 0);
-  if (readers.size === 1) return idle.find(({ headSince }) => now - headSince > lastIdleMs);
+  const idle = [...readers].filter(({ ready, inFlight }) => ready && inFlight.length === 0);
+  if (readers.size === 1) return idle.find(({ headSinceMs }) => now - headSinceMs > lastIdleMs);
   // The oldest reader stays, because its code and caches are warm.
-  return idle.slice(1).find(({ headSince }) => now - headSince > idleMs);
+  return idle.slice(1).find(({ headSinceMs }) => now - headSinceMs > idleMs);
 };
 
 /** The running job occupies its reader even if it was moved or cancelled. */
-const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>
-  flights.some(({ job, moved }, at) => job.user === user && (at === 0 || !(moved || job.over)));
+const isOccupiedBy = ({ inFlight }: PooledReader, user: string): boolean =>
+  inFlight.some(
+    ({ job, moved }, position) => job.user === user && (position === 0 || !(moved || job.isDone)),
+  );
 
 /** Never join another user's batch: a job that looks fast may be slow on purpose. */
-const isFilledBy = ({ process, aheadMs, flights }: PooledReader, user: string): boolean =>
+const isBatchingFor = ({ process, backlogMs, inFlight }: PooledReader, user: string): boolean =>
   process.channel.isCollecting &&
-  aheadMs < batchMs &&
-  flights.every(({ job }) => job.user === user);
+  backlogMs < batchMs &&
+  inFlight.every(({ job }) => job.user === user);
 
-const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: number): boolean =>
+const canAcceptJob = (
+  { ready, inFlight, headSinceMs, backlogMs }: PooledReader,
+  now: number,
+): boolean =>
   ready &&
-  flights.length < flightsMax &&
-  aheadMs <= aheadMsMax &&
-  (flights.length === 0 || now - headSince <= slowMs);
+  inFlight.length < inFlightMax &&
+  backlogMs <= backlogMsMax &&
+  (inFlight.length === 0 || now - headSinceMs <= slowMs);
 
-const tooLong = refusal(
+const timeLimitExceeded = refused(
   'timeout',
   'the statement exceeded its time limit and was killed; see db.statementDeadlineMs, db_timeout and the deadline of the user',
 );
-const tooLarge = refusal(
+const memoryLimitExceeded = refused(
   'statement_too_expensive',
   'the statement exceeded the memory limit of a query and was killed; select fewer or shorter values, or raise db.readMemoryBytes',
 );
 
 /** Why the reader must be killed while it runs `head`, or undefined. */
-export const endOf = (
-  { flights, headSince, process }: PooledReader,
+export const killReasonOf = (
+  { inFlight, headSinceMs, process }: PooledReader,
   head: Job,
   now: number,
   residentBytes: (pid: number) => number,
   residentBytesMax = readerResidentBytesMax,
 ): BackendRefusal | undefined => {
-  const ranMs = now - Math.max(headSince, head.since);
+  const ranMs = now - Math.max(headSinceMs, head.sinceMs);
   // A job that was cancelled or moved before it started occupies this reader needlessly.
-  const isUnwanted = head.over || flights[0]?.moved === true;
-  const isLate = now - head.since > head.deadlineMs || ranMs > head.runMs;
-  if (isUnwanted ? ranMs > unwantedMs : isLate) return tooLong;
-  return residentBytes(process.pid) > residentBytesMax ? tooLarge : undefined;
+  const isAbandoned = head.isDone || inFlight[0]?.moved === true;
+  const isLate = now - head.sinceMs > head.deadlineMs || ranMs > head.runMs;
+  if (isAbandoned ? ranMs > abandonedMsMax : isLate) return timeLimitExceeded;
+  return residentBytes(process.pid) > residentBytesMax ? memoryLimitExceeded : undefined;
 };

@@ -3,47 +3,47 @@
 // the pool would blame the wrong request.
 import type { Channel } from '#ipc/channel.ts';
 
-interface Turn {
-  readonly isQuick: () => boolean;
+interface QueuedJob {
+  readonly isFast: () => boolean;
   readonly work: () => void;
 }
 
-export class ReaderTurns {
+export class JobRunner {
   readonly #channel: Channel;
-  readonly #together: (work: () => void) => void;
-  readonly #waiting: Turn[] = [];
+  readonly #runBatch: (work: () => void) => void;
+  readonly #waiting: QueuedJob[] = [];
   #sending = false;
 
-  /** @param together wraps a batch of jobs that all arrived before the first one starts */
-  constructor(channel: Channel, together: (work: () => void) => void) {
+  /** @param runBatch wraps a batch of jobs that all arrived before the first one starts */
+  constructor(channel: Channel, runBatch: (work: () => void) => void) {
     this.#channel = channel;
-    this.#together = together;
+    this.#runBatch = runBatch;
   }
 
-  /** Queues a job. If it `isQuick`, earlier replies may stay buffered while it runs. */
-  take(isQuick: () => boolean, work: () => void): void {
-    this.#waiting.push({ isQuick, work });
+  /** Queues a job. If it `isFast`, earlier replies may stay buffered while it runs. */
+  enqueue(isFast: () => boolean, work: () => void): void {
+    this.#waiting.push({ isFast, work });
   }
 
   /** Runs the queued jobs. Call at the end of a batch of messages. */
-  begin(): void {
-    if (!this.#sending && this.#waiting.length > 0) this.#together(this.#go);
+  run(): void {
+    if (!this.#sending && this.#waiting.length > 0) this.#runBatch(this.#runJobs);
   }
 
-  readonly #go = (): void => {
-    for (let turn = this.#waiting[0]; turn !== undefined; turn = this.#waiting[0]) {
-      if (!turn.isQuick() && !this.#channel.flush()) {
+  readonly #runJobs = (): void => {
+    for (let job = this.#waiting[0]; job !== undefined; job = this.#waiting[0]) {
+      if (!job.isFast() && !this.#channel.flush()) {
         this.#sending = true;
-        this.#channel.whenDrained(this.#goOn);
+        this.#channel.whenDrained(this.#onDrained);
         return;
       }
       this.#waiting.shift();
-      turn.work();
+      job.work();
     }
   };
 
-  readonly #goOn = (): void => {
+  readonly #onDrained = (): void => {
     this.#sending = false;
-    this.begin();
+    this.run();
   };
 }

@@ -32,7 +32,7 @@ const sharedInteger = (): Int32Array =>
 const settleMsMax = 60_000;
 
 /** For one generation of the database. */
-export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpointer => {
+export const createBackgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpointer => {
   const roundsDone = sharedInteger();
   const descriptor = sharedInteger();
   let failures: MessagePort | undefined;
@@ -41,22 +41,22 @@ export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpoi
     failure ??= failures && (receiveMessageOnPort(failures)?.message as SqlError | undefined);
     return failure;
   };
-  let begun = 0;
-  const isRunning = (): boolean => Atomics.load(roundsDone, 0) !== begun;
+  let roundsStarted = 0;
+  const isRunning = (): boolean => Atomics.load(roundsDone, 0) !== roundsStarted;
   const start = (): Worker => {
     const { port1, port2: failurePort } = new MessageChannel();
     failures = port1;
     const workerData: CheckpointThreadStart = { paths, failurePort, roundsDone, descriptor };
     const program = new URL('./checkpoint-thread.ts', import.meta.url);
-    const started = startThread(program, {
+    const worker = startThread(program, {
       name: 'checkpoint',
       workerData,
       transferList: [failurePort],
       trackUnmanagedFds: false,
     });
     // No error handler, on purpose: the writer must exit, because the round would never end.
-    started.unref();
-    return started;
+    worker.unref();
+    return worker;
   };
   const thread = new OnDemandThread<undefined>(
     start,
@@ -64,18 +64,18 @@ export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpoi
   );
   return {
     begin: () => {
-      begun = (begun + 1) | 0;
+      roundsStarted = (roundsStarted + 1) | 0;
       thread.post(undefined);
     },
     isRunning,
     failure: readFailure,
     settle: () => {
-      if (isRunning()) Atomics.wait(roundsDone, 0, (begun - 1) | 0, settleMsMax);
+      if (isRunning()) Atomics.wait(roundsDone, 0, (roundsStarted - 1) | 0, settleMsMax);
     },
     close: () => {
       void thread.stop();
-      const open = Atomics.exchange(descriptor, 0, 0);
-      if (open !== 0) openFileOf(open).close();
+      const fd = Atomics.exchange(descriptor, 0, 0);
+      if (fd !== 0) openFileOf(fd).close();
     },
   };
 };

@@ -15,21 +15,21 @@ import type { CheckpointThreadStart } from './background-checkpoint.ts';
 
 const { paths, failurePort, roundsDone, descriptor } = workerData as CheckpointThreadStart;
 
-const round = (): SqlError | undefined => {
+const runRound = (): SqlError | undefined => {
   try {
     if (Atomics.load(descriptor, 0) === 0)
       Atomics.store(descriptor, 0, openDescriptor(paths.database));
     checkpointRound(paths, openFileOf(Atomics.load(descriptor, 0)), systemFiles);
     return undefined;
-  } catch (thrown) {
-    if (!(thrown instanceof Error)) throw thrown;
-    const code = isDiskFull(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
-    return sqlErrorFrom(thrown) ?? { code, message: systemErrorText(thrown) };
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    const code = isDiskFull(error) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
+    return sqlErrorFrom(error) ?? { code, message: systemErrorText(error) };
   }
 };
 
 parentPort?.on('message', () => {
-  const failure = round();
+  const failure = runRound();
   if (failure !== undefined)
     failurePort.postMessage({ code: failure.code, message: failure.message });
   Atomics.add(roundsDone, 0, 1);

@@ -14,19 +14,16 @@ const mib = 1024 * 1024;
 const gapEveryBytes = 16 * mib;
 
 /** From this multiple of `gapEveryBytes` (128 MiB), all reads of a slow user wait. */
-const usersFromStep = 8;
+const slowUsersStep = 8;
 
 /** Maximum length of a gap. */
 const gapMsMax = 1000;
 
-/**
- * Checkpoint time allowed per `gapEveryBytes` after the last slow read. The writer retries every 50
- * ms.
- */
+/** Checkpoint time allowed per `gapEveryBytes` after the last slow read: three writer retries. */
 const gapOpenMs = 150;
 
 /** After a gap that did not help, wait this multiple of its length. */
-const restPerGap = 4;
+const gapBackoffFactor = 4;
 
 /** Above this size, long reads are killed. */
 const walBytesMax = 256 * mib;
@@ -35,7 +32,7 @@ const walBytesMax = 256 * mib;
 export const longReadMs = gapMsMax;
 
 /** Minimum time between kills, so that the writer can checkpoint. */
-const endEveryMs = 500;
+const killIntervalMs = 500;
 
 /** At full speed the WAL grows by a few MiB between polls. */
 const pollIntervalMs = 50;
@@ -48,7 +45,7 @@ const largeCommitBytes = 64 * mib;
  * sqlite.org/walformat.html). Not for a process that has the database open: closing the file would
  * drop its locks. Throws file system errors.
  */
-export const walBytesIn = (dataDirectory: string, files: FileSystem): number => {
+export const readWalBytes = (dataDirectory: string, files: FileSystem): number => {
   const path = `${currentDatabaseFiles(dataDirectory, files).database}-shm`;
   if (fileBytes(path, files) === 0) return 0;
   const header = new ArrayBuffer(20);
@@ -79,17 +76,17 @@ export const withoutLargestCommit = (walBytes: () => number): (() => number) => 
 };
 
 /** Which reads wait: those whose texts were recently long or slow, or all of slow users. */
-export type Holding = 'none' | 'long-texts' | 'slow-texts' | 'slow-users';
+export type HoldPolicy = 'none' | 'long-texts' | 'slow-texts' | 'slow-users';
 
 /** The readers of an API server. */
 export interface WatchedReaders {
   /** Whether any read is slow or expected to be. */
-  hasSlow(): boolean;
+  hasSlowReads(): boolean;
   /** Age of the oldest running read, or 0. */
   oldestMs(): number;
   /** Repeating the same policy releases long reads that have waited enough. */
-  hold(holding: Holding): void;
-  endOldest(ranMs: number): unknown;
+  hold(policy: HoldPolicy): void;
+  killOldest(ranMs: number): unknown;
 }
 
 export class WalWatch {
@@ -101,8 +98,8 @@ export class WalWatch {
   #isPinned = false;
   /** WAL size at the start of the last gap, in units of `gapEveryBytes`. */
   #step = 0;
-  #restsUntilMs = 0;
-  #endsFromMs = 0;
+  #nextGapMs = 0;
+  #nextKillMs = 0;
 
   /** @param nowMs a monotonic clock */
   constructor(bytes: () => number, readers: WatchedReaders, nowMs: () => number) {
@@ -118,40 +115,40 @@ export class WalWatch {
 
   /** Reads the file size only while slow reads are running or waiting. */
   poll(): void {
-    const hasSlow = this.#readers.hasSlow();
-    if (!hasSlow && this.#gap === undefined && !this.#isPinned) return;
+    const hasSlowReads = this.#readers.hasSlowReads();
+    if (!hasSlowReads && this.#gap === undefined && !this.#isPinned) return;
     const [bytes, now] = [this.#size(), this.#nowMs()];
     const step = Math.floor(bytes / gapEveryBytes);
-    if (bytes > walBytesMax && now >= this.#endsFromMs) {
-      this.#endsFromMs = now + endEveryMs;
-      this.#readers.endOldest(longReadMs);
+    if (bytes > walBytesMax && now >= this.#nextKillMs) {
+      this.#nextKillMs = now + killIntervalMs;
+      this.#readers.killOldest(longReadMs);
     }
     const wasPinned = this.#isPinned;
     this.#isPinned = step > 0 && this.#readers.oldestMs() >= longReadMs;
     if (this.#isPinned) {
       // A gap follows when the long read ends. Until then, delay only reads that would replace it.
-      [this.#gap, this.#step, this.#restsUntilMs] = [undefined, 0, 0];
+      [this.#gap, this.#step, this.#nextGapMs] = [undefined, 0, 0];
       this.#readers.hold(bytes > walBytesMax ? 'slow-users' : 'long-texts');
     } else if (wasPinned && step === 0) this.#readers.hold('none');
-    else this.#leaveGaps(step, hasSlow, now);
+    else this.#leaveGaps(step, hasSlowReads, now);
   }
 
-  #leaveGaps(step: number, hasSlow: boolean, now: number): void {
+  #leaveGaps(step: number, hasSlowReads: boolean, now: number): void {
     this.#step = Math.min(this.#step, step);
-    if (step === 0) this.#restsUntilMs = 0;
+    if (step === 0) this.#nextGapMs = 0;
     if (this.#gap !== undefined) {
-      if (hasSlow) this.#gap.busyMs = now;
+      if (hasSlowReads) this.#gap.busyMs = now;
       const { sinceMs, busyMs } = this.#gap;
-      const isOver = now - sinceMs >= gapMsMax || now - busyMs >= step * gapOpenMs;
-      if (step > 0 && !isOver) return;
-      if (step > 0) this.#restsUntilMs = now + (now - sinceMs) * restPerGap;
+      const hasExpired = now - sinceMs >= gapMsMax || now - busyMs >= step * gapOpenMs;
+      if (step > 0 && !hasExpired) return;
+      if (step > 0) this.#nextGapMs = now + (now - sinceMs) * gapBackoffFactor;
       this.#gap = undefined;
       this.#readers.hold('none');
-    } else if (step > this.#step && now >= this.#restsUntilMs) {
+    } else if (step > this.#step && now >= this.#nextGapMs) {
       this.#step = step;
       this.#gap = { sinceMs: now, busyMs: now };
       // Fall back to delaying by user, because texts that never repeat are never known as slow.
-      this.#readers.hold(step < usersFromStep ? 'slow-texts' : 'slow-users');
+      this.#readers.hold(step < slowUsersStep ? 'slow-texts' : 'slow-users');
     }
   }
 

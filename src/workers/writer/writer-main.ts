@@ -21,27 +21,27 @@ import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
-import { backgroundCheckpointer } from './background-checkpoint.ts';
-import { capturedSamples, maintainedSamples, WriterMetrics } from './writer-metrics.ts';
+import { createBackgroundCheckpointer } from './background-checkpoint.ts';
+import { captureSamples, maintenanceSamples, WriterMetrics } from './writer-metrics.ts';
 import {
   applyEntries,
   beginHeld,
   captureFailed,
   changesSent,
   commitBatch,
-  durableIndexOf,
-  engineOfWriter,
+  createStartReply,
   executeBatch,
   finishHeld,
+  getDurableIndex,
+  getEngine,
+  getReusableBytes,
+  getUsedBytes,
   reapDirectory,
   removeLeftovers,
-  reusableBytesOf,
   rollbackBatch,
-  startedFrom,
   startWriter,
   stepHeld,
   stopWriter,
-  usedBytesOf,
   type WriterFailure,
   type WriterStart,
   writerFailed,
@@ -74,7 +74,7 @@ const channel = new Channel(pipeToParent(), {
   },
 });
 
-const brokenDisk = 'check the kernel log and the health of the disk';
+const diskHint = 'check the kernel log and the health of the disk';
 
 /** Converts a system call error. Undefined for any other error. */
 const diskFailureFrom = (error: unknown): WriterFailure | undefined => {
@@ -82,20 +82,20 @@ const diskFailureFrom = (error: unknown): WriterFailure | undefined => {
   return {
     code: isDiskFull(error) ? 'disk_full' : 'storage_failed',
     message: `the disk of the database reported an error: ${systemErrorText(error)}`,
-    hint: brokenDisk,
+    hint: diskHint,
   };
 };
 
 const failureFrom = (error: unknown): WriterFailure => {
-  const ofEngine = sqlErrorFrom(error);
-  if (ofEngine !== undefined && isMachineError(ofEngine.code)) {
-    return failureFrom(machineFault('the database cannot be written', ofEngine));
+  const sqlError = sqlErrorFrom(error);
+  if (sqlError !== undefined && isMachineError(sqlError.code)) {
+    return failureFrom(machineFault('the database cannot be written', sqlError));
   }
   if (error instanceof CodedError) {
     return { code: error.code, message: error.message, hint: error.details.hint ?? '' };
   }
-  const ofDisk = diskFailureFrom(error);
-  if (ofDisk !== undefined) return ofDisk;
+  const diskFailure = diskFailureFrom(error);
+  if (diskFailure !== undefined) return diskFailure;
   const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { code: 'internal', message, hint: '' };
 };
@@ -118,7 +118,7 @@ const withFaultHandling = (work: () => void): void => {
   }
 };
 
-const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
+const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
   if (changeBytes === 0) return {};
   const onProblem = (error: unknown): void => {
     channel.notify(captureFailed, {
@@ -137,17 +137,20 @@ channel.serve(startWriter, (start, reply) => {
       dataDirectory: start.directory,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
-      checkpointer: backgroundCheckpointer,
+      checkpointer: createBackgroundCheckpointer,
       collect: collectGarbage,
-      ...start.bounds,
-      ...changesOf(start),
+      ...start.resultLimits,
+      ...captureOptions(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,
     });
     writer = opened;
     appliedIndex = opened.state.appliedIndex;
     reply(
-      startedFrom(opened, readCurrent(generationsDirectory(start.directory), systemEffects.files)),
+      createStartReply(
+        opened,
+        readCurrent(generationsDirectory(start.directory), systemEffects.files),
+      ),
     );
   } catch (error) {
     const coded = error instanceof CodedError ? error : undefined;
@@ -162,11 +165,11 @@ channel.serve(startWriter, (start, reply) => {
   channel.flush();
 });
 
-/** Serves a method on the open database. `then` runs after the reply. */
+/** Serves a method on the open database. `afterReply` runs after the reply. */
 const serve = <Request, Reply>(
   method: Method<Request, Reply>,
-  work: (open: Writer, request: Request) => Reply,
-  then?: () => void,
+  work: (database: Writer, request: Request) => Reply,
+  afterReply?: () => void,
 ): void => {
   channel.serve(method, (request, reply) => {
     withFaultHandling(() => {
@@ -174,7 +177,7 @@ const serve = <Request, Reply>(
       channel.flush();
       if (writer !== undefined) reply(work(writer, request));
     });
-    then?.();
+    afterReply?.();
   });
 };
 
@@ -184,30 +187,30 @@ const commit = (work: () => AppliedBatch): AppliedBatch => {
   return batch;
 };
 
-serve(applyEntries, (open, entries) => commit(() => open.apply(entries)), maintain);
+serve(applyEntries, (database, entries) => commit(() => database.apply(entries)), maintain);
 
-serve(executeBatch, (open, batch) => metrics.execute(() => open.execute(batch)));
+serve(executeBatch, (database, batch) => metrics.execute(() => database.execute(batch)));
 
 // On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
-serve(commitBatch, (open) => commit(() => open.commit()), maintain);
+serve(commitBatch, (database) => commit(() => database.commit()), maintain);
 channel.on(rollbackBatch, () => withFaultHandling(() => writer?.rollback()));
 
 channel.on(beginHeld, (begin) => withFaultHandling(() => writer?.beginHeld(begin)));
-serve(stepHeld, (open, step) => open.stepHeld(step));
-serve(finishHeld, (open, finish) => open.finishHeld(finish));
+serve(stepHeld, (database, step) => database.stepHeld(step));
+serve(finishHeld, (database, finish) => database.finishHeld(finish));
 
 channel.on(changesSent, ({ index }) => withFaultHandling(() => writer?.noteHighWater(index)));
-serve(durableIndexOf, (open) => ({ index: open.durableIndex() }));
-serve(usedBytesOf, (open) => open.usedBytes());
-serve(reusableBytesOf, (open) => open.reusableBytes());
-serve(engineOfWriter, (open) => ({ engine: open.engine() }));
-serve(reapDirectory, (open) => open.reap());
+serve(getDurableIndex, (database) => ({ index: database.durableIndex() }));
+serve(getUsedBytes, (database) => database.usedBytes());
+serve(getReusableBytes, (database) => database.reusableBytes());
+serve(getEngine, (database) => ({ engine: database.engine() }));
+serve(reapDirectory, (database) => database.reap());
 
 channel.serve(writerSamples, (_request, reply) => {
-  const maintained = writer === undefined ? [] : maintainedSamples(writer.maintained());
+  const maintained = writer === undefined ? [] : maintenanceSamples(writer.maintained());
   reply([
     ...metrics.samples(),
-    ...capturedSamples(writer?.captured),
+    ...captureSamples(writer?.captured),
     ...processMetrics.samples(),
     ...maintained,
   ]);

@@ -4,7 +4,7 @@ import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 
 /** Empty if change capture is off. */
-export const capturedSamples = (captured: Writer['captured']): readonly Sample[] => {
+export const captureSamples = (captured: Writer['captured']): readonly Sample[] => {
   if (captured === undefined) return [];
   const { storedIndex, retainedBytes, gaps } = captured;
   return [
@@ -28,17 +28,17 @@ export class WriterMetrics {
 
   /** Times the leader's execution of a batch. It is counted when the batch commits. */
   execute<Result>(work: () => Result): Result {
-    const since = this.#nowMs();
+    const startMs = this.#nowMs();
     const result = work();
-    this.#executedMs = this.#nowMs() - since;
+    this.#executedMs = this.#nowMs() - startMs;
     return result;
   }
 
   /** Times `Writer.apply` or `Writer.commit` of the entries after `appliedIndex`. */
   commit(appliedIndex: number, work: () => AppliedBatch): AppliedBatch {
-    const since = this.#nowMs() - this.#executedMs;
+    const startMs = this.#nowMs() - this.#executedMs;
     const batch = work();
-    this.#batches.observe((this.#nowMs() - since) / 1000);
+    this.#batches.observe((this.#nowMs() - startMs) / 1000);
     this.#executedMs = 0;
     this.#entries += batch.appliedIndex - appliedIndex;
     return batch;
@@ -46,8 +46,8 @@ export class WriterMetrics {
 
   /** Checkpoints the WAL if it is large, and times that. */
   maintain(writer: Writer): void {
-    const since = this.#nowMs();
-    if (writer.maintain()) this.#checkpoints.observe((this.#nowMs() - since) / 1000);
+    const startMs = this.#nowMs();
+    if (writer.maintain()) this.#checkpoints.observe((this.#nowMs() - startMs) / 1000);
   }
 
   samples(): readonly Sample[] {
@@ -60,7 +60,7 @@ export class WriterMetrics {
 }
 
 /** Unix time of the last run, by kind. The leader schedules maintenance from it. */
-export const maintainedMetric = 'stockade_maintenance_last_timestamp_seconds';
+export const lastMaintenanceMetric = 'stockade_maintenance_last_timestamp_seconds';
 
 const skippedMetric = 'stockade_maintenance_skipped_total';
 
@@ -68,9 +68,9 @@ const skippedMetric = 'stockade_maintenance_skipped_total';
 export const vacuumsSkippedIn = (samples: readonly Sample[]): number =>
   samples.find(({ name }) => name === skippedMetric)?.value ?? 0;
 
-export const maintainedSamples = ({ lastMs, vacuumsSkipped }: Maintained): readonly Sample[] => [
+export const maintenanceSamples = ({ lastMs, vacuumsSkipped }: Maintained): readonly Sample[] => [
   ...Object.entries(lastMs).map(([kind, timeMs]) => ({
-    name: maintainedMetric,
+    name: lastMaintenanceMetric,
     labels: { kind },
     value: timeMs / 1000,
   })),

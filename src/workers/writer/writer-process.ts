@@ -27,18 +27,18 @@ import {
   captureFailed,
   changesSent,
   commitBatch,
-  durableIndexOf,
-  engineOfWriter,
   executeBatch,
   finishHeld,
+  getDurableIndex,
+  getEngine,
+  getReusableBytes,
+  getUsedBytes,
   reapDirectory,
   removeLeftovers,
-  reusableBytesOf,
   rollbackBatch,
   startWriter,
   stepHeld,
   stopWriter,
-  usedBytesOf,
   type WriterStart,
   type WriterStarted,
   writerFailed,
@@ -112,7 +112,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     });
     channel.on(writerFailed, ({ code, message, hint }) => {
       failure = new CodedError(code as ErrorCode, message, { hint });
-      log.error({ code, reason: message, hint }, 'the writer stops');
+      log.error({ code, reason: message, hint }, 'the writer failed');
     });
     channel.on(captureFailed, ({ reason }) => {
       log.error({ reason }, 'changes could not be captured: their stream has a gap');
@@ -174,29 +174,29 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
 
   /** The highest applied index that survives a power cut. */
   async durableIndex(): Promise<number> {
-    return (await this.#channel.request(durableIndexOf, undefined)).index;
+    return (await this.#channel.request(getDurableIndex, undefined)).index;
   }
 
   /** Bytes of the database that are in use. */
   usedBytes(): Promise<number> {
-    return this.#channel.request(usedBytesOf, undefined);
+    return this.#channel.request(getUsedBytes, undefined);
   }
 
   /** See `Writer.reusableBytes`. */
   reusableBytes(): Promise<number> {
-    return this.#channel.request(reusableBytesOf, undefined);
+    return this.#channel.request(getReusableBytes, undefined);
   }
 
   /** The fingerprint of the SQL engine. */
   async engine(): Promise<string> {
-    return (await this.#channel.request(engineOfWriter, undefined)).engine;
+    return (await this.#channel.request(getEngine, undefined)).engine;
   }
 
   samples(): Promise<readonly Sample[]> {
     return this.#channel.request(writerSamples, undefined);
   }
 
-  /** Closes the database and ends the process; kills it when that takes longer than `graceMs`. */
+  /** Closes the database and stops the process; kills it when that takes longer than `graceMs`. */
   async stop(graceMs: number): Promise<void> {
     this.#stopping = true;
     const timer = setTimeout(() => this.#child.kill(), graceMs);

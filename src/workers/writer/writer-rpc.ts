@@ -42,7 +42,7 @@ export interface WriterStart {
   /** Maximum size of retained changes. 0 disables capture. */
   readonly changeBytes: number;
   /** `db.maxRows` and `db.maxBytes`; their defaults unless given. */
-  readonly bounds?: { readonly rowsMax: number; readonly bytesMax: number };
+  readonly resultLimits?: { readonly rowsMax: number; readonly bytesMax: number };
   /** The generation to switch to before opening, if any. */
   readonly generation: string | undefined;
 }
@@ -96,12 +96,12 @@ const entriesCodec: ChannelCodec<readonly CommittedEntry[]> = {
     const input = new WireReader(Buffer.from(bytes));
     const entries: CommittedEntry[] = [];
     while (!input.done) {
-      const index = number(input, 1);
-      const term = number(input, 2);
-      const kind = kinds[number(input, 3)];
-      const render = number(input, 4);
+      const index = readNumber(input, 1);
+      const term = readNumber(input, 2);
+      const kind = kinds[readNumber(input, 3)];
+      const render = readNumber(input, 4);
       invariant(kind !== undefined, 'an entry sent to the writer must have a known kind');
-      field(input, 5, wireType.bytes);
+      expectTag(input, 5, wireType.bytes);
       entries.push({ index, term, kind, render, data: input.bytes() });
     }
     return entries;
@@ -131,22 +131,22 @@ const appliedCodec: ChannelCodec<AppliedBatch> = {
   },
   decode: (bytes) => {
     const input = new WireReader(Buffer.from(bytes));
-    const appliedIndex = number(input, 1);
-    const appliedTerm = number(input, 2);
-    const schemaIndex = number(input, 3);
-    field(input, 4, wireType.bytes);
+    const appliedIndex = readNumber(input, 1);
+    const appliedTerm = readNumber(input, 2);
+    const schemaIndex = readNumber(input, 3);
+    expectTag(input, 4, wireType.bytes);
     const outcomeChain = input.bytes();
-    const marks = Array.from({ length: number(input, 7) }, () => {
-      const index = number(input, 8);
-      field(input, 9, wireType.bytes);
+    const marks = Array.from({ length: readNumber(input, 7) }, () => {
+      const index = readNumber(input, 8);
+      expectTag(input, 9, wireType.bytes);
       return { index, chain: input.bytes() };
     });
-    const replaced = number(input, 10) === 1;
-    const mismatches = Array.from({ length: number(input, 11) }, () => number(input, 12));
+    const replaced = readNumber(input, 10) === 1;
+    const mismatches = Array.from({ length: readNumber(input, 11) }, () => readNumber(input, 12));
     const outcomes: { index: number; outcome: Buffer }[] = [];
     while (!input.done) {
-      const index = number(input, 5);
-      field(input, 6, wireType.bytes);
+      const index = readNumber(input, 5);
+      expectTag(input, 6, wireType.bytes);
       outcomes.push({ index, outcome: input.bytes() });
     }
     return {
@@ -177,16 +177,16 @@ const batchCodec: ChannelCodec<WriteBatch> = {
   },
   decode: (bytes) => {
     const input = new WireReader(Buffer.from(bytes));
-    const term = number(input, 1);
-    const firstIndex = number(input, 2);
+    const term = readNumber(input, 1);
+    const firstIndex = readNumber(input, 2);
     const requests: WriteRequest[] = [];
     while (!input.done) {
       requests.push({
-        ticket: number(input, 3),
-        timeMs: number(input, 4),
-        render: number(input, 5),
-        seed: buffer(input, 6),
-        command: buffer(input, 7),
+        ticket: readNumber(input, 3),
+        timeMs: readNumber(input, 4),
+        render: readNumber(input, 5),
+        seed: readBytes(input, 6),
+        command: readBytes(input, 7),
       });
     }
     return { term, firstIndex, requests };
@@ -219,32 +219,32 @@ const resultsCodec: ChannelCodec<readonly RequestResult[]> = {
     const results: RequestResult[] = [];
     while (!input.done) {
       results.push(
-        number(input, 1) === 1
+        readNumber(input, 1) === 1
           ? {
               kind: 'executed',
-              data: copyOfEntry(buffer(input, 2)),
-              outcome: buffer(input, 3),
-              wallMs: number(input, 5),
+              data: copyOfEntry(readBytes(input, 2)),
+              outcome: readBytes(input, 3),
+              wallMs: readNumber(input, 5),
             }
-          : (deserialize(buffer(input, 4)) as RequestResult),
+          : (deserialize(readBytes(input, 4)) as RequestResult),
       );
     }
     return results;
   },
 };
 
-const buffer = (input: WireReader, wanted: number): Buffer => {
-  field(input, wanted, wireType.bytes);
+const readBytes = (input: WireReader, field: number): Buffer => {
+  expectTag(input, field, wireType.bytes);
   return input.bytes();
 };
 
-const field = (input: WireReader, wanted: number, type: number): void => {
+const expectTag = (input: WireReader, field: number, type: number): void => {
   const tag = input.tag();
-  invariant(tag === wanted * 8 + type, 'both ends of an IPC channel must run the same version');
+  invariant(tag === field * 8 + type, 'both ends of an IPC channel must run the same version');
 };
 
-const number = (input: WireReader, wanted: number): number => {
-  field(input, wanted, wireType.varint);
+const readNumber = (input: WireReader, field: number): number => {
+  expectTag(input, field, wireType.varint);
   return input.varint();
 };
 
@@ -263,21 +263,21 @@ export const applyEntries: Method<readonly CommittedEntry[], AppliedBatch> = {
 };
 
 /** The highest applied index that survives a power cut. */
-export const durableIndexOf: Method<undefined, { readonly index: number }> = {
+export const getDurableIndex: Method<undefined, { readonly index: number }> = {
   kind: 3,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
 /** See `Writer.usedBytes`. */
-export const usedBytesOf: Method<undefined, number> = {
+export const getUsedBytes: Method<undefined, number> = {
   kind: 19,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
 /** See `Writer.reusableBytes`. */
-export const reusableBytesOf: Method<undefined, number> = { ...usedBytesOf, kind: 20 };
+export const getReusableBytes: Method<undefined, number> = { ...getUsedBytes, kind: 20 };
 
 /** See `Writer.execute`. It may be sent right after `commitBatch`, without awaiting that reply. */
 export const executeBatch: Method<WriteBatch, readonly RequestResult[]> = {
@@ -353,7 +353,7 @@ export const reapDirectory: Method<undefined, Reaped> = {
 };
 
 /** The fingerprint of the SQL engine. */
-export const engineOfWriter: Method<undefined, { readonly engine: string }> = {
+export const getEngine: Method<undefined, { readonly engine: string }> = {
   kind: 16,
   request: emptyCodec,
   reply: jsonCodec(),
@@ -367,7 +367,7 @@ export const writerSamples: Method<undefined, readonly Sample[]> = {
 };
 
 /** Converts the writer's state into its startup reply. */
-export const startedFrom = (
+export const createStartReply = (
   { state }: Pick<Writer, 'state'>,
   generation: string,
 ): WriterStarted => ({

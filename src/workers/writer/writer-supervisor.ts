@@ -25,12 +25,12 @@ const healthyMs = 10_000;
 /** A spare writer exits when no request has been slow for this long. */
 const spareIdleMs = 5000;
 
-const ofDisk: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
+const diskErrorCodes: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
 
 export interface WriterSupervisorEvents {
   readonly onReady: (writer: WriterProcess) => void;
   /** `killed`: the sequencer killed it and a new one is starting. `failure`: its last error. */
-  readonly onLost: (end: {
+  readonly onLost: (exit: {
     readonly killed: boolean;
     readonly failure?: CodedError | undefined;
   }) => void;
@@ -40,7 +40,7 @@ export interface WriterSupervisorEvents {
 
 /** Represents the node's writer across process restarts. */
 export class WriterSupervisor {
-  readonly #start: WriterStart;
+  readonly #options: WriterStart;
   readonly #log: Logger;
   #events: WriterSupervisorEvents | undefined;
   #writer: WriterProcess | undefined;
@@ -51,7 +51,7 @@ export class WriterSupervisor {
   /** The writer that is being started; never rejects. */
   #starting: Promise<WriterProcess | undefined> = Promise.resolve(undefined);
   /** Resolves when the previous writer has exited. */
-  #ending: Promise<void> = Promise.resolve();
+  #previousExit: Promise<void> = Promise.resolve();
   #pauseMs = pauseMsMin;
   #timer: NodeJS.Timeout | undefined;
   #stopped = false;
@@ -59,8 +59,8 @@ export class WriterSupervisor {
   #generation = '';
   #samples: readonly Sample[] = [];
   /** The disk error that ended the last writer, if any. */
-  #fault = '';
-  #sinceMs = 0;
+  #diskError = '';
+  #startMs = 0;
   /** Between `retire` and `install` no writer is started. */
   #retired = false;
   /** The number of writers lost since startup. */
@@ -69,7 +69,7 @@ export class WriterSupervisor {
   installCount = 0;
 
   private constructor(start: WriterStart, log: Logger) {
-    this.#start = start;
+    this.#options = start;
     this.#log = log;
   }
 
@@ -119,8 +119,8 @@ export class WriterSupervisor {
 
   /** The last disk error, until a writer has run for `healthyMs`. Otherwise empty. */
   get diskError(): string {
-    const isHealthy = this.#writer !== undefined && performance.now() - this.#sinceMs > healthyMs;
-    return isHealthy ? '' : this.#fault;
+    const isHealthy = this.#writer !== undefined && performance.now() - this.#startMs > healthyMs;
+    return isHealthy ? '' : this.#diskError;
   }
 
   /** The highest applied index that survives a power cut. Rejects while there is no writer. */
@@ -144,10 +144,10 @@ export class WriterSupervisor {
       () => undefined,
     );
     let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<void>((resolve) => {
+    const timeout = new Promise<void>((resolve) => {
       timer = setTimeout(resolve, samplesWaitMs);
     });
-    await Promise.race([pending, late]);
+    await Promise.race([pending, timeout]);
     clearTimeout(timer);
     return this.#samples;
   }
@@ -186,7 +186,7 @@ export class WriterSupervisor {
     const writer = this.#writer;
     this.#writer = undefined;
     if (writer === undefined) return;
-    this.#ending = writer.kill();
+    this.#previousExit = writer.kill();
     this.#events?.onLost({ killed: false });
   }
 
@@ -197,10 +197,10 @@ export class WriterSupervisor {
    */
   async install(generation: string): Promise<OpenWriter> {
     await (await this.#starting)?.kill();
-    await this.#ending;
+    await this.#previousExit;
     const writer = await this.#spawn(generation);
     this.#retired = false;
-    this.#fault = '';
+    this.#diskError = '';
     this.installCount += 1;
     if (this.#stopped) {
       await writer.kill();
@@ -217,14 +217,14 @@ export class WriterSupervisor {
     void this.removeLeftovers(false);
   }
 
-  /** Closes the database and ends the process. */
+  /** Closes the database and stops the process. */
   async stop(graceMs: number): Promise<void> {
     this.#stopped = true;
     clearTimeout(this.#timer);
     this.dropSpare();
     this.#marker?.close();
     this.#marker = undefined;
-    await this.#ending;
+    await this.#previousExit;
     await this.#writer?.stop(graceMs);
   }
 
@@ -236,9 +236,9 @@ export class WriterSupervisor {
   }
 
   async #spawn(generation: string | undefined, child?: Child): Promise<WriterProcess> {
-    const since = performance.now();
-    this.#sinceMs = since;
-    const start = { ...this.#start, generation };
+    const startMs = performance.now();
+    this.#startMs = startMs;
+    const start = { ...this.#options, generation };
     const onLost = (failure: CodedError | undefined, abandoned?: Promise<unknown>): void => {
       this.#writer = undefined;
       this.restarts += 1;
@@ -249,13 +249,13 @@ export class WriterSupervisor {
         );
         return;
       }
-      if (performance.now() - since > healthyMs) this.#pauseMs = pauseMsMin;
+      if (performance.now() - startMs > healthyMs) this.#pauseMs = pauseMsMin;
       this.#log.error(
         { reason: failure?.message ?? '', pauseMs: this.#pauseMs },
         'the writer exited; restarting it',
       );
       this.#events?.onLost({ killed: false, failure });
-      this.#later(failure);
+      this.#scheduleRestart(failure);
     };
     const writer = await WriterProcess.start(start, this.#log, { onLost }, child);
     this.#writer = writer;
@@ -264,8 +264,9 @@ export class WriterSupervisor {
   }
 
   /** Schedules a restart, unless the failure is permanent. */
-  #later(reason: unknown): void {
-    this.#fault = reason instanceof CodedError && ofDisk.has(reason.code) ? reason.message : '';
+  #scheduleRestart(reason: unknown): void {
+    this.#diskError =
+      reason instanceof CodedError && diskErrorCodes.has(reason.code) ? reason.message : '';
     if (this.#stopped || this.#retired) return;
     if (reason instanceof CodedError && reason.code === 'config_invalid') {
       this.#events?.onFatal(reason);
@@ -280,20 +281,20 @@ export class WriterSupervisor {
   /** Returns undefined if the writer failed to start. */
   async #restart(): Promise<WriterProcess | undefined> {
     try {
-      const before = this.#generation;
+      const previousGeneration = this.#generation;
       const writer = await this.#spawn(undefined, this.#takeSpare());
       if (this.#stopped || this.#retired) {
         this.#writer = undefined;
         await writer.kill();
       } else {
         // The previous writer may have died after a load or VACUUM, before reporting it.
-        if (this.#generation !== before) this.loaded();
+        if (this.#generation !== previousGeneration) this.loaded();
         this.#events?.onReady(writer);
       }
       return writer;
     } catch (error) {
       this.#log.error({ err: error }, 'the writer cannot be started');
-      this.#later(error);
+      this.#scheduleRestart(error);
       return undefined;
     }
   }

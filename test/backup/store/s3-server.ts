@@ -47,21 +47,22 @@ class S3Error extends Error {
   }
 }
 
-const hex = (bytes: Buffer | string): string => createHash('sha256').update(bytes).digest('hex');
+const sha256Hex = (bytes: Buffer | string): string =>
+  createHash('sha256').update(bytes).digest('hex');
 
 /** Percent-encoding as in RFC 3986. */
-const percent = (text: string): string =>
+const percentEncode = (text: string): string =>
   [...Buffer.from(text, 'utf8')]
     .map((byte) => {
-      const sign = String.fromCharCode(byte);
-      return /[A-Za-z0-9._~-]/.test(sign)
-        ? sign
+      const character = String.fromCharCode(byte);
+      return /[A-Za-z0-9._~-]/.test(character)
+        ? character
         : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`;
     })
     .join('');
 
 /** Returns undefined if the client disconnected. */
-const bodyOf = async (request: IncomingMessage): Promise<Buffer | undefined> => {
+const readBody = async (request: IncomingMessage): Promise<Buffer | undefined> => {
   const chunks: Buffer[] = [];
   try {
     for await (const chunk of request) chunks.push(chunk as Buffer);
@@ -125,7 +126,7 @@ export class S3Server {
   }
 
   /** The contents of a store file for this server. */
-  settings(more: Readonly<Record<string, unknown>> = {}): Readonly<Record<string, unknown>> {
+  settings(overrides: Readonly<Record<string, unknown>> = {}): Readonly<Record<string, unknown>> {
     const { accessKeyId, secretAccessKey, region } = this.#options;
     return {
       type: 's3',
@@ -135,17 +136,17 @@ export class S3Server {
       pathStyle: true,
       accessKeyId,
       secretAccessKey,
-      ...more,
+      ...overrides,
     };
   }
 
   async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const body = await bodyOf(request);
+    const body = await readBody(request);
     if (body === undefined) return;
     this.bodyBytesMax = Math.max(this.bodyBytesMax, body.length);
-    const seen = { method: request.method ?? '', url: request.url ?? '' };
-    this.seen.push(seen);
-    const fault = this.fault(seen);
+    const recorded = { method: request.method ?? '', url: request.url ?? '' };
+    this.seen.push(recorded);
+    const fault = this.fault(recorded);
     if (fault === 'drop') {
       request.socket.destroy();
       return;
@@ -170,34 +171,38 @@ export class S3Server {
       );
     if (authorization === null) throw new S3Error(403, 'AccessDenied', 'no signature');
     const [, credential = '', names = '', signature = ''] = authorization;
-    const [key, day = '', where, service, end] = credential.split('/');
+    const [key, day = '', scopeRegion, service, end] = credential.split('/');
     if (key !== accessKeyId) throw new S3Error(403, 'InvalidAccessKeyId');
     const time = String(headers['x-amz-date']);
-    const scoped = where === region && service === 's3' && end === 'aws4_request';
+    const scoped = scopeRegion === region && service === 's3' && end === 'aws4_request';
     if (!scoped || !time.startsWith(day)) throw new S3Error(400, 'AuthorizationHeaderMalformed');
-    const at = Date.parse(
+    const requestMs = Date.parse(
       time.replace(/^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/, '$1-$2-$3T$4:$5:$6Z'),
     );
-    if (!(Math.abs(Date.now() + this.aheadMs - at) < skewMsMax)) {
+    if (!(Math.abs(Date.now() + this.aheadMs - requestMs) < skewMsMax)) {
       throw new S3Error(403, 'RequestTimeTooSkewed');
     }
     if (String(headers['x-amz-security-token'] ?? '') !== sessionToken) {
       throw new S3Error(403, 'InvalidToken');
     }
     const signed = names.split(';');
-    const must = ['host', ...Object.keys(headers).filter((name) => name.startsWith('x-amz-'))];
-    if (must.some((name) => !signed.includes(name))) throw new S3Error(403, 'AccessDenied');
+    const requiredHeaders = [
+      'host',
+      ...Object.keys(headers).filter((name) => name.startsWith('x-amz-')),
+    ];
+    if (requiredHeaders.some((name) => !signed.includes(name)))
+      throw new S3Error(403, 'AccessDenied');
     const payload = String(headers['x-amz-content-sha256']);
-    if (payload !== hex(body)) throw new S3Error(400, 'XAmzContentSHA256Mismatch');
+    if (payload !== sha256Hex(body)) throw new S3Error(400, 'XAmzContentSHA256Mismatch');
     const [path = '', query = ''] = url.split('?');
     const pairs = query === '' ? [] : query.split('&').map((pair) => pair.split('='));
     const canonicalQuery = pairs
       .map(([name = '', value = '']) => {
-        return `${percent(decodeURIComponent(name))}=${percent(decodeURIComponent(value))}`;
+        return `${percentEncode(decodeURIComponent(name))}=${percentEncode(decodeURIComponent(value))}`;
       })
       .sort()
       .join('&');
-    const canonicalPath = path.split('/').map((part) => percent(decodeURIComponent(part)));
+    const canonicalPath = path.split('/').map((part) => percentEncode(decodeURIComponent(part)));
     let canonical = `${method}\n${canonicalPath.join('/')}\n${canonicalQuery}\n`;
     for (const name of [...signed].sort()) canonical += `${name}:${String(headers[name])}\n`;
     canonical += `\n${[...signed].sort().join(';')}\n${payload}`;
@@ -206,16 +211,16 @@ export class S3Server {
     for (const step of [day, region, 's3', 'aws4_request']) {
       secret = createHmac('sha256', secret).update(step).digest();
     }
-    const text = `AWS4-HMAC-SHA256\n${time}\n${scope}\n${hex(canonical)}`;
-    const right = createHmac('sha256', secret).update(text).digest('hex');
-    if (signature !== right) throw new S3Error(403, 'SignatureDoesNotMatch');
+    const text = `AWS4-HMAC-SHA256\n${time}\n${scope}\n${sha256Hex(canonical)}`;
+    const expected = createHmac('sha256', secret).update(text).digest('hex');
+    if (signature !== expected) throw new S3Error(403, 'SignatureDoesNotMatch');
   }
 
   #serve(
     { method, url = '', headers }: IncomingMessage,
     body: Buffer,
     response: ServerResponse,
-    cut: boolean,
+    truncate: boolean,
   ): unknown {
     const { pathname, searchParams } = new URL(url, this.endpoint);
     const path = decodeURIComponent(pathname);
@@ -239,12 +244,12 @@ export class S3Server {
         const object = this.objects.get(key);
         if (object === undefined) throw new S3Error(404, 'NoSuchKey');
         response.writeHead(200, { 'content-length': object.length });
-        if (!cut) return void response.end(object);
+        if (!truncate) return void response.end(object);
         return response.write(object.subarray(0, object.length / 2), () => response.destroy());
       }
       case 'PUT':
         this.objects.set(key, body);
-        return void response.writeHead(200, { etag: `"${hex(body).slice(0, 32)}"` }).end();
+        return void response.writeHead(200, { etag: `"${sha256Hex(body).slice(0, 32)}"` }).end();
       case 'DELETE':
         this.objects.delete(key);
         return void response.writeHead(204).end();
@@ -256,7 +261,7 @@ export class S3Server {
       }
       case 'PUT upload':
         upload?.parts.set(Number(searchParams.get('partNumber')), body);
-        return void response.writeHead(200, { etag: `"${hex(body).slice(0, 32)}"` }).end();
+        return void response.writeHead(200, { etag: `"${sha256Hex(body).slice(0, 32)}"` }).end();
       case 'DELETE upload':
         this.uploads.delete(uploadId ?? '');
         return void response.writeHead(204).end();
@@ -278,28 +283,28 @@ export class S3Server {
       .filter((name) => name.startsWith(prefix) && name > after)
       .sort();
     const page = names.slice(0, this.#options.pageNames);
-    const more = names.length > page.length;
+    const isTruncated = names.length > page.length;
     const contents = page.map((name) => {
       const escaped = name.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
       const size = this.objects.get(name)?.length;
       return `<Contents><Key>${escaped}</Key><Size>${size}</Size></Contents>`;
     });
-    const next = more ? `<NextContinuationToken>${page.at(-1)}</NextContinuationToken>` : '';
-    return `<ListBucketResult><IsTruncated>${more}</IsTruncated>${next}${contents.join('')}</ListBucketResult>`;
+    const next = isTruncated ? `<NextContinuationToken>${page.at(-1)}</NextContinuationToken>` : '';
+    return `<ListBucketResult><IsTruncated>${isTruncated}</IsTruncated>${next}${contents.join('')}</ListBucketResult>`;
   }
 
   #complete(id: string, list: string): void {
     const upload = this.uploads.get(id);
     if (upload === undefined) throw new S3Error(404, 'NoSuchUpload');
-    const named = list.split('<Part>').slice(1);
-    const bodies = named.map((xml, at) => {
+    const partElements = list.split('<Part>').slice(1);
+    const bodies = partElements.map((xml, index) => {
       const number = /<PartNumber>(\d+)</.exec(xml)?.[1];
       const tag = /<ETag>(?:"|&quot;)(\w+)/.exec(xml)?.[1];
       const part = upload.parts.get(Number(number));
-      if (Number(number) !== at + 1) throw new S3Error(400, 'InvalidPartOrder');
-      if (part === undefined || hex(part).slice(0, 32) !== tag)
+      if (Number(number) !== index + 1) throw new S3Error(400, 'InvalidPartOrder');
+      if (part === undefined || sha256Hex(part).slice(0, 32) !== tag)
         throw new S3Error(400, 'InvalidPart');
-      const isLast = at === named.length - 1;
+      const isLast = index === partElements.length - 1;
       if (!isLast && part.length < partBytesMin) throw new S3Error(400, 'EntityTooSmall');
       return part;
     });

@@ -12,7 +12,7 @@ import type {
 } from '#backup/store/backup-store.ts';
 import { openDirectoryStore } from '#backup/store/directory-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
-import { partBytesOf, S3Store } from '#backup/store/s3-store.ts';
+import { choosePartBytes, S3Store } from '#backup/store/s3-store.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
@@ -25,7 +25,7 @@ const fileOf = (content: Buffer): UploadSource => ({
   read: (into, position) => content.copy(into, 0, position),
 });
 
-const contentOf = async (store: BackupStore, name: string): Promise<Buffer> => {
+const download = async (store: BackupStore, name: string): Promise<Buffer> => {
   const chunks: Buffer[] = [];
   for await (const chunk of store.get(name)) chunks.push(chunk);
   return Buffer.concat(chunks);
@@ -57,7 +57,7 @@ const codedError = (code: string, pattern: RegExp) => (error: unknown) => {
   return true;
 };
 
-const signedPuts = (server: S3Server): number =>
+const countPuts = (server: S3Server): number =>
   server.seen.filter(({ method }) => method === 'PUT').length;
 
 test('a small file is uploaded in one request, listed, downloaded and deleted idempotently', async (t) => {
@@ -70,8 +70,8 @@ test('a small file is uploaded in one request, listed, downloaded and deleted id
     sent = bytes;
   });
   assert.equal(sent, content.length);
-  assert.equal(signedPuts(server), 1);
-  assert.deepEqual(await contentOf(store, "a b'(1)"), content);
+  assert.equal(countPuts(server), 1);
+  assert.deepEqual(await download(store, "a b'(1)"), content);
   assert.deepEqual(
     [...(await store.list())].sort((left, right) => (left.name < right.name ? -1 : 1)),
     [
@@ -93,7 +93,7 @@ test('a large file is uploaded in parts of bounded size', async (t) => {
   assert.equal(server.bodyBytesMax, 8 * mib);
   assert.deepEqual(server.objects.get('own/large'), content);
   assert.equal(server.uploads.size, 0);
-  assert.equal(partBytesOf(100e9), Math.ceil(100e9 / 10_000));
+  assert.equal(choosePartBytes(100e9), Math.ceil(100e9 / 10_000));
 });
 
 test('listings follow continuation tokens', async (t) => {
@@ -120,8 +120,8 @@ for (const fault of [
 ] as const) {
   test(`${typeof fault === 'string' ? fault : fault.status}: a transient failure is retried, up to four attempts`, async (t) => {
     const { store, server } = await openS3(t);
-    let left = 2;
-    server.fault = () => (left-- > 0 ? fault : undefined);
+    let failuresLeft = 2;
+    server.fault = () => (failuresLeft-- > 0 ? fault : undefined);
     await store.put('x', fileOf(Buffer.from('x')));
     assert.equal(server.seen.length, 3);
     server.fault = () => fault;
@@ -134,8 +134,8 @@ for (const fault of [
 }
 
 test('an authentication failure is not retried and has a hint', async (t) => {
-  const wrong = { accessKeyId: 'TESTKEY', secretAccessKey: 'another', sessionToken: '' };
-  const { store, server } = await openS3(t, {}, { credentials: wrong });
+  const invalid = { accessKeyId: 'TESTKEY', secretAccessKey: 'another', sessionToken: '' };
+  const { store, server } = await openS3(t, {}, { credentials: invalid });
   await assert.rejects(
     store.list(),
     codedError('store_failed', /SignatureDoesNotMatch.*secretAccessKey/),
@@ -210,7 +210,7 @@ test('a truncated download is an error', async (t) => {
   const { store, server } = await openS3(t);
   server.objects.set('own/x', randomBytes(4 * mib));
   server.fault = ({ method }) => (method === 'GET' ? 'cut' : undefined);
-  await assert.rejects(contentOf(store, 'x'), codedError('store_failed', /interrupted/));
+  await assert.rejects(download(store, 'x'), codedError('store_failed', /interrupted/));
 });
 
 test('a directory store writes private files atomically and requires an existing directory', async (t) => {
@@ -219,7 +219,7 @@ test('a directory store writes private files atomically and requires an existing
   const content = randomBytes(3 * mib);
   await store.put('x', fileOf(content));
   await store.put('x', fileOf(content));
-  assert.deepEqual(await contentOf(store, 'x'), content);
+  assert.deepEqual(await download(store, 'x'), content);
   assert.equal(statSync(join(directory, 'x')).mode & 0o777, 0o600);
   mkdirSync(join(directory, 'directory'));
   symlinkSync('/etc/passwd', join(directory, 'link'));
@@ -234,9 +234,9 @@ test('a directory store writes private files atomically and requires an existing
   await store.remove('x');
   await store.remove('x');
   assert.deepEqual(readdirSync(directory).sort(), ['directory', 'link']);
-  const none = openDirectoryStore(join(directory, 'none'), systemFiles);
+  const missing = openDirectoryStore(join(directory, 'none'), systemFiles);
   await assert.rejects(
-    none.put('x', fileOf(content)),
+    missing.put('x', fileOf(content)),
     codedError('store_failed', /no such directory/),
   );
 });
@@ -272,7 +272,7 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     kind: 'directory',
     path: join(directory, 'b'),
   });
-  const wrong: readonly (readonly [unknown, RegExp])[] = [
+  const invalid: readonly (readonly [unknown, RegExp])[] = [
     ['{', /invalid JSON/],
     ['[]', /expected a JSON object/],
     [{ type: 'gcs' }, /unknown type "gcs"/],
@@ -290,9 +290,9 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     [{ ...s3, accessKeyId: '' }, /"accessKeyId" must be/],
     [{ ...s3, ca: 'none.pem' }, /cannot be read/],
   ];
-  for (const [content, pattern] of wrong) assert.throws(() => read(content), pattern);
-  const clear = read({ ...s3, endpoint: 'http://127.0.0.1:9000', insecure: true });
-  assert.equal(clear.kind === 's3' && clear.endpoint, 'http://127.0.0.1:9000');
+  for (const [content, pattern] of invalid) assert.throws(() => read(content), pattern);
+  const plainHttp = read({ ...s3, endpoint: 'http://127.0.0.1:9000', insecure: true });
+  assert.equal(plainHttp.kind === 's3' && plainHttp.endpoint, 'http://127.0.0.1:9000');
   const { accessKeyId: _id, secretAccessKey: _key, ...keyless } = s3;
   assert.deepEqual(read(keyless), { ...read(s3), credentials: undefined });
   chmodSync(path, 0o644);

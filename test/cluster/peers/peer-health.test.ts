@@ -63,8 +63,8 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     monotonicMs: () => state.nowMs,
     stalledMs: () => 0,
     disk: {
-      appends: true,
-      votersAreFull: (full: readonly string[]) => {
+      canAppend: true,
+      setFullVoters: (full: readonly string[]) => {
         state.full = full.join();
       },
     },
@@ -90,7 +90,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
           transport: { isUp, call: () => undefined },
           wallMs: () => wallMs() + offsetMs,
           stalledMs: () => stalledMs,
-          disk: { ...effects.disk, appends: peers[to]?.isFull !== true },
+          disk: { ...effects.disk, canAppend: peers[to]?.isFull !== true },
         });
         state.nowMs += tripMs / 2;
         let payload = Buffer.alloc(0);

@@ -156,7 +156,7 @@ test('a reader process returns the hash at its applied index while the writer is
     {
       onReady: ready.resolve,
       onFailed: (reason) => ready.reject(new Error(reason)),
-      onEnded: () => ready.reject(new Error('it ended')),
+      onExit: () => ready.reject(new Error('it ended')),
     },
   );
   t.after(() => reader.kill());

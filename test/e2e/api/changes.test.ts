@@ -95,14 +95,14 @@ test('after two leaders are killed under load, the webhook has every row in orde
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
   const writes = load(cluster);
   for (let round = 0; round < 2; round++) {
-    const before = sink.taken.length;
-    await eventually('rows arrive', () => Promise.resolve(sink.taken.length > before + 3));
+    const before = sink.accepted.length;
+    await eventually('rows arrive', () => Promise.resolve(sink.accepted.length > before + 3));
     await killLeader(cluster);
   }
   const acknowledged = await writes.stop();
   await cluster.execute(0, ["INSERT INTO t VALUES (0, 'last')"]);
   const rows = await cluster.query(0, 'SELECT id FROM t WHERE id > 0', 'linearizable');
-  const messages = (): readonly SinkMessage[] => sink.taken.flatMap(({ payload }) => payload);
+  const messages = (): readonly SinkMessage[] => sink.accepted.flatMap(({ payload }) => payload);
   await eventually('the last row arrives', () =>
     Promise.resolve(messages().some(({ events }) => JSON.stringify(events).includes('"last"'))),
   );
@@ -116,8 +116,8 @@ test('after two leaders are killed under load, the webhook has every row in orde
     acknowledged.filter((id) => !arrived.has(id)),
     [],
   );
-  assert.ok(!sink.taken.some(({ body }) => body.includes('GAP')));
-  for (const { payload } of sink.taken) {
+  assert.ok(!sink.accepted.some(({ body }) => body.includes('GAP')));
+  for (const { payload } of sink.accepted) {
     const indexes = payload.map(({ index }) => index);
     assert.deepEqual(
       indexes,
@@ -155,5 +155,7 @@ test('after two leaders are killed under load, the webhook has every row in orde
     assert.match(metrics, new RegExp(`^stockade_${name} \\d`, 'm'));
   }
   const doubles = messages().length - new Set(messages().map(({ index }) => index)).size;
-  t.diagnostic(`${committed.length} rows, ${sink.taken.length} requests, ${doubles} entries twice`);
+  t.diagnostic(
+    `${committed.length} rows, ${sink.accepted.length} requests, ${doubles} entries twice`,
+  );
 });

@@ -102,7 +102,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       /result="unchanged"\} [1-9]/.test((await first.request(0, '/metrics')).text),
     );
     assert.equal(server.objects.size, 4, 'two backups and their manifests exist');
-    await run.waitForOutput(/a backup is in the store, and verified/);
+    await run.waitForOutput(/backup stored and verified/);
     assert.doesNotMatch(run.stderr, /test\/secret/);
     const listed = await stockade(['backups', '--store', storeFile]);
     assert.equal(listed.stdout.trim().split('\n').length, 3, listed.stdout + listed.stderr);
@@ -124,7 +124,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       await killed.waitForOutput(/fetched and verified the backup to restore/);
       await killed.stop('SIGKILL');
       const run = await startNode(second, config);
-      assert.match(killed.stderr + run.stderr, /the cluster begins with a backup/);
+      assert.match(killed.stderr + run.stderr, /the cluster was initialized from a backup/);
       assert.match(await rows(second, 0), /\[\[4,8\]\]/);
       await eventually('the fetch process has removed its files', () =>
         Promise.resolve(readdirSync(join(second.data(0), 'data', 'uploads')).length === 0),
@@ -138,7 +138,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       await second.stopAll();
       second.start(['run', '--config', join(second.data(1), 'node.yaml')]);
       const again = await startNode(second, config);
-      assert.doesNotMatch(again.stderr, /begins with a backup/);
+      assert.doesNotMatch(again.stderr, /initialized from a backup/);
       // The other node may have been the leader, and may be ahead of this one.
       assert.match(await second.query(0, 'SELECT count(*) FROM t'), /\[\[0\]\]/);
     },

@@ -13,7 +13,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { refuseWeakening } from '#server/environment.ts';
+import { requireSafeEnvironment } from '#server/environment.ts';
 import { type Ended, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 
@@ -133,10 +133,17 @@ test('CFG-03 check and run reject an environment that weakens the process', asyn
 
 test('CFG-03 NODE_OPTIONS is refused only for options that expose keys or load code', () => {
   const ordinary = '--max-old-space-size=512 --enable-source-maps --dns-result-order=ipv4first';
-  refuseWeakening({ NODE_OPTIONS: ordinary, NODE_TLS_REJECT_UNAUTHORIZED: '1', SSLKEYLOGFILE: '' });
+  requireSafeEnvironment({
+    NODE_OPTIONS: ordinary,
+    NODE_TLS_REJECT_UNAUTHORIZED: '1',
+    SSLKEYLOGFILE: '',
+  });
   for (const option of ['--inspect=0', '"--inspect-brk"', '--tls_keylog=k', '-r a', '--import a']) {
     for (const NODE_OPTIONS of [option, `${ordinary} ${option}`]) {
-      assert.throws(() => refuseWeakening({ NODE_OPTIONS }), /in NODE_OPTIONS, which can weaken/);
+      assert.throws(
+        () => requireSafeEnvironment({ NODE_OPTIONS }),
+        /in NODE_OPTIONS, which can weaken/,
+      );
     }
   }
 });

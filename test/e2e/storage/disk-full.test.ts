@@ -74,7 +74,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   );
   rmSync(join(disk, 'ballast'));
   cluster = await resumed;
-  await level('ample');
+  await level('ok');
   await cluster.execute(0, ["INSERT INTO t(v) VALUES('d')"]);
   assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t'), [[3]]);
 });
@@ -119,7 +119,7 @@ test('a database that filled its disk accepts writes and shrinks after rows are 
   const node = startNode(t, config);
   await eventually(
     'the space is reclaimed',
-    async () => (await levelOf(cluster).catch(() => '')) === 'ample',
+    async () => (await levelOf(cluster).catch(() => '')) === 'ok',
   );
   await ended(node, 'SIGTERM');
 });

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { exposition, sumSamples } from '#telemetry/exposition.ts';
+import { formatMetrics, sumSamples } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 test('families have HELP and TYPE lines, and labels and help are escaped', () => {
-  const text = exposition(
+  const text = formatMetrics(
     { b_total: { type: 'counter', help: 'a \\ and\na line' }, empty: { type: 'gauge', help: 'x' } },
     [
       { name: 'b_total', labels: { z: '1', a: 'q"\\\n' }, value: 2 },
@@ -36,7 +36,7 @@ test('samples of several API servers are summed by name and labels', () => {
 test('histogram buckets are cumulative and ordered', () => {
   const histogram = new Histogram([0.1, 1]);
   for (const value of [0.1, 0.5, 7, -3]) histogram.observe(value);
-  const text = exposition(
+  const text = formatMetrics(
     { h: { type: 'histogram', help: 'x' } },
     sumSamples([histogram.samples('h', { a: 'b' }), histogram.samples('h', { a: 'b' })]),
   );

@@ -20,8 +20,8 @@ const listen = (t: TestContext, port: number): Promise<number> => {
 
 test('binding fails for a port in use and for a non-local address', async (t) => {
   const port = await listen(t, 0);
-  const taken = { code: 'address_in_use', message: `another program listens on ${host}:${port}` };
-  assert.throws(() => bindAddress({ host, port }), taken);
+  const inUse = { code: 'address_in_use', message: `another program listens on ${host}:${port}` };
+  assert.throws(() => bindAddress({ host, port }), inUse);
   assert.throws(() => bindAddress({ host: '192.0.2.1', port: 0 }), {
     code: 'config_invalid',
     message: 'cannot listen on 192.0.2.1:0: EADDRNOTAVAIL',

@@ -29,7 +29,7 @@ const push = {
 } as const;
 
 /** An API server whose node never responds. */
-const unanswered = (context: TestContext, nowMs: () => number): ApiServerBackend => {
+const createBackend = (context: TestContext, nowMs: () => number): ApiServerBackend => {
   const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   const channel = new Channel(stream, { frameBytesMax: 1024, onClose: () => undefined });
   const readers = new ReaderPool({
@@ -55,7 +55,7 @@ const unanswered = (context: TestContext, nowMs: () => number): ApiServerBackend
 
 test('the time since leader contact keeps growing while the node is silent', (context) => {
   let now = 1000;
-  const backend = unanswered(context, () => now);
+  const backend = createBackend(context, () => now);
   assert.ok(leaderSilentMs(backend) > 1e9, 'no view has arrived yet');
   backend.update(push, 50);
   assert.equal(leaderSilentMs(backend), 7);
@@ -71,7 +71,7 @@ test('the time since leader contact keeps growing while the node is silent', (co
 });
 
 test('on timeout, a forwarded read is reported as not applied and a write as unknown', async (context) => {
-  const backend = unanswered(context, () => performance.now());
+  const backend = createBackend(context, () => performance.now());
   // Deadline timers do not keep the process alive.
   const alive = setInterval(() => undefined, 1000);
   context.after(() => clearInterval(alive));
@@ -91,10 +91,10 @@ test('on timeout, a forwarded read is reported as not applied and a write as unk
   } as const;
   const forward = (kind: ForwardKind): Promise<ForwardedReply> =>
     new Promise((resolve) => backend.forward({ ...request, kind, level: 'weak' }, resolve));
-  const over = { kind: 'refused', code: 'timeout', message: 'the request timed out' };
-  assert.deepEqual(await forward('query'), { ...over, applied: 'no' });
-  const message = `${over.message}; whether it is applied is not known`;
+  const timeout = { kind: 'refused', code: 'timeout', message: 'the request timed out' };
+  assert.deepEqual(await forward('query'), { ...timeout, applied: 'no' });
+  const message = `${timeout.message}; whether it is applied is not known`;
   for (const kind of ['execute', 'request'] as const) {
-    assert.deepEqual(await forward(kind), { ...over, message, applied: 'unknown' });
+    assert.deepEqual(await forward(kind), { ...timeout, message, applied: 'unknown' });
   }
 });

@@ -25,28 +25,28 @@ const mib = 1024 * 1024;
 const gib = 1024 * mib;
 
 test('each threshold is the smaller of a share and a fixed size, with hysteresis', () => {
-  const at = (freeBytes: number, totalBytes: number, before: DiskLevel = 'ample'): DiskLevel =>
+  const levelAt = (freeBytes: number, totalBytes: number, before: DiskLevel = 'ok'): DiskLevel =>
     levelOf({ freeBytes, totalBytes }, before);
   // A large disk: 1 GiB and 256 MiB.
-  assert.equal(at(gib, 1000 * gib), 'ample');
-  assert.equal(at(gib - 1, 1000 * gib), 'low');
-  assert.equal(at(256 * mib, 1000 * gib), 'low');
-  assert.equal(at(256 * mib - 1, 1000 * gib), 'critical');
+  assert.equal(levelAt(gib, 1000 * gib), 'ok');
+  assert.equal(levelAt(gib - 1, 1000 * gib), 'low');
+  assert.equal(levelAt(256 * mib, 1000 * gib), 'low');
+  assert.equal(levelAt(256 * mib - 1, 1000 * gib), 'critical');
   // A small disk: 10% and 2.5%.
-  assert.equal(at(0.1 * gib, gib), 'ample');
-  assert.equal(at(0.1 * gib - 1, gib), 'low');
-  assert.equal(at(0.025 * gib - 1, gib), 'critical');
-  assert.equal(at(0, 0), 'ample', 'a file system that reports no size is never low');
+  assert.equal(levelAt(0.1 * gib, gib), 'ok');
+  assert.equal(levelAt(0.1 * gib - 1, gib), 'low');
+  assert.equal(levelAt(0.025 * gib - 1, gib), 'critical');
+  assert.equal(levelAt(0, 0), 'ok', 'a file system that reports no size is never low');
   // Free space is increasing.
-  assert.equal(at(1.04 * gib, 1000 * gib, 'low'), 'low');
-  assert.equal(at(1.06 * gib, 1000 * gib, 'low'), 'ample');
-  assert.equal(at(260 * mib, 1000 * gib, 'critical'), 'critical');
-  assert.equal(at(280 * mib, 1000 * gib, 'critical'), 'low');
-  assert.equal(at(2 * gib, 1000 * gib, 'critical'), 'ample');
+  assert.equal(levelAt(1.04 * gib, 1000 * gib, 'low'), 'low');
+  assert.equal(levelAt(1.06 * gib, 1000 * gib, 'low'), 'ok');
+  assert.equal(levelAt(260 * mib, 1000 * gib, 'critical'), 'critical');
+  assert.equal(levelAt(280 * mib, 1000 * gib, 'critical'), 'low');
+  assert.equal(levelAt(2 * gib, 1000 * gib, 'critical'), 'ok');
 });
 
 /** Real files on a simulated 200 GiB disk, whose free space comes from `space`. */
-const diskOf = (space: { freeBytes: number }): FileSystem => ({
+const createDisk = (space: { freeBytes: number }): FileSystem => ({
   ...systemFiles,
   space: () => ({ ...space, totalBytes: 200 * gib }),
 });
@@ -62,7 +62,7 @@ const inDirectory = async (body: (directory: string) => Promise<void> | void): P
 
 test('the reserve is written in chunks, resumes after an interruption and is released once', () =>
   inDirectory((directory) => {
-    const files = diskOf({ freeBytes: 100 * gib });
+    const files = createDisk({ freeBytes: 100 * gib });
     const space = files.space(directory);
     const first = new ReserveFile(files, directory);
     assert.equal(first.fillChunk(space), true);
@@ -84,7 +84,7 @@ test('the reserve is written in chunks, resumes after an interruption and is rel
 test('startup frees the reserve only if the disk is too full to start', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
-    const files = diskOf(space);
+    const files = createDisk(space);
     const reserve = new ReserveFile(files, directory);
     while (reserve.fillChunk(files.space(directory)));
     assert.equal(freeReserveForStart(files, directory), false);
@@ -96,7 +96,7 @@ test('startup frees the reserve only if the disk is too full to start', () =>
   }));
 
 /** A monitor whose log has no pending appends by default. */
-const monitorOf = (
+const createMonitor = (
   options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
 ): DiskMonitor => {
   const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
@@ -107,7 +107,7 @@ const monitorOf = (
     quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
     segmentBytes: 16 * mib,
     reusableBytes: () => undefined,
-    waitsFor: () => undefined,
+    pendingAppend: () => undefined,
     whenWritable: (done) => done(),
     giveUpLeadership: () => undefined,
     ...options,
@@ -119,8 +119,8 @@ test('at the critical level the monitor suspends the log, resigns and finally fr
     const space = { freeBytes: 100 * gib };
     const held: boolean[] = [];
     let transfers = 0;
-    const monitor = monitorOf({
-      files: diskOf(space),
+    const monitor = createMonitor({
+      files: createDisk(space),
       directory,
       raftLog: { hold: (value) => held.push(value) },
       giveUpLeadership: () => {
@@ -150,7 +150,7 @@ test('at the critical level the monitor suspends the log, resigns and finally fr
       assert.equal(monitor.reserveBytes, 0);
       space.freeBytes = 10 * gib;
       monitor.poll();
-      assert.equal(monitor.state.level, 'ample');
+      assert.equal(monitor.state.level, 'ok');
       assert.equal(held.at(-1), false);
       await eventually('the reserve is recreated', () =>
         Promise.resolve(monitor.reserveBytes === 64 * mib),
@@ -164,13 +164,13 @@ test('a stalled append raises an alarm and transfers leadership until it complet
   inDirectory((directory) => {
     const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
     const alarms = new Alarms(log, () => 0);
-    let waitsFor: number | undefined = 1;
+    let pendingAppend: number | undefined = 1;
     let transfers = 0;
-    const monitor = monitorOf({
-      files: diskOf({ freeBytes: 100 * gib }),
+    const monitor = createMonitor({
+      files: createDisk({ freeBytes: 100 * gib }),
       directory,
       alarms,
-      waitsFor: () => waitsFor,
+      pendingAppend: () => pendingAppend,
       giveUpLeadership: () => {
         transfers += 1;
       },
@@ -178,51 +178,51 @@ test('a stalled append raises an alarm and transfers leadership until it complet
     const poll = (times: number): void => {
       for (let polls = 0; polls < times; polls++) monitor.poll();
     };
-    for (; waitsFor < 20; waitsFor++) monitor.poll();
+    for (; pendingAppend < 20; pendingAppend++) monitor.poll();
     assert.equal(monitor.isStalled, false, 'a slow disk still makes progress');
     poll(5);
     assert.equal(monitor.isStalled, false);
-    assert.equal(monitor.closed(false), undefined);
+    assert.equal(monitor.writeRefusal(false), undefined);
     poll(1);
     assert.equal(monitor.isStalled, true);
     assert.match(alarms.active[0]?.message ?? '', /The disk does not respond/);
-    assert.equal(monitor.closed(true)?.code, 'not_ready');
+    assert.equal(monitor.writeRefusal(true)?.code, 'not_ready');
     assert.equal(transfers, 1);
     poll(10);
     assert.equal(transfers, 3, 'a failed transfer is retried, but not on every poll');
-    waitsFor = undefined;
+    pendingAppend = undefined;
     poll(1);
     assert.equal(monitor.isStalled, false);
     assert.deepEqual(alarms.active, []);
-    assert.equal(monitor.closed(false), undefined);
+    assert.equal(monitor.writeRefusal(false), undefined);
     monitor.stop();
   }));
 
 test('a log that exceeds a file system quota gives up leadership at once', () =>
   inDirectory((directory) => {
     let transfers = 0;
-    const monitor = monitorOf({
-      files: diskOf({ freeBytes: 100 * gib }),
+    const monitor = createMonitor({
+      files: createDisk({ freeBytes: 100 * gib }),
       directory,
       giveUpLeadership: () => {
         transfers += 1;
       },
     });
-    monitor.logIsFull(true);
+    monitor.setLogFull(true);
     assert.equal(transfers, 1);
-    assert.equal(monitor.holdsUp, true);
-    assert.equal(monitor.closed(true)?.code, 'disk_full');
+    assert.equal(monitor.isBlocked, true);
+    assert.equal(monitor.writeRefusal(true)?.code, 'disk_full');
     for (let polls = 0; polls < 5; polls++) monitor.poll();
     assert.equal(transfers, 2);
-    monitor.logIsFull(false);
-    assert.equal(monitor.closed(false), undefined);
+    monitor.setLogFull(false);
+    assert.equal(monitor.writeRefusal(false), undefined);
     monitor.stop();
   }));
 
 test('the last level is kept if free space cannot be measured', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 500 * mib };
-    const disk = diskOf(space);
+    const disk = createDisk(space);
     let fails = false;
     const files: FileSystem = {
       ...disk,
@@ -231,7 +231,7 @@ test('the last level is kept if free space cannot be measured', () =>
         return disk.space(path);
       },
     };
-    const monitor = monitorOf({ files, directory });
+    const monitor = createMonitor({ files, directory });
     fails = true;
     monitor.poll();
     assert.equal(monitor.state.level, 'low');
@@ -241,58 +241,58 @@ test('the last level is kept if free space cannot be measured', () =>
 test('a frozen file system raises an alarm and transfers leadership without a pending append', () =>
   inDirectory((directory) => {
     const probes: (() => void)[] = [];
-    const done: string[] = [];
-    const monitor = monitorOf({
-      files: diskOf({ freeBytes: 100 * gib }),
+    const events: string[] = [];
+    const monitor = createMonitor({
+      files: createDisk({ freeBytes: 100 * gib }),
       directory,
       whenWritable: (thaw) => probes.push(thaw),
-      alarms: { raise: (name) => done.push(name), clear: () => undefined },
-      giveUpLeadership: () => done.push('transfer'),
+      alarms: { raise: (name) => events.push(name), clear: () => undefined },
+      giveUpLeadership: () => events.push('transfer'),
     });
     for (let polls = 0; polls < 7; polls++) monitor.poll();
-    assert.deepEqual([probes.length, monitor.appends], [1, false]);
-    assert.deepEqual(done, ['log_stalled', 'transfer']);
+    assert.deepEqual([probes.length, monitor.canAppend], [1, false]);
+    assert.deepEqual(events, ['log_stalled', 'transfer']);
     probes[0]?.();
     monitor.poll();
-    assert.equal(monitor.appends, true);
+    assert.equal(monitor.canAppend, true);
   }));
 
 test('low space raises an alarm, and a disk that accepts no appends makes the node unready', () =>
   inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const alarms = new Alarms(createLogger('silent', 'json', { node: 'n', part: 'node' }), () => 0);
-    const monitor = monitorOf({ files: diskOf(space), directory, alarms });
-    const at = (freeBytes: number) => {
+    const monitor = createMonitor({ files: createDisk(space), directory, alarms });
+    const stateAt = (freeBytes: number) => {
       space.freeBytes = freeBytes;
       monitor.poll();
-      return `${alarms.active.map(({ name }) => name).join()} ${monitor.appends}`;
+      return `${alarms.active.map(({ name }) => name).join()} ${monitor.canAppend}`;
     };
-    const seen = [500 * mib, 100 * mib, 100 * gib].map(at);
+    const states = [500 * mib, 100 * mib, 100 * gib].map(stateAt);
     monitor.stop();
-    assert.deepEqual(seen, ['disk_full true', 'disk_full false', ' true']);
+    assert.deepEqual(states, ['disk_full true', 'disk_full false', ' true']);
   }));
 
 test('on a low disk, free pages count only while the logs have space above the critical level', () =>
   inDirectory(async (directory) => {
     const space = { freeBytes: gib - mib };
     let reusable = 0;
-    const monitor = monitorOf({
-      files: diskOf(space),
+    const monitor = createMonitor({
+      files: createDisk(space),
       directory,
       reusableBytes: () => Promise.resolve(reusable),
     });
-    const takesWrites = async (): Promise<boolean> => {
+    const acceptsWrites = async (): Promise<boolean> => {
       monitor.poll();
       await new Promise((resolve) => setImmediate(resolve));
-      return monitor.closed(false) === undefined;
+      return monitor.writeRefusal(false) === undefined;
     };
-    assert.equal(await takesWrites(), false);
+    assert.equal(await acceptsWrites(), false);
     reusable = 50 * gib;
-    assert.equal(await takesWrites(), true);
+    assert.equal(await acceptsWrites(), true);
     space.freeBytes = 300 * mib;
-    assert.equal(await takesWrites(), false);
-    assert.equal(monitor.closed(true), undefined);
-    monitor.votersAreFull(['n2', 'n3']);
-    assert.match(monitor.closed(true)?.message ?? '', /n2, n3 are full/);
+    assert.equal(await acceptsWrites(), false);
+    assert.equal(monitor.writeRefusal(true), undefined);
+    monitor.setFullVoters(['n2', 'n3']);
+    assert.match(monitor.writeRefusal(true)?.message ?? '', /n2, n3 are full/);
     monitor.stop();
   }));

@@ -8,7 +8,7 @@ import { commandEntry, execute, executed, temporaryDirectory, writerIn } from '#
 const request = [1, 2, 3].map((value) => `INSERT INTO u VALUES (${value})`);
 
 /** The outcome of a retry with the same key, and the resulting rows. */
-const retried = (t: TestContext) => {
+const retryNeutralized = (t: TestContext) => {
   const writer = writerIn(t, temporaryDirectory(t));
   execute(writer, ['CREATE TABLE u (b)']);
   const options = { key: 'k', schemaIndex: 1 };
@@ -20,7 +20,7 @@ const retried = (t: TestContext) => {
 };
 
 test('a neutralized request does not consume its idempotency key', (t) => {
-  const { outcome, rows } = retried(t);
+  const { outcome, rows } = retryNeutralized(t);
   assert.equal(outcome.kind, 'results');
   assert.match(rows, /"values":\[\[1\],\[2\],\[3\]\]/);
 });

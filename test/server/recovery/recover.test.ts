@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { epochOf } from '#data-directory/epoch.ts';
-import { identityText } from '#data-directory/identity-file.ts';
+import { formatIdentity } from '#data-directory/identity-file.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -20,7 +20,7 @@ import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, type EntryKind, logIndex, term } from '#raft/types.ts';
 import { neutralize, planNeutralize } from '#server/recovery/neutralize.ts';
 import { beginEpoch, planEpoch } from '#server/recovery/new-epoch.ts';
-import { survivorsFrom } from '#server/recovery/peers-file.ts';
+import { parsePeersFile } from '#server/recovery/peers-file.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
 import { commandEntry, queried, readerIn } from '#test/db/support.ts';
@@ -38,14 +38,14 @@ const member = (name: string): MemberRecord => ({
   apiUrl: `https://${name}:4001`,
 });
 
-const entry = (index: number, kind: EntryKind, data: Uint8Array, itsTerm = 1): Entry => ({
+const entry = (index: number, kind: EntryKind, data: Uint8Array, entryTerm = 1): Entry => ({
   index: logIndex(index),
-  term: term(itsTerm),
+  term: term(entryTerm),
   kind,
   data,
 });
 
-const first = entry(
+const firstEntry = entry(
   1,
   'configuration',
   configurationCodec.encode({
@@ -60,7 +60,7 @@ const first = entry(
   }),
 );
 
-const write = (index: number, text: string, itsTerm = 1): Entry => {
+const write = (index: number, text: string, entryTerm = 1): Entry => {
   const command = encodeCommand({
     texts: [text],
     statements: [{ text: 0, positional: [], named: [] }],
@@ -71,11 +71,11 @@ const write = (index: number, text: string, itsTerm = 1): Entry => {
     requestId: 'r',
   });
   const data = encodeProposal({ timeMs: 5000 + index, seed: Buffer.alloc(16, index), command });
-  return entry(index, 'command', data, itsTerm);
+  return entry(index, 'command', data, entryTerm);
 };
 
 /** Creates a data directory with these log entries, of which the given number are applied. */
-const directoryOf = async (
+const createDirectory = async (
   t: TestContext,
   name: (typeof names)[number],
   entries: readonly Entry[],
@@ -85,7 +85,7 @@ const directoryOf = async (
   t.after(() => rmSync(directory, { recursive: true }));
   const identity = { name: nodeNameFrom(name), cluster, hasLog: false };
   const store = storeIdFrom(member(name).storeId);
-  writeFileSync(join(directory, 'identity.json'), identityText({ ...identity, store }));
+  writeFileSync(join(directory, 'identity.json'), formatIdentity({ ...identity, store }));
   const node = await openStoppedNode(directory, systemEffects);
   await node.stopped.append({
     snapshot: undefined,
@@ -98,7 +98,7 @@ const directoryOf = async (
   return directory;
 };
 
-const within = async <T>(
+const withStoppedNodes = async <T>(
   directories: readonly string[],
   work: (nodes: readonly StoppedNode[]) => Promise<T>,
 ): Promise<T> => {
@@ -114,14 +114,17 @@ const refused = (reason: RegExp) => (error: unknown) =>
   error instanceof CodedError && error.code === 'recovery_refused' && reason.test(error.message);
 
 test('a neutralized entry keeps its index, term, time and user, and is applied as an error', async (t) => {
-  const entries = [first, write(2, 'endless'), write(3, 'CREATE TABLE after (a)')];
-  const directories = [await directoryOf(t, 'n1', entries), await directoryOf(t, 'n2', entries)];
-  await within(directories, async (nodes) => {
+  const entries = [firstEntry, write(2, 'endless'), write(3, 'CREATE TABLE after (a)')];
+  const directories = [
+    await createDirectory(t, 'n1', entries),
+    await createDirectory(t, 'n2', entries),
+  ];
+  await withStoppedNodes(directories, async (nodes) => {
     const plan = await planNeutralize(nodes, 2);
     assert.deepEqual([plan.isMajority, plan.term], [true, 1]);
     await neutralize(plan, systemEffects.files);
   });
-  const chains = await within(directories, async (nodes) => {
+  const chains = await withStoppedNodes(directories, async (nodes) => {
     const [one] = nodes;
     const [, neutral, last] = (await one?.stopped.log.read(logIndex(1), 1 << 20)) ?? [];
     assert.deepEqual(last, entries[2]);
@@ -144,11 +147,11 @@ test('a neutralized entry keeps its index, term, time and user, and is applied a
 });
 
 test('an entry that is applied, missing, not a write, or different on another node is refused', async (t) => {
-  const entries = [first, write(2, 'SELECT 1'), write(3, 'endless')];
-  const one = await directoryOf(t, 'n1', entries, 2);
-  const other = await directoryOf(t, 'n2', [...entries.slice(0, 2), write(3, 'another', 2)], 2);
+  const entries = [firstEntry, write(2, 'SELECT 1'), write(3, 'endless')];
+  const one = await createDirectory(t, 'n1', entries, 2);
+  const other = await createDirectory(t, 'n2', [...entries.slice(0, 2), write(3, 'another', 2)], 2);
   const plan = (directories: readonly string[], index: number) =>
-    within(directories, (nodes) => planNeutralize(nodes, index));
+    withStoppedNodes(directories, (nodes) => planNeutralize(nodes, index));
   await assert.rejects(plan([one], 2), refused(/holds entry 2 already/));
   await assert.rejects(plan([one], 1), refused(/is a configuration, not a write/));
   await assert.rejects(plan([one], 4), refused(/is not in the log/));
@@ -157,8 +160,8 @@ test('an entry that is applied, missing, not a write, or different on another no
 });
 
 /** Applies the rest of each log, and returns each outcome chain and query result. */
-const finished = async (t: TestContext, directories: readonly string[], query: string) => {
-  const chains = await within(directories, (nodes) =>
+const applyAndQuery = async (t: TestContext, directories: readonly string[], query: string) => {
+  const chains = await withStoppedNodes(directories, (nodes) =>
     Promise.all(
       nodes.map(async ({ writer, stopped, lastIndex }) => {
         const rest = await stopped.log.read(logIndex(writer.state.appliedIndex + 1), 1 << 20);
@@ -172,49 +175,53 @@ const finished = async (t: TestContext, directories: readonly string[], query: s
   return directories.map((directory) => queried(readerIn(t, directory), [query]));
 };
 
-const neutralized = (directories: readonly string[], index: number): Promise<void> =>
-  within(directories, async (nodes) => {
+const neutralizeEntry = (directories: readonly string[], index: number): Promise<void> =>
+  withStoppedNodes(directories, async (nodes) => {
     await neutralize(await planNeutralize(nodes, index), systemEffects.files);
   });
 
 test('the last step of a load and maintenance entries can be neutralized and have no effect', async (t) => {
-  const whole = decodeProposal(
+  const payload = decodeProposal(
     commandEntry(2, ['CREATE TABLE u (b)'], { transaction: true }).data,
   ).command;
-  const of = { load: Buffer.alloc(16, 1), user: 'u', requestId: 'r' };
-  const digest = createHash('sha256').update(whole).digest();
+  const common = { load: Buffer.alloc(16, 1), user: 'u', requestId: 'r' };
+  const digest = createHash('sha256').update(payload).digest();
   const entries = [
-    encodeLoadStep({ ...of, kind: 'chunk', bytes: 0, data: whole }),
-    encodeLoadStep({ ...of, kind: 'database', bytes: whole.length, digest, baseIndex: 0 }),
+    encodeLoadStep({ ...common, kind: 'chunk', bytes: 0, data: payload }),
+    encodeLoadStep({ ...common, kind: 'database', bytes: payload.length, digest, baseIndex: 0 }),
     encodeMaintenance('optimize'),
   ].map((command, at) =>
     entry(at + 2, 'command', encodeProposal({ timeMs: 1, seed: Buffer.alloc(16), command })),
   );
-  const directory = await directoryOf(t, 'n1', [first, ...entries], 2);
-  for (const index of [3, 3, 4, 4]) await neutralized([directory], index);
-  const [tables] = await finished(t, [directory], 'SELECT count(*) FROM sqlite_schema');
+  const directory = await createDirectory(t, 'n1', [firstEntry, ...entries], 2);
+  for (const index of [3, 3, 4, 4]) await neutralizeEntry([directory], index);
+  const [tables] = await applyAndQuery(t, [directory], 'SELECT count(*) FROM sqlite_schema');
   assert.match(tables ?? '', /"values":\[\[0\]\]/);
 });
 
 test('the next run completes a rewrite that was interrupted between its renames', async (t) => {
-  const directory = await directoryOf(t, 'n1', [first, write(2, 'endless')]);
+  const directory = await createDirectory(t, 'n1', [firstEntry, write(2, 'endless')]);
   renameSync(join(directory, 'raft'), join(directory, 'raft.ready'));
   finishRewrite(directory, systemEffects.files);
-  await within([directory], async ([node]) => {
+  await withStoppedNodes([directory], async ([node]) => {
     assert.equal(node?.lastIndex, 2);
     return Promise.resolve();
   });
 });
 
 test('a new epoch appends the same members to each log, preserves log order and excludes the rest', async (t) => {
-  const short = await directoryOf(t, 'n1', [first, write(2, 'SELECT 1')]);
-  const long = await directoryOf(t, 'n3', [first, write(2, 'SELECT 1'), write(3, 'SELECT 2')]);
+  const short = await createDirectory(t, 'n1', [firstEntry, write(2, 'SELECT 1')]);
+  const long = await createDirectory(t, 'n3', [
+    firstEntry,
+    write(2, 'SELECT 1'),
+    write(3, 'SELECT 2'),
+  ]);
   const survivors = [
     { name: 'n1', voter: true },
     { name: 'n3', voter: true, peerAddress: 'elsewhere:9' },
   ];
   const begin = () =>
-    within([short, long], async (nodes) => {
+    withStoppedNodes([short, long], async (nodes) => {
       const plans = nodes.map((node) => planEpoch(node, node.identity.name, survivors));
       for (const [at, plan] of plans.entries()) {
         const node = nodes[at];
@@ -236,7 +243,7 @@ test('a new epoch appends the same members to each log, preserves log order and 
     (await begin()).every(({ isDone }) => isDone),
     'repeating the recovery does nothing',
   );
-  await within([short, long], async (nodes) => {
+  await withStoppedNodes([short, long], async (nodes) => {
     assert.deepEqual(
       nodes.map(({ lastIndex }) => lastIndex),
       [3, 4],
@@ -269,26 +276,30 @@ test("a new epoch lifts only the denials of its voters' names and certificates",
   ];
   const denied = [{ ...denial, name: 'n1' }, { ...denial, serial: 'A1', keyPin }, ...others];
   const members = names.map(member);
-  const { membership } = configurationCodec.decode(first.data);
+  const { membership } = configurationCodec.decode(firstEntry.data);
   const context = encodeClusterRecord({ ...noClusterRecord, members, denied });
-  const shutOut = entry(1, 'configuration', configurationCodec.encode({ membership, context }));
-  const directory = await directoryOf(t, 'n1', [shutOut]);
+  const denyingEntry = entry(
+    1,
+    'configuration',
+    configurationCodec.encode({ membership, context }),
+  );
+  const directory = await createDirectory(t, 'n1', [denyingEntry]);
   const survivors = names.map((name) => ({ name, voter: name !== 'n2' }));
-  await within([directory], async ([node]) => {
+  await withStoppedNodes([directory], async ([node]) => {
     assert.ok(node !== undefined);
     const plan = planEpoch(node, 'n1', survivors);
     assert.deepEqual(plan.lifted, ['n1', 'A1']);
     await beginEpoch(node.stopped, node.stopped.log.recovered, plan);
   });
-  await within([directory], ([node]) => {
+  await withStoppedNodes([directory], ([node]) => {
     assert.deepEqual(node?.record.denied, others);
     return Promise.resolve();
   });
 });
 
 test('a new epoch without voters, without this node or with a non-member is refused', async (t) => {
-  const directory = await directoryOf(t, 'n1', [first]);
-  await within([directory], ([node]) => {
+  const directory = await createDirectory(t, 'n1', [firstEntry]);
+  await withStoppedNodes([directory], ([node]) => {
     assert.ok(node !== undefined);
     const plan = (...voters: readonly string[]) =>
       planEpoch(
@@ -304,7 +315,7 @@ test('a new epoch without voters, without this node or with a non-member is refu
 });
 
 test("peers.json is parsed in rqlite's format, and errors name the problem", () => {
-  const read = (text: string) => survivorsFrom('peers.json', text);
+  const read = (text: string) => parsePeersFile('peers.json', text);
   assert.deepEqual(
     read('[{"id":"n1","address":"h:1","non_voter":false},{"id":"n2","address":"[::1]:2"}]'),
     [

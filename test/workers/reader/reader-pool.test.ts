@@ -11,17 +11,22 @@ import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { residentBytesOf } from '#telemetry/process-metrics.ts';
-import { type Job, type PooledReader, pooled, waitingMax } from '#workers/reader/reader-jobs.ts';
+import {
+  createPooledReader,
+  type Job,
+  type PooledReader,
+  waitingMax,
+} from '#workers/reader/reader-jobs.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import type { ReaderRows } from '#workers/reader/reader-rpc.ts';
-import { endOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
+import { killReasonOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 const timeoutMs = 600_000;
 
 /** The total number of reads sent to readers. */
-let sent = 0;
+let sentCount = 0;
 
 const openPool = (
   t: TestContext,
@@ -45,7 +50,7 @@ const openPool = (
   return pool;
 };
 
-const ask = (
+const query = (
   pool: ReaderPool,
   user: string,
   sql: string,
@@ -69,7 +74,7 @@ const ask = (
       rowsMax: 1000,
       bytesMax: 1_000_000,
       get command() {
-        sent += 1;
+        sentCount += 1;
         return command;
       },
     };
@@ -79,14 +84,14 @@ const ask = (
 const rowsOf = (reply: ReaderRows | { readonly code: string }): string =>
   'json' in reply ? reply.json.toString() : reply.code;
 
-const one = '{"columns":["1"],"types":["integer"],"values":[[1]]}';
+const selectOneResult = '{"columns":["1"],"types":["integer"],"values":[[1]]}';
 
 test('an endless read is killed at its deadline, and its reader is replaced', async (t) => {
   const pool = openPool(t, 1);
-  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), one);
-  assert.equal(rowsOf(await ask(pool, 'ada', endless, 300)), 'timeout');
+  assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), selectOneResult);
+  assert.equal(rowsOf(await query(pool, 'ada', endless, 300)), 'timeout');
   assert.equal(pool.killed, 1);
-  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), one);
+  assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), selectOneResult);
 });
 
 test('a reply that arrived while this process was paused does not time out', async (t) => {
@@ -94,12 +99,12 @@ test('a reply that arrived while this process was paused does not time out', asy
   const pauseMs = 300;
   const responded = async (): Promise<boolean> => {
     // The previous attempt may have killed the reader, so wait until one is ready.
-    await ask(pool, 'ada', 'SELECT 1');
-    const read = ask(pool, 'ada', 'SELECT 1', pauseMs / 2);
+    await query(pool, 'ada', 'SELECT 1');
+    const read = query(pool, 'ada', 'SELECT 1', pauseMs / 2);
     // The request has been sent. Timers will fire before the reply is read.
     await new Promise((resolve) => setImmediate(resolve));
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pauseMs);
-    return rowsOf(await read) === one;
+    return rowsOf(await read) === selectOneResult;
   };
   // On a busy machine the reader may take longer than the pause.
   for (let tries = 1; !(await responded()); tries += 1) assert.ok(tries < 50);
@@ -107,89 +112,93 @@ test('a reply that arrived while this process was paused does not time out', asy
 
 test('the oldest read that blocks the WAL is killed, but not one that has just started', async (t) => {
   const pool = openPool(t, 2);
-  await ask(pool, 'ada', 'SELECT 1');
-  assert.equal(pool.endOldest(0), false, 'no read is running');
-  const ended: string[] = [];
-  const first = ask(pool, 'ada', endless).then((reply) => ended.push(`first ${rowsOf(reply)}`));
-  assert.equal(pool.endOldest(timeoutMs), false);
+  await query(pool, 'ada', 'SELECT 1');
+  assert.equal(pool.killOldest(0), false, 'no read is running');
+  const results: string[] = [];
+  const first = query(pool, 'ada', endless).then((reply) => results.push(`first ${rowsOf(reply)}`));
+  assert.equal(pool.killOldest(timeoutMs), false);
   // The second read needs another reader, which starts because the first is busy. A read sent
   // before both are busy may still complete.
-  const second = ask(pool, 'bea', endless).then((reply) => ended.push(`second ${rowsOf(reply)}`));
-  while (rowsOf(await ask(pool, 'eve', 'SELECT 1', 1000)) !== 'timeout');
-  while (!pool.endOldest(100)) await new Promise((resolve) => setTimeout(resolve, 20));
+  const second = query(pool, 'bea', endless).then((reply) =>
+    results.push(`second ${rowsOf(reply)}`),
+  );
+  while (rowsOf(await query(pool, 'eve', 'SELECT 1', 1000)) !== 'timeout');
+  while (!pool.killOldest(100)) await new Promise((resolve) => setTimeout(resolve, 20));
   await first;
-  assert.deepEqual(ended, ['first timeout']);
+  assert.deepEqual(results, ['first timeout']);
   // The second read may have started only after the first was killed.
-  while (ended.length < 2) {
-    pool.endOldest(100);
+  while (results.length < 2) {
+    pool.killOldest(100);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
   await second;
-  assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
+  assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
 });
 
 test('cancelling a running or waiting read ends it at once and affects no other', async (t) => {
   const pool = openPool(t, 1);
-  await ask(pool, 'ada', 'SELECT 1');
-  const running = ask(pool, 'ada', endless, timeoutMs, 'endless');
+  await query(pool, 'ada', 'SELECT 1');
+  const running = query(pool, 'ada', endless, timeoutMs, 'endless');
   // Pipelined to the same reader, after the endless read.
-  const behind = ask(pool, 'bea', endless, timeoutMs, 'behind');
-  const other = ask(pool, 'eve', 'SELECT 1', timeoutMs, 'other');
-  assert.equal(pool.cancel('nobody'), false);
-  assert.equal(pool.cancel('behind'), true);
-  assert.equal(rowsOf(await behind), 'killed');
+  const pipelined = query(pool, 'bea', endless, timeoutMs, 'pipelined');
+  const other = query(pool, 'eve', 'SELECT 1', timeoutMs, 'other');
+  assert.equal(pool.cancel('unknown'), false);
+  assert.equal(pool.cancel('pipelined'), true);
+  assert.equal(rowsOf(await pipelined), 'killed');
   assert.equal(pool.killed, 0, 'the reader is running another job');
   assert.equal(pool.cancel('endless'), true);
   assert.equal(rowsOf(await running), 'killed');
   assert.equal(pool.cancel('endless'), false, 'the read has already ended');
-  assert.equal(rowsOf(await other), one);
+  assert.equal(rowsOf(await other), selectOneResult);
 });
 
 test('a read cancelled before it starts does not block its reader', async (t) => {
   const pool = openPool(t, 1);
-  await ask(pool, 'ada', 'SELECT 1');
+  await query(pool, 'ada', 'SELECT 1');
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 200000) SELECT 1 FROM c WHERE x = 1';
-  const first = ask(pool, 'ada', slow, timeoutMs, 'first');
-  const behind = ask(pool, 'bea', endless, timeoutMs, 'behind');
-  pool.cancel('behind');
-  assert.equal(rowsOf(await behind), 'killed');
-  assert.equal(rowsOf(await first), one);
+  const first = query(pool, 'ada', slow, timeoutMs, 'first');
+  const pipelined = query(pool, 'bea', endless, timeoutMs, 'pipelined');
+  pool.cancel('pipelined');
+  assert.equal(rowsOf(await pipelined), 'killed');
+  assert.equal(rowsOf(await first), selectOneResult);
   // The reader is running a cancelled job, so it is replaced.
-  assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
+  assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
 });
 
 test('a read queued after a slow one completes on another reader first', async (t) => {
   const pool = openPool(t, 2);
-  await ask(pool, 'ada', 'SELECT 1');
-  let slowIsOver = false;
-  const slow = ask(pool, 'ada', endless, timeoutMs, 'slow').then((reply) => {
-    slowIsOver = true;
+  await query(pool, 'ada', 'SELECT 1');
+  let isSlowDone = false;
+  const slow = query(pool, 'ada', endless, timeoutMs, 'slow').then((reply) => {
+    isSlowDone = true;
     return reply;
   });
-  const others = await Promise.all(Array.from({ length: 20 }, () => ask(pool, 'bea', 'SELECT 1')));
-  assert.deepEqual(new Set(others.map(rowsOf)), new Set([one]));
-  assert.equal(slowIsOver, false);
+  const others = await Promise.all(
+    Array.from({ length: 20 }, () => query(pool, 'bea', 'SELECT 1')),
+  );
+  assert.deepEqual(new Set(others.map(rowsOf)), new Set([selectOneResult]));
+  assert.equal(isSlowDone, false);
   assert.equal(pool.cancel('slow'), true);
   assert.equal(rowsOf(await slow), 'killed');
 });
 
 test('the reply to a fast read does not wait for an endless read in the same batch', async (t) => {
   const pool = openPool(t, 1);
-  await ask(pool, 'ada', 'SELECT 1');
-  const together = [ask(pool, 'ada', 'SELECT 1'), ask(pool, 'eve', endless, 4000)];
-  assert.deepEqual((await Promise.all(together)).map(rowsOf), [one, 'timeout']);
+  await query(pool, 'ada', 'SELECT 1');
+  const batch = [query(pool, 'ada', 'SELECT 1'), query(pool, 'eve', endless, 4000)];
+  assert.deepEqual((await Promise.all(batch)).map(rowsOf), [selectOneResult, 'timeout']);
 });
 
 test("a previously fast text that never finishes does not delay another user's reply", async (t) => {
   const pool = openPool(t, 1);
   const counts =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
-  await ask(pool, 'ada', 'SELECT 1');
-  for (let run = 0; run < 200; run++) await ask(pool, 'eve', counts, timeoutMs, 'r', [1n]);
-  const honest = ask(pool, 'ada', 'SELECT 1', 20_000);
-  const hostile = ask(pool, 'eve', counts, timeoutMs, 'hostile', [-1n]);
-  assert.equal(rowsOf(await honest), one);
+  await query(pool, 'ada', 'SELECT 1');
+  for (let run = 0; run < 200; run++) await query(pool, 'eve', counts, timeoutMs, 'r', [1n]);
+  const honest = query(pool, 'ada', 'SELECT 1', 20_000);
+  const hostile = query(pool, 'eve', counts, timeoutMs, 'hostile', [-1n]);
+  assert.equal(rowsOf(await honest), selectOneResult);
   pool.cancel('hostile');
   assert.equal(rowsOf(await hostile), 'killed');
 });
@@ -198,23 +207,23 @@ test('while slow reads are delayed, key lookups and authorization proceed, and d
   const pool = openPool(t, 1);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
-  for (let known = 0; known < 3; known++) await ask(pool, 'eve', slow);
-  assert.equal(pool.hasSlow(), false);
+  for (let run = 0; run < 3; run++) await query(pool, 'eve', slow);
+  assert.equal(pool.hasSlowReads(), false);
   pool.hold('slow-texts');
-  sent = 0;
-  const held = ask(pool, 'eve', slow);
-  assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
+  sentCount = 0;
+  const held = query(pool, 'eve', slow);
+  assert.equal(rowsOf(await query(pool, 'eve', 'SELECT 1')), selectOneResult);
   pool.hold('slow-users');
-  const ended = ask(pool, 'eve', 'SELECT 3', 1, 'ended');
+  const cancelled = query(pool, 'eve', 'SELECT 3', 1, 'ended');
   const authorized = await new Promise<object>((resolve) => {
     pool.authorize({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, timeoutMs, resolve);
   });
   assert.ok('authorizations' in authorized);
-  assert.equal(sent, 1);
+  assert.equal(sentCount, 1);
   assert.equal(pool.cancel('ended'), true);
-  assert.equal(rowsOf(await ended), 'killed');
+  assert.equal(rowsOf(await cancelled), 'killed');
   pool.hold('none');
-  assert.equal(rowsOf(await held), one);
+  assert.equal(rowsOf(await held), selectOneResult);
 });
 
 test("a read is not queued after another user's while a reader is idle", async (t) => {
@@ -224,10 +233,10 @@ test("a read is not queued after another user's while a reader is idle", async (
   // Until both readers are ready, the read is sent twice.
   for (let tries = 0; ; tries++) {
     assert.ok(tries < 200);
-    for (let run = 0; run < 40; run++) await ask(pool, 'eve', 'SELECT 1');
-    sent = 0;
-    await Promise.all([ask(pool, 'eve', slow), ask(pool, 'ada', 'SELECT 1')]);
-    if (sent === 2 && pool.pids().length === 2) return;
+    for (let run = 0; run < 40; run++) await query(pool, 'eve', 'SELECT 1');
+    sentCount = 0;
+    await Promise.all([query(pool, 'eve', slow), query(pool, 'ada', 'SELECT 1')]);
+    if (sentCount === 2 && pool.pids().length === 2) return;
   }
 });
 
@@ -235,94 +244,101 @@ test('a flood of slow reads causes little duplicate work and kills no reader', a
   const pool = openPool(t, 2);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 300000) SELECT 1 FROM c WHERE x = 1';
-  for (let known = 0; known < 3; known++) await ask(pool, 'eve', slow);
+  for (let run = 0; run < 3; run++) await query(pool, 'eve', slow);
   const [reader = 0] = pool.pids();
-  sent = 0;
-  const replies = await Promise.all(Array.from({ length: 40 }, () => ask(pool, 'eve', slow)));
-  assert.deepEqual(new Set(replies.map(rowsOf)), new Set([one]));
+  sentCount = 0;
+  const replies = await Promise.all(Array.from({ length: 40 }, () => query(pool, 'eve', slow)));
+  assert.deepEqual(new Set(replies.map(rowsOf)), new Set([selectOneResult]));
   assert.equal(pool.killed, 0);
   assert.ok(pool.pids().includes(reader));
   // A reader runs every job that it is sent.
-  assert.ok(sent >= 40 && sent < 80, `40 reads were sent ${sent} times`);
+  assert.ok(sentCount >= 40 && sentCount < 80, `40 reads were sent ${sentCount} times`);
 });
 
 test('one user with many endless reads never occupies the last reader', async (t) => {
   const pool = openPool(t, 2);
-  await ask(pool, 'eve', 'SELECT 1');
-  let over = 0;
+  await query(pool, 'eve', 'SELECT 1');
+  let finishedCount = 0;
   const greedy = Array.from({ length: 6 }, () =>
-    ask(pool, 'eve', endless, timeoutMs, 'greedy').finally(() => {
-      over += 1;
+    query(pool, 'eve', endless, timeoutMs, 'greedy').finally(() => {
+      finishedCount += 1;
     }),
   );
-  assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
-  assert.equal(over, 0);
+  assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
+  assert.equal(finishedCount, 0);
   assert.equal(pool.cancel('greedy'), true);
   assert.deepEqual(new Set((await Promise.all(greedy)).map(rowsOf)), new Set(['killed']));
 });
 
 test('a moved read that also starts on its original reader counts as occupying it and is killed there', () => {
-  const job = { user: 'eve', over: false, since: 0, deadlineMs: 9000, runMs: 9000 } as Job;
+  const job = { user: 'eve', isDone: false, sinceMs: 0, deadlineMs: 9000, runMs: 9000 } as Job;
   const process = { channel: {} } as PooledReader['process'];
-  const idle = { ...pooled(process), ready: true };
-  const busy = { ...pooled(process), ready: true, flights: [{ job, moved: true }] };
+  const idle = { ...createPooledReader(process), ready: true };
+  const busy = { ...createPooledReader(process), ready: true, inFlight: [{ job, moved: true }] };
   const scheduler = new ReaderScheduler(new Set([busy, idle]), 2);
   assert.equal(scheduler.readerFor('eve', 100), undefined);
   assert.equal(scheduler.readerFor('bob', 100), idle);
-  const isEnded = (reader: PooledReader, now: number) => endOf(reader, job, now, () => 0)?.code;
-  const alone = { ...busy, flights: [{ job, moved: false }] };
+  const killCode = (reader: PooledReader, now: number) =>
+    killReasonOf(reader, job, now, () => 0)?.code;
+  const alone = { ...busy, inFlight: [{ job, moved: false }] };
   assert.deepEqual(
-    [isEnded(busy, 250), isEnded(busy, 251), isEnded(alone, 251)],
+    [killCode(busy, 250), killCode(busy, 251), killCode(alone, 251)],
     [undefined, 'timeout', undefined],
   );
 });
 
-for (const how of ['timeout', 'killed']) {
-  test(`READ-01 a user whose reads end as ${how} never leaves others without a running reader`, async (t) => {
+for (const errorCode of ['timeout', 'killed']) {
+  test(`READ-01 a user whose reads end as ${errorCode} never leaves others without a running reader`, async (t) => {
     const pool = openPool(t, 2);
-    await ask(pool, 'eve', 'SELECT 1');
-    const first = ask(pool, 'eve', endless, timeoutMs, 'first');
+    await query(pool, 'eve', 'SELECT 1');
+    const first = query(pool, 'eve', endless, timeoutMs, 'first');
     // The second reader starts for this read.
-    await ask(pool, 'bob', 'SELECT 1');
+    await query(pool, 'bob', 'SELECT 1');
     const [, spare = 0] = pool.pids();
     pool.cancel('first');
     await first;
-    sent = 0;
-    const next = ask(pool, 'eve', endless, how === 'timeout' ? 1 : timeoutMs, 'next');
-    assert.equal(sent, 0, 'it waits for the replacement of the reader that it destroyed');
-    if (how === 'killed') pool.cancel('next');
-    assert.equal(rowsOf(await next), how);
+    sentCount = 0;
+    const next = query(pool, 'eve', endless, errorCode === 'timeout' ? 1 : timeoutMs, 'next');
+    assert.equal(sentCount, 0, 'it waits for the replacement of the reader that it destroyed');
+    if (errorCode === 'killed') pool.cancel('next');
+    assert.equal(rowsOf(await next), errorCode);
     assert.ok(pool.pids().includes(spare));
     while (pool.killed < 3) {
-      const attack = [1, 2, 3, 4].map(() => ask(pool, 'eve', endless, 50, 'attack'));
-      if (how === 'killed') pool.cancel('attack');
+      const attack = [1, 2, 3, 4].map(() => query(pool, 'eve', endless, 50, 'attack'));
+      if (errorCode === 'killed') pool.cancel('attack');
       await Promise.all(attack);
-      sent = 0;
-      const honest = ask(pool, 'bob', 'SELECT 1');
-      assert.equal(sent, 1, 'a running reader takes it at once');
-      assert.equal(rowsOf(await honest), one);
+      sentCount = 0;
+      const honest = query(pool, 'bob', 'SELECT 1');
+      assert.equal(sentCount, 1, 'a running reader takes it at once');
+      assert.equal(rowsOf(await honest), selectOneResult);
     }
   });
 }
 
 test('READ-01 a user that keeps destroying readers waits, but only while others compete', () => {
-  const ready = () => ({ ...pooled({ channel: {} } as PooledReader['process']), ready: true });
+  const ready = () => ({
+    ...createPooledReader({ channel: {} } as PooledReader['process']),
+    ready: true,
+  });
   const scheduler = new ReaderScheduler(new Set([ready(), ready()]), 2);
-  for (let kills = 0; kills < 10; kills++) scheduler.destroyed('eve', undefined, 0);
+  for (let kills = 0; kills < 10; kills++) scheduler.recordKill('eve', undefined, 0);
   assert.ok(scheduler.readerFor('eve', 0), 'it is the only user');
-  for (const user of ['bob', 'eve']) scheduler.ran(user, 1, 0);
-  for (const user of ['bob', 'eve']) scheduler.destroyed(user, undefined, 0);
+  for (const user of ['bob', 'eve']) scheduler.recordRun(user, 1, 0);
+  for (const user of ['bob', 'eve']) scheduler.recordKill(user, undefined, 0);
   assert.ok(scheduler.readerFor('bob', 0), 'one timeout is tolerated');
   assert.equal(scheduler.readerFor('eve', 3999), undefined);
   assert.ok(scheduler.readerFor('eve', 4000));
 });
 
 test('SQLD-13 a read that uses more than a gigabyte of memory is killed', async (t) => {
-  if (process.platform !== 'linux') return t.skip('/proc is of Linux');
+  if (process.platform !== 'linux') return t.skip('/proc exists only on Linux');
   const pool = openPool(t, 1);
   const wide = Array.from({ length: 40 }, (_, at) => `hex(zeroblob(${50_000_000 + at}))`);
-  assert.equal(rowsOf(await ask(pool, 'eve', `SELECT ${wide.join()}`)), 'statement_too_expensive');
-  assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
+  assert.equal(
+    rowsOf(await query(pool, 'eve', `SELECT ${wide.join()}`)),
+    'statement_too_expensive',
+  );
+  assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
 });
 
 test('users are served round robin, each in request order', async (t) => {
@@ -330,7 +346,7 @@ test('users are served round robin, each in request order', async (t) => {
   const responded: string[] = [];
   // No reader is running yet, so all of these are queued.
   const pending = ['a1', 'a2', 'a3', 'b1', 'c1', 'c2'].map((name) =>
-    ask(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => responded.push(name)),
+    query(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => responded.push(name)),
   );
   await Promise.all(pending);
   assert.deepEqual(responded, ['a1', 'b1', 'c1', 'a2', 'c2', 'a3']);
@@ -339,28 +355,28 @@ test('users are served round robin, each in request order', async (t) => {
 test('one user who overfills the queue does not displace others', async (t) => {
   const pool = openPool(t, 1);
   // No reader is running yet, so all of these are queued.
-  const greedy = Array.from({ length: waitingMax + 1 }, () => ask(pool, 'eve', 'SELECT 1'));
+  const greedy = Array.from({ length: waitingMax + 1 }, () => query(pool, 'eve', 'SELECT 1'));
   assert.equal(rowsOf((await greedy.at(-1)) ?? { code: '' }), 'queue_full');
-  const other = ask(pool, 'bob', 'SELECT 1');
+  const other = query(pool, 'bob', 'SELECT 1');
   assert.equal(rowsOf((await greedy.at(-2)) ?? { code: '' }), 'queue_full');
-  assert.equal(rowsOf(await other), one);
+  assert.equal(rowsOf(await other), selectOneResult);
   const replies = (await Promise.all(greedy)).map(rowsOf);
-  assert.equal(replies.filter((reply) => reply === one).length, waitingMax - 1);
+  assert.equal(replies.filter((reply) => reply === selectOneResult).length, waitingMax - 1);
 });
 
 test('a closed pool refuses waiting and new reads', async (t) => {
   const pool = openPool(t, 1);
-  const waiting = ask(pool, 'ada', 'SELECT 1');
+  const waiting = query(pool, 'ada', 'SELECT 1');
   pool.close();
   assert.equal(rowsOf(await waiting), 'shutting_down');
-  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), 'queue_full');
+  assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), 'queue_full');
 });
 
 test('idle readers exit, and the next start does not count against a deadline', async (t) => {
   let skippedMs = 0;
   const pool = openPool(t, 2, () => performance.now() + skippedMs);
-  const slow = ask(pool, 'eve', endless, timeoutMs, 'slow');
-  assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
+  const slow = query(pool, 'eve', endless, timeoutMs, 'slow');
+  assert.equal(rowsOf(await query(pool, 'bob', 'SELECT 1')), selectOneResult);
   pool.cancel('slow');
   await slow;
   assert.equal(pool.pids().length, 2);
@@ -368,7 +384,7 @@ test('idle readers exit, and the next start does not count against a deadline', 
     skippedMs += 10_000;
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
-  const next = ask(pool, 'carol', 'SELECT 1');
+  const next = query(pool, 'carol', 'SELECT 1');
   skippedMs += 2 * timeoutMs;
-  assert.equal(rowsOf(await next), one);
+  assert.equal(rowsOf(await next), selectOneResult);
 });

@@ -27,7 +27,7 @@ const setUp = (t: TestContext, directory: string): Promise<ReaderProcess> =>
       {
         onReady: () => resolve(reader),
         onFailed: (reason) => reject(new Error(reason)),
-        onEnded: () => reject(new Error('it ended')),
+        onExit: () => reject(new Error('the reader exited')),
       },
     );
     t.after(() => reader.kill());

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { bytesCodec, Channel, emptyCodec, type Method } from '#ipc/channel.ts';
-import { ReaderTurns } from '#workers/reader/reader-turns.ts';
+import { JobRunner } from '#workers/reader/reader-turns.ts';
 
 const large: Method<undefined, Uint8Array> = { kind: 1, request: emptyCodec, reply: bytesCodec };
 const quick: Method<undefined, undefined> = { kind: 2, request: emptyCodec, reply: emptyCodec };
@@ -26,9 +26,9 @@ test('a possibly slow job starts only after an earlier large reply is sent, and 
   });
   const options = { frameBytesMax: 2 * largeBytes, onClose: () => undefined };
   const apiServer = new Channel(socket, options);
-  const reader: Channel = new Channel(other, { ...options, onBatchEnd: () => turns.begin() });
+  const reader: Channel = new Channel(other, { ...options, onBatchEnd: () => runner.run() });
   const done: string[] = [];
-  const turns = new ReaderTurns(reader, (work) => {
+  const runner = new JobRunner(reader, (work) => {
     work();
     done.push('end');
   });
@@ -38,7 +38,7 @@ test('a possibly slow job starts only after an earlier large reply is sent, and 
         done.push(name);
         reply(response);
       };
-      turns.take(() => name !== 'long', work);
+      runner.enqueue(() => name !== 'long', work);
     });
   };
   serve(large, 'large', Buffer.alloc(largeBytes));

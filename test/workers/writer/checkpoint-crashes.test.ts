@@ -12,7 +12,7 @@ import { createLogger } from '#telemetry/logger.ts';
 import { directoryWith, drawer, filesOf, survivor } from '#test/db/storage/power-cut-files.ts';
 import { commandEntry, effects, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { chainIn, inspectDatabase } from '#test/db/writer/counted-log.ts';
-import { backgroundCheckpointer } from '#workers/writer/background-checkpoint.ts';
+import { createBackgroundCheckpointer } from '#workers/writer/background-checkpoint.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 
 const crashes = Number(process.env['STOCKADE_CHECKPOINT_CRASHES'] ?? 4);
@@ -28,7 +28,7 @@ const entryAt = (index: number): CommittedEntry => {
   return commandEntry(index, [[text, BigInt(index % 50)]], { schemaIndex: 1 });
 };
 
-const entriesBehind = (index: number, count: number): CommittedEntry[] =>
+const entriesAfter = (index: number, count: number): CommittedEntry[] =>
   Array.from({ length: count }, (_, at) => entryAt(index + 1 + at));
 
 const contentOf = (directory: string): unknown => {
@@ -40,26 +40,26 @@ const contentOf = (directory: string): unknown => {
 };
 
 /** The expected content after an index. The index must not decrease between calls. */
-const undisturbed = (t: TestContext): ((index: number) => unknown) => {
+const createReference = (t: TestContext): ((index: number) => unknown) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   return (index) => {
     const { appliedIndex } = writer.state;
-    if (index > appliedIndex) writer.apply(entriesBehind(appliedIndex, index - appliedIndex));
+    if (index > appliedIndex) writer.apply(entriesAfter(appliedIndex, index - appliedIndex));
     writer.maintain();
     return contentOf(directory);
   };
 };
 
 /** Blocks all checkpoints until the returned function is called. */
-const readIn = (directory: string): (() => void) => {
+const beginRead = (directory: string): (() => void) => {
   const database = inspectDatabase(directory);
   database.exec('BEGIN; SELECT count(*) FROM sqlite_schema');
   return () => database.close();
 };
 
 test('killing the writer during a round neither loses nor repeats entries', async (t) => {
-  const [directory, expected] = [temporaryDirectory(t), undisturbed(t)];
+  const [directory, expected] = [temporaryDirectory(t), createReference(t)];
   const start = {
     directory,
     cluster: 'c',
@@ -68,23 +68,23 @@ test('killing the writer during a round neither loses nor repeats entries', asyn
     generation: undefined,
   };
   const log = createLogger('fatal', 'json', { node: 'n', part: 'writer' });
-  let responded = 0;
+  let acknowledgedIndex = 0;
   for (let crash = 0; crash <= crashes; crash++) {
     const writer = await WriterProcess.start(start, log, { onLost: () => undefined });
     t.after(() => writer.kill());
     const { appliedIndex } = writer.started;
-    assert.ok(appliedIndex >= responded);
+    assert.ok(appliedIndex >= acknowledgedIndex);
     if (crash > 0) assert.deepEqual(contentOf(directory), expected(appliedIndex));
     if (crash === crashes) break;
     // Start with an empty WAL, so that only the thread writes to the database file.
     await writer.reap();
-    const endRead = readIn(directory);
-    await new Promise((done) => writer.apply(entriesBehind(appliedIndex, backlog), done));
-    responded = appliedIndex + backlog;
+    const endRead = beginRead(directory);
+    await new Promise((done) => writer.apply(entriesAfter(appliedIndex, backlog), done));
+    acknowledgedIndex = appliedIndex + backlog;
     const { database } = currentDatabaseFiles(directory, effects.files);
     const changedNs = (): bigint => statSync(database, { bigint: true }).mtimeNs;
     const before = changedNs();
-    for (const entry of entriesBehind(responded, 5)) writer.apply([entry], () => undefined);
+    for (const entry of entriesAfter(acknowledgedIndex, 5)) writer.apply([entry], () => undefined);
     await new Promise(setImmediate);
     endRead();
     while (changedNs() === before) process.hrtime();
@@ -93,10 +93,10 @@ test('killing the writer during a round neither loses nor repeats entries', asyn
 });
 
 test('a power failure during or after a round loses no durable entry', (t) => {
-  const [directory, expected, draw] = [temporaryDirectory(t), undisturbed(t), drawer(5)];
+  const [directory, expected, draw] = [temporaryDirectory(t), createReference(t), drawer(5)];
   let settle = (): void => undefined;
   const checkpointer: WriterOptions['checkpointer'] = (paths) => {
-    const real = backgroundCheckpointer(paths);
+    const real = createBackgroundCheckpointer(paths);
     settle = () => real.settle();
     return real;
   };
@@ -104,22 +104,22 @@ test('a power failure during or after a round loses no durable entry', (t) => {
   const clock = { ...effects.clock, monotonicMs: () => (nowMs += 50) };
   const writer = writerIn(t, directory, { checkpointer, clock });
   const write = (count: number): void => {
-    writer.apply(entriesBehind(writer.state.appliedIndex, count));
+    writer.apply(entriesAfter(writer.state.appliedIndex, count));
   };
   const assertStarts = (files: ReturnType<typeof filesOf>, durable: number): void => {
-    const left = directoryWith(t, files);
-    const next = writerIn(t, left);
-    const [found, last] = [next.state.appliedIndex, writer.state.appliedIndex];
-    assert.ok(found >= durable, `recovered up to ${found}, but ${durable} was durable`);
-    if (last > found) next.apply(entriesBehind(found, last - found));
-    assert.deepEqual(contentOf(left), expected(last));
+    const crashedDirectory = directoryWith(t, files);
+    const next = writerIn(t, crashedDirectory);
+    const [recovered, last] = [next.state.appliedIndex, writer.state.appliedIndex];
+    assert.ok(recovered >= durable, `recovered up to ${recovered}, but ${durable} was durable`);
+    if (last > recovered) next.apply(entriesAfter(recovered, last - recovered));
+    assert.deepEqual(contentOf(crashedDirectory), expected(last));
     next.close();
-    rmSync(left, { recursive: true });
+    rmSync(crashedDirectory, { recursive: true });
   };
   for (let crash = 0; crash < crashes; crash++) {
     write(backlog);
     // Every other round is stopped by a reader, in which case SQLite does not sync the database.
-    const endRead = crash % 2 === 0 ? readIn(directory) : undefined;
+    const endRead = crash % 2 === 0 ? beginRead(directory) : undefined;
     write(1 + draw(5));
     const [durable, before] = [writer.durableIndex(), filesOf(directory)];
     assert.equal(writer.maintain(), false, 'the checkpoint is left to the thread');

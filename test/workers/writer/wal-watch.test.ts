@@ -8,15 +8,15 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import { systemEffects } from '#io/effects.ts';
 import { Replicas } from '#test/db/writer/support.ts';
 import { HeldReads } from '#workers/reader/held-reads.ts';
-import { jobOf } from '#workers/reader/reader-jobs.ts';
+import { createJob } from '#workers/reader/reader-jobs.ts';
 import { hashContent } from '#workers/reader/reader-rpc.ts';
-import { WalWatch, walBytesIn, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
+import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
 
 const mib = 2 ** 20;
 
 /** A watch and the calls that it made to its readers. */
 const setUp = () => {
-  const state = { slow: true, oldestMs: 0, holding: 'none', ended: 0 };
+  const state = { slow: true, oldestMs: 0, policy: 'none', kills: 0 };
   let bytes: number | Error = 0;
   let nowMs = 0;
   const size = (): number => {
@@ -24,29 +24,29 @@ const setUp = () => {
     return bytes;
   };
   const readers = {
-    hasSlow: () => state.slow,
+    hasSlowReads: () => state.slow,
     oldestMs: () => state.oldestMs,
-    hold: (holding: string) => {
-      state.holding = holding;
+    hold: (policy: string) => {
+      state.policy = policy;
     },
-    endOldest: () => {
-      state.ended += 1;
+    killOldest: () => {
+      state.kills += 1;
     },
   };
   const watch = new WalWatch(size, readers, () => nowMs);
   /** Advances the clock, polls at this WAL size, and returns whether slow reads are delayed. */
-  const poll = (laterMs: number, seen: number | Error): boolean => {
+  const poll = (laterMs: number, walBytes: number | Error): boolean => {
     nowMs += laterMs;
-    bytes = seen;
+    bytes = walBytes;
     watch.poll();
-    return state.holding !== 'none';
+    return state.policy !== 'none';
   };
   return { state, poll };
 };
 
 test('one read is killed every half second, but only while the WAL exceeds 256 MiB', () => {
   const { state, poll } = setUp();
-  for (const [seen, expected] of [
+  for (const [walBytes, expected] of [
     [0, 0],
     [256 * mib, 0],
     [256 * mib + 1, 1],
@@ -54,9 +54,9 @@ test('one read is killed every half second, but only while the WAL exceeds 256 M
     [new Error('the directory is being replaced'), 2],
     [32 * mib, 2],
   ] as const) {
-    poll(450, seen);
-    poll(50, seen);
-    assert.equal(state.ended, expected);
+    poll(450, walBytes);
+    poll(50, walBytes);
+    assert.equal(state.kills, expected);
   }
 });
 
@@ -79,7 +79,7 @@ test('an unsuccessful gap delays reads for one second, followed by four seconds 
 
 test('while a long read pins the WAL only long reads are delayed, and a gap follows when it ends', () => {
   const { state, poll } = setUp();
-  const holdings = [
+  const policies = [
     [15, 5000],
     [16, 5000],
     [40, 9000],
@@ -90,10 +90,10 @@ test('while a long read pins the WAL only long reads are delayed, and a gap foll
   ].map(([size = 0, oldestMs = 0]) => {
     state.oldestMs = oldestMs;
     poll(50, size * mib);
-    return state.holding;
+    return state.policy;
   });
   const waiting = ['long-texts', 'long-texts', 'slow-texts'];
-  assert.deepEqual(holdings, ['none', ...waiting, 'none', 'slow-users', 'none']);
+  assert.deepEqual(policies, ['none', ...waiting, 'none', 'slow-users', 'none']);
 });
 
 test('a long read is delayed by its own duration, up to ten seconds, and a slow read not at all', () => {
@@ -105,31 +105,31 @@ test('a long read is delayed by its own duration, up to ten seconds, and a slow 
     const held = new HeldReads();
     const requester = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
     const call = { method: hashContent, request: undefined };
-    const job = jobOf(requester, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
-    held.ran(job, ranMs);
+    const job = createJob(requester, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
+    held.recordRun(job, ranMs);
     held.hold('long-texts', 0);
     for (const other of [{ user: 'bob' }, { texts: ['lookup'] }]) {
       assert.equal(
-        held.keeps({ ...job, ...other }, 0, 0),
+        held.holdIfNeeded({ ...job, ...other }, 0, 0),
         false,
         'only the identical request is delayed',
       );
     }
-    if (held.keeps(job, 0, 0)) {
+    if (held.holdIfNeeded(job, 0, 0)) {
       for (let now = 50; now < 60_000; now += 50) held.hold('long-texts', now);
     }
-    assert.equal(held.keeps(job, 0, 60_000), false);
-    assert.deepEqual([job.heldMs, job.since], [expectedMs, expectedMs]);
+    assert.equal(held.holdIfNeeded(job, 0, 60_000), false);
+    assert.deepEqual([job.heldMs, job.sinceMs], [expectedMs, expectedMs]);
   }
 });
 
 test('above 128 MiB reads are delayed by user as well as by text', () => {
-  const holdings = [127, 128].map((size) => {
+  const policies = [127, 128].map((size) => {
     const { state, poll } = setUp();
     poll(50, size * mib);
-    return state.holding;
+    return state.policy;
   });
-  assert.deepEqual(holdings, ['slow-texts', 'slow-users']);
+  assert.deepEqual(policies, ['slow-texts', 'slow-users']);
 });
 
 test('a large idle WAL delays reads once, briefly', () => {
@@ -146,14 +146,14 @@ test('the size refers to the current database, and is 0 without a WAL', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-wal-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const writer = openWriter({ dataDirectory: directory, ...systemEffects });
-  assert.ok(walBytesIn(directory, systemEffects.files) > 0);
+  assert.ok(readWalBytes(directory, systemEffects.files) > 0);
   writer.close();
-  assert.equal(walBytesIn(directory, systemEffects.files), 0);
+  assert.equal(readWalBytes(directory, systemEffects.files), 0);
 });
 
 test('pages count only once they are committed', (t) => {
   const db = new Replicas(t, 'CREATE TABLE t(a)');
-  const size = (): number => walBytesIn(db.directory, systemEffects.files);
+  const size = (): number => readWalBytes(db.directory, systemEffects.files);
   const before = size();
   db.execute([[`INSERT INTO t VALUES (zeroblob(${80 * mib}))`]]);
   assert.equal(size(), before);

@@ -24,9 +24,9 @@ test('a restart counts as an installation only if the generation changed', async
   const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
   const { supervisor, writer } = await WriterSupervisor.open(start, log);
   t.after(() => supervisor.stop(0));
-  const seen: number[] = [];
+  const installCounts: number[] = [];
   supervisor.attach({
-    onReady: () => seen.push(supervisor.installCount),
+    onReady: () => installCounts.push(supervisor.installCount),
     onLost: () => undefined,
     onFatal: assert.fail,
   });
@@ -36,9 +36,9 @@ test('a restart counts as an installation only if the generation changed', async
   });
   for (const writers of [2, 3]) {
     process.kill(supervisor.pid, 'SIGKILL');
-    await until('a new writer is running', () => seen.length === writers);
+    await until('a new writer is running', () => installCounts.length === writers);
   }
-  assert.deepEqual(seen, [0, 1, 1]);
+  assert.deepEqual(installCounts, [0, 1, 1]);
 });
 
 test('a deliberately killed writer is always replaced without backoff', async (t) => {

@@ -30,7 +30,7 @@ import {
   type UsersChanged,
 } from '#ipc/admin-rpc.ts';
 import type { Channel } from '#ipc/channel.ts';
-import type { AuditedRunner } from '#server/admin/audited.ts';
+import type { AuditedRunner } from '#server/admin/admin-socket.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { recordAudit, reloadAuthFile } from '#server/api/node-rpc.ts';
 import type { Logger } from '#telemetry/logger.ts';

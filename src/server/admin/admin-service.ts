@@ -20,7 +20,7 @@ import {
 import type { Channel } from '#ipc/channel.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { version } from '#version.ts';
-import type { AuditedRunner } from './audited.ts';
+import type { AuditedRunner } from './admin-socket.ts';
 
 export interface AdminContext {
   readonly self: NodeName;

@@ -1,10 +1,17 @@
 // `<data>/admin.sock`: a Unix socket with mode 0600 in the private data directory. It carries the
 // administrative operations that are not offered over the network.
+
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
+import type { AuditLog } from '#audit/audit-log.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { type AdminFailure, adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
+import {
+  type AdminFailure,
+  type AdminReply,
+  adminFrameBytesMax,
+  adminSocketName,
+} from '#ipc/admin-rpc.ts';
 import { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { SocketPool } from '#transport/handshake-queue.ts';
@@ -79,3 +86,38 @@ const listen = (server: Server, path: string): Promise<void> =>
     server.listen(path, resolve);
     process.umask(previousUmask);
   });
+
+/** Runs a command between two audit records, and replies with its result or error. */
+export type AuditedRunner = <Value>(
+  action: string,
+  reply: (value: AdminReply<Value>) => void,
+  work: () => Promise<Value>,
+) => void;
+
+/** @param refuseOnFailure reject commands that cannot be audited (`audit.onFailure: refuse`) */
+export const createAuditedRunner =
+  (audit: AuditLog, refuseOnFailure: boolean): AuditedRunner =>
+  (action, reply, work) => {
+    const fields = { by: 'socket', action };
+    audit.record([{ event: 'administration', ...fields }], (durable) => {
+      if (!durable && refuseOnFailure) {
+        reply(adminFailure(auditFailed));
+        return;
+      }
+      work().then(
+        (value) => {
+          audit.record([{ event: 'administered', ...fields }]);
+          reply({ kind: 'done', value });
+        },
+        (error: unknown) => {
+          const failure = adminFailure(error);
+          audit.record([{ event: 'administered', ...fields, code: failure.code }]);
+          reply(failure);
+        },
+      );
+    });
+  };
+
+const auditFailed = new CodedError('audit_failed', 'the audit log cannot be written', {
+  hint: 'Free space on its disk, or set audit.onFailure to alarm to allow unaudited commands.',
+});

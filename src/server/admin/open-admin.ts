@@ -6,8 +6,7 @@ import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { serveAdmin } from './admin-service.ts';
-import { openAdminSocket } from './admin-socket.ts';
-import { createAuditedRunner } from './audited.ts';
+import { createAuditedRunner, openAdminSocket } from './admin-socket.ts';
 
 export interface OpenAdmin {
   close(): Promise<void>;

@@ -2,7 +2,7 @@
 // text: an application is usually one user, whose key lookups must not wait because of its reports.
 
 import { type HoldPolicy, longReadMs } from '#workers/writer/wal-watch.ts';
-import { textCharactersMax, textsMax } from './quick-texts.ts';
+import { textCharactersMax, textsMax } from './fast-statements.ts';
 import { type Job, waitingMax } from './reader-jobs.ts';
 import { backlogMsMax } from './reader-scheduler.ts';
 

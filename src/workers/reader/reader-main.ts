@@ -15,7 +15,8 @@ import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { FastStatements } from './quick-texts.ts';
+import { FastStatements } from './fast-statements.ts';
+import { JobRunner } from './job-runner.ts';
 import {
   authorizeTexts,
   hashContent,
@@ -25,7 +26,6 @@ import {
   snapshotOpen,
   startReader,
 } from './reader-rpc.ts';
-import { JobRunner } from './reader-turns.ts';
 
 let reader: Reader | undefined;
 let changes: ChangeReader | undefined;

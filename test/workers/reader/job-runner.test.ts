@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { bytesCodec, Channel, emptyCodec, type Method } from '#ipc/channel.ts';
-import { JobRunner } from '#workers/reader/reader-turns.ts';
+import { JobRunner } from '#workers/reader/job-runner.ts';
 
 const large: Method<undefined, Uint8Array> = { kind: 1, request: emptyCodec, reply: bytesCodec };
 const quick: Method<undefined, undefined> = { kind: 2, request: emptyCodec, reply: emptyCodec };

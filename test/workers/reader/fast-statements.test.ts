@@ -1,7 +1,7 @@
 // Classifying SQL texts as fast or slow.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FastStatements } from '#workers/reader/quick-texts.ts';
+import { FastStatements } from '#workers/reader/fast-statements.ts';
 
 const runsUntilFast = (slowMs: number): number => {
   const fastStatements = new FastStatements();

@@ -295,18 +295,18 @@ export class ApiServerBackend implements Backend {
   ): Promise<Job> {
     const { granted } = await this.#channel.request(acquirePermit, { kind });
     if (!granted) throw new CodedError('queue_full', busyMessage, { applied: 'no' });
-    const releasePermit = (): void => this.#channel.notify(releasePermit, { kind });
+    const release = (): void => this.#channel.notify(releasePermit, { kind });
     try {
       const job = await open();
-      void job.ended.then(releasePermit);
+      void job.ended.then(release);
       return job;
     } catch (error) {
-      releasePermit();
+      release();
       throw error;
     }
   }
 
-  /** Like `#callWithTimeout`, for calls whose deadline the node enforces. Fails only if the node hangs. */
+  /** For calls whose deadline the node enforces. Times out only if the node hangs. */
   #callWhileNodeResponds<Reply>(
     timeoutReply: Reply,
     done: (reply: Reply) => void,

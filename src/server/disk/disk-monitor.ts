@@ -302,7 +302,7 @@ export class LogStall {
   /** Consecutive polls that saw the same append. Unlike elapsed time, a pause counts only once. */
   #polls = 0;
 
-  /** `pendingAppend`: the number of the oldest append that is not durable, undefined when all are. */
+  /** @param pendingAppend the number of the oldest append that is not durable, if any */
   constructor(pendingAppend: () => number | undefined) {
     this.#pendingAppend = pendingAppend;
   }

@@ -309,7 +309,7 @@ export class RaftNode {
       onReady: (writer) => {
         this.#schemaIndex = writer.started.schemaIndex;
         const appliedIndex = logIndex(writer.started.appliedIndex);
-        this.checker.onWriterStarted(appliedIndex, writer.onWriterStarted.outcomeChain);
+        this.checker.onWriterStarted(appliedIndex, writer.started.outcomeChain);
         feed.attach(writer, appliedIndex);
         this.contact.applied(writer.started.appliedTerm);
         this.compactor.compactSuspectEntries(feed.settledIndex);

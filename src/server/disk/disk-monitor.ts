@@ -29,7 +29,7 @@ export interface DiskMonitorOptions {
   readonly log: Logger;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
-  readonly quota: Pick<Quota, 'poll' | 'closed'>;
+  readonly quota: Pick<Quota, 'poll' | 'writeRefusal'>;
   /** The Raft log grows in steps of this size. */
   readonly segmentBytes: number;
   /** Size of the database's free pages. Undefined, or rejected, without a writer. */

@@ -13,18 +13,18 @@ export interface CommandRun {
 }
 
 /** A decoded record or a run of commands. */
-export type ReadRecord = LogRecord | CommandRun;
+export type ScannedRecord = LogRecord | CommandRun;
 
 /** Field tags from src/protocol/log.proto. */
 const [recordTag, entryTag, indexTag, termTag, kindTag, dataTag] = [
   0x0a, 0x0a, 0x08, 0x10, 0x18, 0x22,
 ];
-const command = 1;
+const commandKind = 1;
 
 /** A cursor over a batch. Methods return -1 if the bytes do not match. */
 class RunReader {
   readonly #bytes: Uint8Array;
-  #at = 0;
+  #offset = 0;
   index = 0;
   term = 0;
 
@@ -34,7 +34,7 @@ class RunReader {
 
   /** Returns the end offset of the record at `start`. */
   record(start: number): number {
-    this.#at = start;
+    this.#offset = start;
     return this.#end(recordTag);
   }
 
@@ -44,29 +44,29 @@ class RunReader {
     if (end < 0 || this.#end(entryTag) !== end) return -1;
     this.index = this.#field(indexTag);
     this.term = this.#field(termTag);
-    if (this.index <= 0 || this.term <= 0 || this.#field(kindTag) !== command) return -1;
+    if (this.index <= 0 || this.term <= 0 || this.#field(kindTag) !== commandKind) return -1;
     return this.#end(dataTag) === end ? end : -1;
   }
 
-  /** Returns the end offset of a length-delimited field, leaving `#at` at its content. */
+  /** Returns the end offset of a length-delimited field, leaving `#offset` at its content. */
   #end(tag: number): number {
     const length = this.#field(tag);
-    const end = this.#at + length;
+    const end = this.#offset + length;
     return length < 0 || end > this.#bytes.length ? -1 : end;
   }
 
   #field(tag: number): number {
     const bytes = this.#bytes;
-    let at = this.#at;
-    if (bytes[at] !== tag) return -1;
+    let offset = this.#offset;
+    if (bytes[offset] !== tag) return -1;
     let value = 0;
     for (let factor = 1; factor <= 2 ** 42; factor *= 0x80) {
-      at += 1;
-      const byte = bytes[at];
+      offset += 1;
+      const byte = bytes[offset];
       if (byte === undefined) return -1;
       value += (byte & 0x7f) * factor;
       if (byte >= 0x80) continue;
-      this.#at = at + 1;
+      this.#offset = offset + 1;
       return value;
     }
     return -1;
@@ -74,27 +74,27 @@ class RunReader {
 }
 
 /** Returns a batch's records in order. Throws like `decodeBatch`. */
-export const readBatch = (bytes: Uint8Array): readonly ReadRecord[] => {
+export const scanBatch = (bytes: Uint8Array): readonly ScannedRecord[] => {
   const reader = new RunReader(bytes);
-  const records: ReadRecord[] = [];
-  let at = 0;
-  while (at < bytes.length) {
-    let end = reader.command(at);
+  const records: ScannedRecord[] = [];
+  let offset = 0;
+  while (offset < bytes.length) {
+    let end = reader.command(offset);
     if (end < 0) {
-      end = reader.record(at);
+      end = reader.record(offset);
       // `decodeBatch` reports a truncated record.
-      records.push(...decodeBatch(bytes.subarray(at, end < 0 ? bytes.length : end)));
-      at = end < 0 ? bytes.length : end;
+      records.push(...decodeBatch(bytes.subarray(offset, end < 0 ? bytes.length : end)));
+      offset = end < 0 ? bytes.length : end;
       continue;
     }
-    const { index, term: ofRun } = reader;
+    const { index, term: runTerm } = reader;
     let count = 0;
-    while (end >= 0 && reader.index === index + count && reader.term === ofRun) {
+    while (end >= 0 && reader.index === index + count && reader.term === runTerm) {
       count += 1;
-      at = end;
-      end = reader.command(at);
+      offset = end;
+      end = reader.command(offset);
     }
-    records.push({ kind: 'commands', from: logIndex(index), term: term(ofRun), count });
+    records.push({ kind: 'commands', from: logIndex(index), term: term(runTerm), count });
   }
   return records;
 };

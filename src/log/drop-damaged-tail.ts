@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import type { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { zeroSliceBytes } from './limits.ts';
-import { readablePartOf, segmentNumbersIn } from './recover-log.ts';
+import { findReadablePrefix, listSegmentNumbers } from './recover-log.ts';
 import { segmentNameOf } from './segment-file.ts';
 import type { Segment } from './segment-list.ts';
-import { forgetNewest } from './segment-marker.ts';
+import { removeMarker } from './segment-marker.ts';
 
 /**
  * Repairs a log that is not open. If interrupted, the log is still detected as damaged.
@@ -18,27 +18,27 @@ import { forgetNewest } from './segment-marker.ts';
  */
 export const dropDamagedTail = (files: FileSystem, directory: string): CodedError | undefined => {
   if (files.status(directory) === undefined) return undefined;
-  const readable = readablePartOf(files, directory);
+  const readable = findReadablePrefix(files, directory);
   if (readable === undefined) return undefined;
   // Zero the tail first. Otherwise intact frames after the damage would reappear if a new frame
   // happened to end where one of them starts.
   const { lastSegment } = readable;
   if (lastSegment !== undefined) zeroFrom(files, directory, lastSegment, readable.end);
   const last = lastSegment?.number ?? 0;
-  const dropped = segmentNumbersIn(files, directory).filter((number) => number > last);
-  for (const number of dropped.toReversed()) {
+  const laterSegments = listSegmentNumbers(files, directory).filter((number) => number > last);
+  for (const number of laterSegments.toReversed()) {
     files.remove(join(directory, segmentNameOf(number)));
     files.syncDirectory(directory);
   }
-  forgetNewest(files, directory);
+  removeMarker(files, directory);
   return readable.damage;
 };
 
 const zeroFrom = (files: FileSystem, directory: string, segment: Segment, start: number): void => {
   const file = files.open(join(directory, segmentNameOf(segment.number)), 'write');
   try {
-    for (let at = start; at < segment.bytes; at += zeroSliceBytes) {
-      file.writeZeros(Math.min(zeroSliceBytes, segment.bytes - at), at);
+    for (let offset = start; offset < segment.bytes; offset += zeroSliceBytes) {
+      file.writeZeros(Math.min(zeroSliceBytes, segment.bytes - offset), offset);
     }
     file.syncData();
   } finally {

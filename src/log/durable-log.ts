@@ -75,7 +75,7 @@ export interface DurableLog {
    * are applied and durable in the database.
    */
   compact(index: LogIndex): void;
-  /** While held, appends wait in memory. This leaves the remaining disk space to the database. */
+  /** Pauses or resumes writing, to leave the remaining disk space to the database. */
   hold(held: boolean): void;
   /** Closes the log after queued appends are written. Does not wait if the disk is full. */
   close(): Promise<void>;

@@ -36,22 +36,27 @@ export const encodeFrameHeader = (frame: number, payload: Uint8Array, crcSeed: n
 /** Offset of a header byte that is always zero, because frame numbers are below 2^53. */
 export const frameNumberTopByte = 15;
 
-/** Reads the frame number of a possible header at `at`. The caller checks the bounds. */
-export const frameNumberAt = (bytes: Buffer, at: number): number =>
-  bytes.readUInt32LE(at + 12) * 2 ** 32 + bytes.readUInt32LE(at + 8);
+/** Reads the frame number of a possible header at `offset`. The caller checks the bounds. */
+export const frameNumberAt = (bytes: Buffer, offset: number): number =>
+  bytes.readUInt32LE(offset + 12) * 2 ** 32 + bytes.readUInt32LE(offset + 8);
 
-/** Returns the header at `at`, or undefined if it is not valid for this segment. */
+/** Returns the header at `offset`, or undefined if it is not valid for this segment. */
 export const frameHeaderAt = (
   bytes: Buffer,
-  at: number,
+  offset: number,
   crcSeed: number,
 ): FrameHeader | undefined => {
-  if (bytes.length - at < frameHeaderBytes) return undefined;
-  const frame = frameNumberAt(bytes, at);
+  if (bytes.length - offset < frameHeaderBytes) return undefined;
+  const frame = frameNumberAt(bytes, offset);
   // Fast path for zero-filled space: frame numbers start at 1.
   if (frame === 0 || !Number.isSafeInteger(frame)) return undefined;
-  if (crc32(bytes.subarray(at, at + 16), crcSeed) !== bytes.readUInt32LE(at + 16)) return undefined;
-  return { payloadBytes: bytes.readUInt32LE(at), payloadCrc: bytes.readUInt32LE(at + 4), frame };
+  if (crc32(bytes.subarray(offset, offset + 16), crcSeed) !== bytes.readUInt32LE(offset + 16))
+    return undefined;
+  return {
+    payloadBytes: bytes.readUInt32LE(offset),
+    payloadCrc: bytes.readUInt32LE(offset + 4),
+    frame,
+  };
 };
 
 /** Verifies the payload against its header. */

@@ -14,7 +14,7 @@ export const positionSpacingBytes = 64 * kib;
 export const entryOverheadBytes = 32;
 
 /** Size of one read from a segment, unless a frame is larger. */
-export const windowBytes = 1 * mib;
+export const readWindowBytes = 1 * mib;
 
 /** Zeros are written in slices of this size, so that an append waits for one slice at most. */
 export const zeroSliceBytes = 1 * mib;
@@ -23,7 +23,7 @@ export const zeroSliceBytes = 1 * mib;
 export const sparesMax = 2;
 
 /** A spare is prepared once this fraction of the active segment is used. */
-export const spareWantedAtShare = 0.5;
+export const spareThresholdFraction = 0.5;
 
 /** Delay before retrying a batch on a full disk. */
 export const fullDiskRetryMs = 1000;

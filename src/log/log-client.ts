@@ -6,10 +6,15 @@ import type { DurableLog, DurableLogEvents, LogAppend, RecoveredLog } from './du
 import { batchBytesMax, entryBytesOf } from './limits.ts';
 import { decodeBatch, encodeBatch, type LogRecord } from './log-record.ts';
 import { LogState } from './log-state.ts';
-import { errorFrom, type FromLogThread, type ToLogThread, transferable } from './thread-message.ts';
+import {
+  deserializeError,
+  type FromLogThread,
+  type ToLogThread,
+  toTransferable,
+} from './thread-message.ts';
 
 /** An append that is not durable yet. */
-interface Pending {
+interface PendingAppend {
   readonly sequence: number;
   readonly append: LogAppend;
   readonly records: readonly LogRecord[];
@@ -25,7 +30,7 @@ interface ReadRequest {
 export interface LogPort {
   post(message: ToLogThread, transfer: readonly ArrayBuffer[]): void;
   /** Terminates the thread and resolves when it has exited. */
-  end(): Promise<unknown>;
+  terminate(): Promise<unknown>;
 }
 
 /** The owner forwards the thread's messages to `receive` and its errors to `fail`. */
@@ -41,16 +46,16 @@ export class LogClient implements DurableLog {
    * next. Two in flight measured 10 to 40% slower and used 20 to 30% more CPU per append (16 to 64
    * writers).
    */
-  #sent: readonly Pending[] = [];
-  #waiting: Pending[] = [];
+  #inFlight: readonly PendingAppend[] = [];
+  #queue: PendingAppend[] = [];
   readonly #reads = new Map<number, ReadRequest>();
-  #lastRequest = 0;
-  #full = false;
+  #lastRequestId = 0;
+  #isDiskFull = false;
   #held = false;
   #failure: Error | undefined;
-  #closing: (() => void) | undefined;
+  #resolveClose: (() => void) | undefined;
   #closeSent = false;
-  #ended = false;
+  #terminated = false;
 
   constructor(
     port: LogPort,
@@ -59,8 +64,8 @@ export class LogClient implements DurableLog {
   ) {
     this.recovered = {
       ...opened.recovered,
-      recentEntries: entriesFrom(opened.recentEntries),
-      configurationEntries: entriesFrom(opened.configurationEntries),
+      recentEntries: decodeEntries(opened.recentEntries),
+      configurationEntries: decodeEntries(opened.configurationEntries),
     };
     this.#state = LogState.of(this.recovered);
     this.#port = port;
@@ -68,23 +73,23 @@ export class LogClient implements DurableLog {
   }
 
   append(sequence: number, append: LogAppend): void {
-    invariant(this.#closing === undefined, 'nothing is appended to a closed log');
+    invariant(this.#resolveClose === undefined, 'nothing is appended to a closed log');
     if (this.#failure !== undefined) return;
     const records = appendRecords(append, this.#state);
-    this.#waiting.push({ sequence, append, records, bytes: entryBytesOf(append.entries) });
+    this.#queue.push({ sequence, append, records, bytes: entryBytesOf(append.entries) });
     this.#submit();
   }
 
   read(from: LogIndex, bytesMax: number): Promise<readonly Entry[]> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
-    invariant(this.#closing === undefined, 'nothing is read from a closed log');
-    const appends = [...this.#sent, ...this.#waiting].map((pending) => pending.append);
-    const found = pendingEntries(appends, from, bytesMax);
-    if (found.kind === 'entries') return Promise.resolve(found.entries);
-    const request = ++this.#lastRequest;
+    invariant(this.#resolveClose === undefined, 'nothing is read from a closed log');
+    const appends = [...this.#inFlight, ...this.#queue].map((pending) => pending.append);
+    const lookup = findPendingEntries(appends, from, bytesMax);
+    if (lookup.kind === 'entries') return Promise.resolve(lookup.entries);
+    const request = ++this.#lastRequestId;
     return new Promise((resolve, reject) => {
       this.#reads.set(request, {
-        resolve: (entries) => resolve(entries.filter((entry) => entry.index < found.below)),
+        resolve: (entries) => resolve(entries.filter((entry) => entry.index < lookup.below)),
         reject,
       });
       this.#post({ kind: 'read', request, from, bytesMax });
@@ -98,16 +103,16 @@ export class LogClient implements DurableLog {
 
   hold(held: boolean): void {
     this.#held = held;
-    if (this.#failure !== undefined || this.#ended) return;
+    if (this.#failure !== undefined || this.#terminated) return;
     if (held) this.#closeWhenWritten();
     else this.#submit();
   }
 
   close(): Promise<void> {
-    invariant(this.#closing === undefined, 'a log is closed once');
+    invariant(this.#resolveClose === undefined, 'a log is closed once');
     return new Promise((resolve) => {
-      this.#closing = resolve;
-      if (this.#failure !== undefined) this.#end();
+      this.#resolveClose = resolve;
+      if (this.#failure !== undefined) this.#terminate();
       else this.#closeWhenWritten();
     });
   }
@@ -116,22 +121,22 @@ export class LogClient implements DurableLog {
   receive(message: FromLogThread): void {
     switch (message.kind) {
       case 'durable':
-        this.#durable(message.syncMicroseconds);
+        this.#onBatchDurable(message.syncMicroseconds);
         break;
       case 'full':
         this.#setFull(true);
         break;
       case 'entries':
-        this.#takeRead(message.request)?.resolve(entriesFrom(message.entries));
+        this.#takeRead(message.request)?.resolve(decodeEntries(message.entries));
         break;
       case 'unreadable':
-        this.#takeRead(message.request)?.reject(errorFrom(message.error));
+        this.#takeRead(message.request)?.reject(deserializeError(message.error));
         break;
       case 'failed':
-        this.fail(errorFrom(message.error));
+        this.fail(deserializeError(message.error));
         break;
       case 'closed':
-        this.#end();
+        this.#terminate();
         break;
       case 'opened':
         break;
@@ -142,37 +147,37 @@ export class LogClient implements DurableLog {
 
   /** Handles a failure or exit of the thread. */
   fail(error: Error): void {
-    if (this.#failure !== undefined || this.#ended) return;
+    if (this.#failure !== undefined || this.#terminated) return;
     this.#failure = error;
     for (const read of this.#reads.values()) read.reject(error);
     this.#reads.clear();
-    this.#end();
+    this.#terminate();
     this.#events.onFailed(error);
   }
 
   /** Sends queued appends as one batch if the thread is idle. */
   #submit(): void {
-    if (this.#held || this.#sent.length > 0 || this.#waiting.length === 0) return;
-    this.#sent = this.#nextBatch();
-    const records = this.#sent.flatMap((pending) => pending.records);
-    const payload = transferable(encodeBatch(records, this.#writer));
+    if (this.#held || this.#inFlight.length > 0 || this.#queue.length === 0) return;
+    this.#inFlight = this.#nextBatch();
+    const records = this.#inFlight.flatMap((pending) => pending.records);
+    const payload = toTransferable(encodeBatch(records, this.#writer));
     this.#post({ kind: 'batch', payload }, payload.buffer);
   }
 
-  #nextBatch(): readonly Pending[] {
+  #nextBatch(): readonly PendingAppend[] {
     let bytes = 0;
     let count = 0;
-    for (const pending of this.#waiting) {
+    for (const pending of this.#queue) {
       bytes += pending.bytes;
       if (count > 0 && bytes > batchBytesMax) break;
       count += 1;
     }
-    return this.#waiting.splice(0, count);
+    return this.#queue.splice(0, count);
   }
 
-  #durable(syncMicroseconds: number): void {
-    const batch = this.#sent;
-    this.#sent = [];
+  #onBatchDurable(syncMicroseconds: number): void {
+    const batch = this.#inFlight;
+    this.#inFlight = [];
     // Submit the next batch first, so that the disk does not wait for callbacks.
     this.#submit();
     this.#setFull(false);
@@ -181,19 +186,19 @@ export class LogClient implements DurableLog {
     this.#closeWhenWritten();
   }
 
-  #setFull(full: boolean): void {
-    if (this.#full === full) return;
-    this.#full = full;
-    this.#events.onDiskFull?.(full);
+  #setFull(isDiskFull: boolean): void {
+    if (this.#isDiskFull === isDiskFull) return;
+    this.#isDiskFull = isDiskFull;
+    this.#events.onDiskFull?.(isDiskFull);
     this.#closeWhenWritten();
   }
 
   /** Does not wait on a full disk. That is safe, because unwritten appends are unacknowledged. */
   #closeWhenWritten(): void {
-    if (this.#closing === undefined) return;
-    const written = this.#sent.length === 0 && this.#waiting.length === 0;
-    const waits = this.#full || (this.#held && this.#sent.length === 0);
-    if (!(written || waits) || this.#closeSent) return;
+    if (this.#resolveClose === undefined) return;
+    const isDrained = this.#inFlight.length === 0 && this.#queue.length === 0;
+    const isBlocked = this.#isDiskFull || (this.#held && this.#inFlight.length === 0);
+    if (!(isDrained || isBlocked) || this.#closeSent) return;
     this.#closeSent = true;
     this.#post({ kind: 'close' });
   }
@@ -204,9 +209,9 @@ export class LogClient implements DurableLog {
     return read;
   }
 
-  #end(): void {
-    this.#ended = true;
-    void this.#port.end().finally(() => this.#closing?.());
+  #terminate(): void {
+    this.#terminated = true;
+    void this.#port.terminate().finally(() => this.#resolveClose?.());
   }
 
   #post(message: ToLogThread, ...transfer: readonly ArrayBuffer[]): void {
@@ -214,7 +219,7 @@ export class LogClient implements DurableLog {
   }
 }
 
-const entriesFrom = (bytes: Uint8Array): Entry[] =>
+const decodeEntries = (bytes: Uint8Array): Entry[] =>
   decodeBatch(bytes).flatMap((record) => (record.kind === 'entry' ? [record.entry] : []));
 
 /**
@@ -234,7 +239,7 @@ export const appendRecords = (append: LogAppend, state: LogState): LogRecord[] =
   for (const entry of entries) records.push({ kind: 'entry', entry });
   if (hardState !== undefined) records.push({ kind: 'hard-state', hardState });
   const reason = state.apply(records);
-  invariant(reason === undefined, `an append follows what is in the log: ${reason}`);
+  invariant(reason === undefined, `an append is consistent with the log: ${reason}`);
   return records;
 };
 
@@ -245,7 +250,7 @@ export type PendingEntries =
   | { readonly kind: 'on-disk'; readonly below: number };
 
 /** Looks for `from` in appends that are not durable, the oldest first. */
-export const pendingEntries = (
+export const findPendingEntries = (
   appends: readonly LogAppend[],
   from: LogIndex,
   bytesMax: number,
@@ -255,7 +260,7 @@ export const pendingEntries = (
   for (const append of appends.toReversed()) {
     const first = append.entries[0]?.index;
     if (first !== undefined && from >= first && from < below) {
-      const entries = within(append.entries, from, below, bytesMax);
+      const entries = sliceEntries(append.entries, from, below, bytesMax);
       if (entries.length > 0) return { kind: 'entries', entries };
     }
     if (append.truncateFrom !== undefined) below = Math.min(below, append.truncateFrom);
@@ -269,19 +274,19 @@ export const pendingEntries = (
   return { kind: 'on-disk', below };
 };
 
-const within = (
+const sliceEntries = (
   entries: readonly Entry[],
   from: LogIndex,
   below: number,
   bytesMax: number,
 ): Entry[] => {
-  const taken: Entry[] = [];
+  const slice: Entry[] = [];
   let bytes = 0;
   for (const entry of entries) {
     if (entry.index < from) continue;
     bytes += entryBytesOf([entry]);
-    if (entry.index >= below || (taken.length > 0 && bytes > bytesMax)) break;
-    taken.push(entry);
+    if (entry.index >= below || (slice.length > 0 && bytes > bytesMax)) break;
+    slice.push(entry);
   }
-  return taken;
+  return slice;
 };

@@ -47,21 +47,21 @@ const writeRecord = (writer: WireWriter, record: LogRecord): void => {
   const start = writer.begin(recordFieldOf[record.kind]);
   switch (record.kind) {
     case 'entry':
-      number(writer, entryField.index, record.entry.index);
-      number(writer, entryField.term, record.entry.term);
-      number(writer, entryField.kind, entryKinds.indexOf(record.entry.kind) + 1);
+      writeUnlessZero(writer, entryField.index, record.entry.index);
+      writeUnlessZero(writer, entryField.term, record.entry.term);
+      writeUnlessZero(writer, entryField.kind, entryKinds.indexOf(record.entry.kind) + 1);
       if (record.entry.data.length > 0) writer.bytesField(entryField.data, record.entry.data);
       break;
     case 'hard-state':
       writeHardState(writer, record.hardState);
       break;
     case 'truncate':
-      number(writer, truncateField.from, record.from);
-      number(writer, truncateField.previousTerm, record.previousTerm);
+      writeUnlessZero(writer, truncateField.from, record.from);
+      writeUnlessZero(writer, truncateField.previousTerm, record.previousTerm);
       break;
     case 'snapshot':
-      number(writer, snapshotField.index, record.index);
-      number(writer, snapshotField.term, record.term);
+      writeUnlessZero(writer, snapshotField.index, record.index);
+      writeUnlessZero(writer, snapshotField.term, record.term);
       break;
     default:
       unreachable(record);
@@ -78,14 +78,14 @@ const recordFieldOf = {
 
 /** Writes the fields of a hard state, without a tag or length. */
 export const writeHardState = (writer: WireWriter, hardState: HardState): void => {
-  number(writer, hardStateField.term, hardState.term);
+  writeUnlessZero(writer, hardStateField.term, hardState.term);
   if (hardState.votedFor !== undefined) {
     writer.stringField(hardStateField.votedFor, hardState.votedFor);
   }
-  number(writer, hardStateField.commitIndex, hardState.commitIndex);
+  writeUnlessZero(writer, hardStateField.commitIndex, hardState.commitIndex);
 };
 
-const number = (writer: WireWriter, field: number, value: number): void => {
+const writeUnlessZero = (writer: WireWriter, field: number, value: number): void => {
   if (value !== 0) writer.varintField(field, value);
 };
 
@@ -105,7 +105,7 @@ export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
     const batch = reader.enter();
     const kind = reader.tag();
     const record = reader.enter();
-    records.push(recordFrom(kind, reader));
+    records.push(readRecord(kind, reader));
     reader.leave(record);
     if (!reader.done) throw corruptRecordError('a record has more than one kind');
     reader.leave(batch);
@@ -114,26 +114,26 @@ export const decodeBatch = (bytes: Uint8Array): LogRecord[] => {
 };
 
 /** Decodes the nested message that the reader has entered. */
-const recordFrom = (tag: number, reader: WireReader): LogRecord => {
+const readRecord = (tag: number, reader: WireReader): LogRecord => {
   switch (tag) {
     case bytesTag(recordField.entry):
-      return { kind: 'entry', entry: entryFrom(reader) };
+      return { kind: 'entry', entry: readEntry(reader) };
     case bytesTag(recordField.hardState):
-      return { kind: 'hard-state', hardState: hardStateIn(reader) };
+      return { kind: 'hard-state', hardState: readHardState(reader) };
     case bytesTag(recordField.truncate): {
-      const numbers = numbersFrom(reader);
+      const fields = readVarintFields(reader);
       return {
         kind: 'truncate',
-        from: logIndex(numbers[truncateField.from] ?? 0),
-        previousTerm: term(numbers[truncateField.previousTerm] ?? 0),
+        from: logIndex(fields[truncateField.from] ?? 0),
+        previousTerm: term(fields[truncateField.previousTerm] ?? 0),
       };
     }
     case bytesTag(recordField.snapshot): {
-      const numbers = numbersFrom(reader);
+      const fields = readVarintFields(reader);
       return {
         kind: 'snapshot',
-        index: logIndex(numbers[snapshotField.index] ?? 0),
-        term: term(numbers[snapshotField.term] ?? 0),
+        index: logIndex(fields[snapshotField.index] ?? 0),
+        term: term(fields[snapshotField.term] ?? 0),
       };
     }
     default:
@@ -143,7 +143,7 @@ const recordFrom = (tag: number, reader: WireReader): LogRecord => {
 
 const noData = new Uint8Array(0);
 
-const entryFrom = (reader: WireReader): Entry => {
+const readEntry = (reader: WireReader): Entry => {
   let index = 0;
   let entryTerm = 0;
   let kind: EntryKind | undefined;
@@ -161,9 +161,10 @@ const entryFrom = (reader: WireReader): Entry => {
 };
 
 /** Decodes a hard state. Throws CodedError `bad_request` for malformed input. */
-export const hardStateFrom = (bytes: Uint8Array): HardState => hardStateIn(new WireReader(bytes));
+export const decodeHardState = (bytes: Uint8Array): HardState =>
+  readHardState(new WireReader(bytes));
 
-const hardStateIn = (reader: WireReader): HardState => {
+const readHardState = (reader: WireReader): HardState => {
   let stateTerm = 0;
   let votedFor: string | undefined;
   let commitIndex = 0;
@@ -182,14 +183,14 @@ const hardStateIn = (reader: WireReader): HardState => {
 };
 
 /** The varint fields of a message by field number. */
-const numbersFrom = (reader: WireReader): Record<number, number> => {
-  const numbers: Record<number, number> = {};
+const readVarintFields = (reader: WireReader): Record<number, number> => {
+  const fields: Record<number, number> = {};
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag % 8 === wireType.varint) numbers[Math.floor(tag / 8)] = reader.varint();
+    if (tag % 8 === wireType.varint) fields[Math.floor(tag / 8)] = reader.varint();
     else reader.skip(tag);
   }
-  return numbers;
+  return fields;
 };
 
 const bytesTag = (field: number): number => field * 8 + wireType.bytes;

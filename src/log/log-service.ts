@@ -11,7 +11,7 @@ import {
   type FromLogThread,
   serializeError,
   type ToLogThread,
-  transferable,
+  toTransferable,
 } from './thread-message.ts';
 
 /** Injected dependencies. */
@@ -38,8 +38,8 @@ export class LogService {
     this.#catchFailure(() => {
       this.#log = new SegmentedLog(options, effects);
       const { recentEntries, configurationEntries, ...recovered } = this.#log.recovered;
-      const recent = bytesOf(recentEntries);
-      const configurations = bytesOf(configurationEntries);
+      const recent = encodeEntries(recentEntries);
+      const configurations = encodeEntries(configurationEntries);
       send(
         { kind: 'opened', recovered, recentEntries: recent, configurationEntries: configurations },
         [recent.buffer, configurations.buffer],
@@ -62,7 +62,7 @@ export class LogService {
           log.compact(message.index);
           break;
         case 'close':
-          this.#end();
+          this.#close();
           this.#send({ kind: 'closed' }, []);
           return;
         default:
@@ -91,7 +91,7 @@ export class LogService {
     { request, from, bytesMax }: Extract<ToLogThread, { kind: 'read' }>,
   ): void {
     try {
-      const entries = bytesOf(log.read(from, bytesMax));
+      const entries = encodeEntries(log.read(from, bytesMax));
       this.#send({ kind: 'entries', request, entries }, [entries.buffer]);
     } catch (error) {
       this.#send({ kind: 'unreadable', request, error: serializeError(error) }, []);
@@ -119,12 +119,12 @@ export class LogService {
       step();
     } catch (error) {
       if (error instanceof InvariantError) throw error;
-      this.#end();
+      this.#close();
       this.#send({ kind: 'failed', error: serializeError(error) }, []);
     }
   }
 
-  #end(): void {
+  #close(): void {
     this.#cancelRetry?.();
     const log = this.#log;
     this.#log = undefined;
@@ -132,5 +132,5 @@ export class LogService {
   }
 }
 
-const bytesOf = (entries: readonly Entry[]): Uint8Array<ArrayBuffer> =>
-  transferable(encodeBatch(entries.map((entry) => ({ kind: 'entry', entry }))));
+const encodeEntries = (entries: readonly Entry[]): Uint8Array<ArrayBuffer> =>
+  toTransferable(encodeBatch(entries.map((entry) => ({ kind: 'entry', entry }))));

@@ -9,19 +9,19 @@ import {
   type Term,
   termZero,
 } from '#raft/types.ts';
-import type { ReadRecord } from './command-run.ts';
+import type { ScannedRecord } from './command-run.ts';
 import type { RecoveredLog } from './durable-log.ts';
 import { TermRanges } from './term-ranges.ts';
 
 /** The state before a log's first record. */
-export interface LogBeginning {
+export interface InitialLogState {
   readonly hardState: HardState;
   readonly index: LogIndex;
   readonly term: Term;
 }
 
 /** The initial state of a new log. */
-export const emptyBeginning: LogBeginning = {
+export const emptyLogState: InitialLogState = {
   hardState: { term: termZero, votedFor: undefined, commitIndex: indexZero },
   index: indexZero,
   term: termZero,
@@ -32,17 +32,17 @@ export class LogState {
   readonly terms = new TermRanges();
   #hardState: HardState;
 
-  constructor(beginning: LogBeginning) {
-    this.#hardState = beginning.hardState;
-    this.terms.reset(beginning.index, beginning.term);
+  constructor(initial: InitialLogState) {
+    this.#hardState = initial.hardState;
+    this.terms.reset(initial.index, initial.term);
   }
 
   /** Creates the state of a recovered log. */
   static of(recovered: RecoveredLog): LogState {
     const { hardState, compactedIndex, compactedTerm, terms, lastIndex } = recovered;
     const state = new LogState({ hardState, index: compactedIndex, term: compactedTerm });
-    for (const [at, range] of terms.entries()) {
-      const end = terms[at + 1]?.from ?? indexAfter(lastIndex);
+    for (const [position, range] of terms.entries()) {
+      const end = terms[position + 1]?.from ?? indexAfter(lastIndex);
       state.terms.append(range.term, end - range.from);
     }
     return state;
@@ -56,7 +56,7 @@ export class LogState {
    * Applies a batch. Returns a reason if a record is inconsistent, after which the state is
    * unusable.
    */
-  apply(records: readonly ReadRecord[]): string | undefined {
+  apply(records: readonly ScannedRecord[]): string | undefined {
     for (const record of records) {
       const reason = this.#applyOne(record);
       if (reason !== undefined) return reason;
@@ -68,7 +68,7 @@ export class LogState {
     return undefined;
   }
 
-  #applyOne(record: ReadRecord): string | undefined {
+  #applyOne(record: ScannedRecord): string | undefined {
     switch (record.kind) {
       case 'entry':
         return this.#append(record.entry.index, record.entry.term, 1);
@@ -90,13 +90,13 @@ export class LogState {
     }
   }
 
-  #append(index: LogIndex, ofEntry: Term, count: number): string | undefined {
+  #append(index: LogIndex, entryTerm: Term, count: number): string | undefined {
     const { lastIndex, lastTerm } = this.terms;
     if (index !== lastIndex + 1) return `entry ${index} comes after entry ${lastIndex}`;
-    if (ofEntry < lastTerm) {
-      return `entry ${index} of term ${ofEntry} comes after term ${lastTerm}`;
+    if (entryTerm < lastTerm) {
+      return `entry ${index} of term ${entryTerm} comes after term ${lastTerm}`;
     }
-    this.terms.append(ofEntry, count);
+    this.terms.append(entryTerm, count);
     return undefined;
   }
 

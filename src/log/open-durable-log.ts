@@ -3,7 +3,7 @@ import { CodedError } from '#errors.ts';
 import { startThread } from '#io/start-thread.ts';
 import type { DurableLog, DurableLogEvents, DurableLogOptions } from './durable-log.ts';
 import { LogClient } from './log-client.ts';
-import { errorFrom, type FromLogThread } from './thread-message.ts';
+import { deserializeError, type FromLogThread } from './thread-message.ts';
 
 /**
  * Opens or creates a log in a dedicated thread.
@@ -33,14 +33,14 @@ export const openDurableLog = (
         client = new LogClient(
           {
             post: (toThread, transfer) => worker.postMessage(toThread, transfer),
-            end: () => worker.terminate(),
+            terminate: () => worker.terminate(),
           },
           message,
           events,
         );
         resolve(client);
       } else if (message.kind === 'failed') {
-        fail(errorFrom(message.error));
+        fail(deserializeError(message.error));
       }
     });
     worker.on('error', fail);

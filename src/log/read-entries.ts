@@ -4,24 +4,24 @@
 import { join } from 'node:path';
 import type { FileSystem } from '#io/file-system.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
-import { entryBytesOf, positionSpacingBytes, windowBytes } from './limits.ts';
+import { entryBytesOf, positionSpacingBytes, readWindowBytes } from './limits.ts';
 import type { LogState } from './log-state.ts';
-import { damaged, recordsOf } from './recover-log.ts';
+import { decodeFrame, logDamagedError } from './recover-log.ts';
 import { SegmentReader, segmentNameOf, withOpenFile } from './segment-file.ts';
 import { segmentHeaderBytes } from './segment-header.ts';
 import type { LogPosition, PositionIndex, Segment, SegmentList } from './segment-list.ts';
 
 /** Step size of `newest`. The margin allows for uneven index spacing within one read window. */
-const stepBytes = windowBytes - 2 * positionSpacingBytes;
+const stepBytes = readWindowBytes - 2 * positionSpacingBytes;
 
-/** Entries that were read so far. */
-interface Wanted {
+/** A read in progress: its limits and the entries collected so far. */
+interface RangeRead {
   readonly entries: Entry[];
   next: LogIndex;
   readonly through: LogIndex;
   readonly bytesMax: number;
   bytes: number;
-  full: boolean;
+  limitReached: boolean;
 }
 
 /** Reads entries according to the log's current state. */
@@ -50,7 +50,14 @@ export class EntryReader {
   read(from: LogIndex, through: LogIndex, bytesMax: number): Entry[] {
     const { compactedIndex, lastIndex } = this.#state.terms;
     if (from <= compactedIndex || from > lastIndex) return [];
-    const wanted: Wanted = { entries: [], next: from, through, bytesMax, bytes: 0, full: false };
+    const range: RangeRead = {
+      entries: [],
+      next: from,
+      through,
+      bytesMax,
+      bytes: 0,
+      limitReached: false,
+    };
     const start = this.#positions.find(from);
     let frame = start?.frame;
     for (const segment of this.#segments.from(start?.segment ?? 0)) {
@@ -61,11 +68,11 @@ export class EntryReader {
       ) {
         break;
       }
-      const here = segment.number === start?.segment ? start : beginningOf(segment);
-      frame = this.#readSegment(segment, here, wanted);
-      if (isDone(wanted)) return wanted.entries;
+      const segmentStart = segment.number === start?.segment ? start : firstPositionOf(segment);
+      frame = this.#readSegment(segment, segmentStart, range);
+      if (isDone(range)) return range.entries;
     }
-    throw damaged(this.#directory, `entry ${wanted.next} can no longer be read`);
+    throw logDamagedError(this.#directory, `entry ${range.next} can no longer be read`);
   }
 
   /** Returns consecutive entries from the end of the log, up to `bytesMax`. */
@@ -90,7 +97,7 @@ export class EntryReader {
   }
 
   /** Reads until the request is satisfied or the segment ends. Returns the next frame number. */
-  #readSegment(segment: Segment, start: LogPosition, wanted: Wanted): number {
+  #readSegment(segment: Segment, start: LogPosition, range: RangeRead): number {
     const path = join(this.#directory, segmentNameOf(segment.number));
     return withOpenFile(this.#files, path, (file) => {
       const reader = new SegmentReader(file, segment);
@@ -98,34 +105,34 @@ export class EntryReader {
       for (;;) {
         const frame = reader.frameAt(position, number);
         if (frame === undefined) return number;
-        for (const record of recordsOf(frame, `${path}, byte ${position}`)) {
-          if (record.kind === 'entry') this.#offer(record.entry, wanted);
+        for (const record of decodeFrame(frame, `${path}, byte ${position}`)) {
+          if (record.kind === 'entry') this.#collect(record.entry, range);
         }
         position = frame.end;
         number += 1;
-        if (isDone(wanted)) return number;
+        if (isDone(range)) return number;
       }
     });
   }
 
   /** Collects the entry if it is next. Truncated entries are recognized by their term. */
-  #offer(entry: Entry, wanted: Wanted): void {
-    if (isDone(wanted) || entry.index !== wanted.next) return;
+  #collect(entry: Entry, range: RangeRead): void {
+    if (isDone(range) || entry.index !== range.next) return;
     if (entry.term !== this.#state.terms.termOf(entry.index)) return;
-    const bytes = wanted.bytes + entryBytesOf([entry]);
-    if (wanted.entries.length > 0 && bytes > wanted.bytesMax) {
-      wanted.full = true;
+    const bytes = range.bytes + entryBytesOf([entry]);
+    if (range.entries.length > 0 && bytes > range.bytesMax) {
+      range.limitReached = true;
       return;
     }
-    wanted.entries.push(entry);
-    wanted.bytes = bytes;
-    wanted.next = indexAfter(wanted.next);
+    range.entries.push(entry);
+    range.bytes = bytes;
+    range.next = indexAfter(range.next);
   }
 }
 
-const isDone = (wanted: Wanted): boolean => wanted.full || wanted.next > wanted.through;
+const isDone = (range: RangeRead): boolean => range.limitReached || range.next > range.through;
 
-const beginningOf = (segment: Segment): LogPosition => ({
+const firstPositionOf = (segment: Segment): LogPosition => ({
   segment: segment.number,
   position: segmentHeaderBytes,
   frame: segment.firstFrame,

@@ -5,21 +5,21 @@ import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Entry } from '#raft/types.ts';
-import { type ReadRecord, readBatch } from './command-run.ts';
-import { windowBytes } from './limits.ts';
+import { type ScannedRecord, scanBatch } from './command-run.ts';
+import { readWindowBytes } from './limits.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
 import { LogState } from './log-state.ts';
 import {
   type Frame,
-  firstPageOf,
+  parseSegmentFileName,
+  readFirstPage,
   SegmentReader,
-  segmentFileFrom,
   segmentNameOf,
   withOpenFile,
 } from './segment-file.ts';
-import { type SegmentHeader, segmentHeaderBytes, segmentHeaderFrom } from './segment-header.ts';
+import { decodeSegmentHeader, type SegmentHeader, segmentHeaderBytes } from './segment-header.ts';
 import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
-import { markedNumber } from './segment-marker.ts';
+import { readMarker } from './segment-marker.ts';
 
 /** The result of recovery. */
 export interface RecoveredSegments {
@@ -31,13 +31,13 @@ export interface RecoveredSegments {
   /** The number of the next frame, and its offset in the last segment. */
   readonly nextFrame: number;
   readonly end: number;
-  /** Where the last whole frame begins; undefined when the last segment has none. */
+  /** Where the last complete frame begins; undefined when the last segment has none. */
   readonly lastFrame: number | undefined;
 }
 
 /** Builds the error for a log that has lost acknowledged data. */
-export const damaged = (where: string, reason: string): CodedError =>
-  new CodedError('log_damaged', `The Raft log is damaged at ${where}: ${reason}.`, {
+export const logDamagedError = (location: string, reason: string): CodedError =>
+  new CodedError('log_damaged', `The Raft log is damaged at ${location}: ${reason}.`, {
     hint:
       'Nothing was changed. If the cluster is still available, remove this node and let it join again ' +
       'with an empty directory: see "Replacing a node" in docs/guides/recovery.md. Never restore an older ' +
@@ -56,13 +56,13 @@ export const recoverSegments = (
   files: FileSystem,
   directory: string,
 ): RecoveredSegments | undefined => {
-  const { recovery, damage } = readAll(files, directory);
+  const { recovery, damage } = scanSegments(files, directory);
   if (damage !== undefined) throw damage;
   return recovery.result();
 };
 
 /** The readable prefix of a damaged log. */
-export interface ReadablePart {
+export interface ReadablePrefix {
   /** The last segment with a valid header. Undefined if the first header is damaged. */
   readonly lastSegment: Segment | undefined;
   /** The offset in that segment at which the valid data ends. */
@@ -71,25 +71,29 @@ export interface ReadablePart {
 }
 
 /** Returns the readable prefix, or undefined if the log is intact. Other errors are thrown. */
-export const readablePartOf = (files: FileSystem, directory: string): ReadablePart | undefined => {
-  const { recovery, damage } = readAll(files, directory);
+export const findReadablePrefix = (
+  files: FileSystem,
+  directory: string,
+): ReadablePrefix | undefined => {
+  const { recovery, damage } = scanSegments(files, directory);
   if (damage === undefined) return undefined;
   return { lastSegment: recovery.segments.last, end: recovery.end, damage };
 };
 
-const readAll = (files: FileSystem, directory: string) => {
+const scanSegments = (files: FileSystem, directory: string) => {
   const recovery = new Recovery(files, directory);
-  const numbers = segmentNumbersIn(files, directory);
+  const numbers = listSegmentNumbers(files, directory);
   let expected = numbers[0];
   try {
     for (const number of numbers) {
       if (number !== expected)
-        throw damaged(directory, `${segmentNameOf(expected ?? 0)} is missing`);
+        throw logDamagedError(directory, `${segmentNameOf(expected ?? 0)} is missing`);
       recovery.readSegment(number, number === numbers.at(-1));
       expected = number + 1;
     }
-    const newest = markedNumber(files, directory);
-    if (newest >= (expected ?? 1)) throw damaged(directory, `${segmentNameOf(newest)} is missing`);
+    const newest = readMarker(files, directory);
+    if (newest >= (expected ?? 1))
+      throw logDamagedError(directory, `${segmentNameOf(newest)} is missing`);
     return { recovery, damage: undefined };
   } catch (error) {
     if (!(error instanceof CodedError && error.code === 'log_damaged')) throw error;
@@ -98,10 +102,10 @@ const readAll = (files: FileSystem, directory: string) => {
 };
 
 /** The numbers of the segments in the directory, ascending. */
-export const segmentNumbersIn = (files: FileSystem, directory: string): number[] => {
+export const listSegmentNumbers = (files: FileSystem, directory: string): number[] => {
   const numbers: number[] = [];
   for (const name of files.list(directory)) {
-    const file = segmentFileFrom(name);
+    const file = parseSegmentFileName(name);
     if (file?.kind === 'segment') numbers.push(file.number);
   }
   return numbers.sort((a, b) => a - b);
@@ -117,7 +121,7 @@ class Recovery {
   readonly #positions = new PositionIndex();
   #state: LogState | undefined;
   #configurationEntries: Entry[] = [];
-  readonly #scratch = Buffer.allocUnsafeSlow(windowBytes);
+  readonly #scratch = Buffer.allocUnsafeSlow(readWindowBytes);
   #nextFrame = 0;
   #lastFrame: number | undefined;
 
@@ -142,13 +146,13 @@ class Recovery {
   readSegment(number: number, isLast: boolean): void {
     const path = join(this.#directory, segmentNameOf(number));
     withOpenFile(this.#files, path, (file) => {
-      const header = segmentHeaderFrom(firstPageOf(file), path);
+      const header = decodeSegmentHeader(readFirstPage(file), path);
       if (header === undefined || header.number !== number) {
-        throw damaged(path, 'its first page cannot be read');
+        throw logDamagedError(path, 'its first page cannot be read');
       }
-      const state = this.#begin(header, path);
-      const found = file.status().bytes;
-      const bytes = Math.max(found, header.bytes);
+      const state = this.#applyHeader(header, path);
+      const actualBytes = file.status().bytes;
+      const bytes = Math.max(actualBytes, header.bytes);
       const { salt, firstFrame } = header;
       this.segments.add({ number, bytes, salt, firstFrame }, state.terms.lastIndex);
       const reader = new SegmentReader(file, header, this.#scratch);
@@ -160,20 +164,21 @@ class Recovery {
         this.#apply(state, frame, number, path);
       }
       // A crash never shortens a segment, and the loss would otherwise look like a torn last frame.
-      if (found < bytes) throw damaged(path, `it has ${found} bytes, and was made with ${bytes}`);
+      if (actualBytes < bytes)
+        throw logDamagedError(path, `it has ${actualBytes} bytes, and was made with ${bytes}`);
       if (!isLast) return;
-      const later = reader.findLaterFrame(this.end, this.#nextFrame);
-      if (later !== undefined) {
-        throw damaged(
+      const laterFrameOffset = reader.findLaterFrame(this.end, this.#nextFrame);
+      if (laterFrameOffset !== undefined) {
+        throw logDamagedError(
           `${path}, byte ${this.end}`,
-          `no frame can be read there, but one follows at byte ${later}`,
+          `no frame can be read there, but one follows at byte ${laterFrameOffset}`,
         );
       }
     });
   }
 
   /** Checks that a segment's header matches the state left by the previous segments. */
-  #begin(header: SegmentHeader, path: string): LogState {
+  #applyHeader(header: SegmentHeader, path: string): LogState {
     const { hardState, previousIndex: index, previousTerm: term, firstFrame } = header;
     const state = this.#state;
     if (state === undefined) {
@@ -181,15 +186,15 @@ class Recovery {
       this.#nextFrame = firstFrame;
       return this.#state;
     }
-    const same =
+    const isContinuous =
       firstFrame === this.#nextFrame &&
       index === state.terms.lastIndex &&
       term === state.terms.lastTerm &&
       hardState.term === state.hardState.term &&
       hardState.votedFor === state.hardState.votedFor &&
       hardState.commitIndex === state.hardState.commitIndex;
-    if (!same) {
-      throw damaged(
+    if (!isContinuous) {
+      throw logDamagedError(
         path,
         `it begins with frame ${firstFrame} after entry ${index}, but the segment before it can ` +
           `be read to frame ${this.#nextFrame - 1} and entry ${state.terms.lastIndex} only`,
@@ -199,20 +204,20 @@ class Recovery {
   }
 
   #apply(state: LogState, frame: Frame, segment: number, path: string): void {
-    const where = `${path}, byte ${frame.position}`;
-    const records = readFrame(frame, where, readBatch);
+    const location = `${path}, byte ${frame.position}`;
+    const records = readFrame(frame, location, scanBatch);
     const reason = state.apply(records);
-    if (reason !== undefined) throw damaged(where, reason);
-    const at = { segment, position: frame.position, frame: frame.frame };
-    this.#positions.apply(records, at);
+    if (reason !== undefined) throw logDamagedError(location, reason);
+    const position = { segment, position: frame.position, frame: frame.frame };
+    this.#positions.apply(records, position);
     this.segments.apply(records, state.terms.lastIndex);
-    for (const record of records) this.#noteConfiguration(record);
+    for (const record of records) this.#trackConfiguration(record);
     this.#lastFrame = frame.position;
     this.#nextFrame = frame.frame + 1;
     this.end = frame.end;
   }
 
-  #noteConfiguration(record: ReadRecord): void {
+  #trackConfiguration(record: ScannedRecord): void {
     if (record.kind === 'truncate') {
       this.#configurationEntries = this.#configurationEntries.filter(
         (entry) => entry.index < record.from,
@@ -228,14 +233,14 @@ class Recovery {
 }
 
 /** Decodes a frame. Its checksum is valid, so a parse error means a bug or a newer format. */
-export const recordsOf = (frame: Frame, where: string): readonly LogRecord[] =>
-  readFrame(frame, where, decodeBatch);
+export const decodeFrame = (frame: Frame, location: string): readonly LogRecord[] =>
+  readFrame(frame, location, decodeBatch);
 
-const readFrame = <Read>(frame: Frame, where: string, read: (payload: Buffer) => Read): Read => {
+const readFrame = <T>(frame: Frame, location: string, read: (payload: Buffer) => T): T => {
   try {
     return read(frame.payload);
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
-    throw damaged(where, error.message);
+    throw logDamagedError(location, error.message);
   }
 };

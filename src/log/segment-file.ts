@@ -11,7 +11,7 @@ import {
   frameNumberTopByte,
   payloadMatches,
 } from './frame.ts';
-import { windowBytes } from './limits.ts';
+import { readWindowBytes } from './limits.ts';
 import { type SegmentHeader, segmentHeaderBytes } from './segment-header.ts';
 
 const suffix = '.log';
@@ -27,7 +27,7 @@ export const spareNameOf = (number: number): string =>
   `${String(number).padStart(digits, '0')}${spareSuffix}`;
 
 /** Parses a file name in the log directory. Returns undefined for unrelated files. */
-export const segmentFileFrom = (
+export const parseSegmentFileName = (
   name: string,
 ): { readonly kind: 'segment' | 'spare'; readonly number: number } | undefined => {
   const match = /^(\d{20})\.(log|spare)$/.exec(name);
@@ -37,7 +37,7 @@ export const segmentFileFrom = (
   return { kind: match[2] === 'log' ? 'segment' : 'spare', number };
 };
 
-/** A whole frame; `payload` is valid until the next one is read. */
+/** A complete frame; `payload` is valid until the next one is read. */
 export interface Frame {
   readonly frame: number;
   readonly position: number;
@@ -46,11 +46,11 @@ export interface Frame {
   readonly end: number;
 }
 
-const zerosBytes = 4096;
-const zeros = Buffer.alloc(zerosBytes);
+const pageBytes = 4096;
+const zeroPage = Buffer.alloc(pageBytes);
 
-const areZeros = (bytes: Buffer, at: number): boolean =>
-  at + zerosBytes <= bytes.length && zeros.equals(bytes.subarray(at, at + zerosBytes));
+const isZeroPage = (bytes: Buffer, at: number): boolean =>
+  at + pageBytes <= bytes.length && zeroPage.equals(bytes.subarray(at, at + pageBytes));
 
 /** The high bytes (at least one) shared by all frame numbers in this range. */
 const sharedTopBytes = (first: number, last: number): Buffer => {
@@ -89,8 +89,8 @@ export class SegmentReader {
     const header = this.#headerAt(position);
     if (header === undefined || header.frame !== frame) return undefined;
     if (header.payloadBytes > this.#fileBytes - position - frameHeaderBytes) return undefined;
-    const whole = this.#bytesAt(position, frameHeaderBytes + header.payloadBytes);
-    const payload = whole.subarray(frameHeaderBytes, frameHeaderBytes + header.payloadBytes);
+    const frameBytes = this.#bytesAt(position, frameHeaderBytes + header.payloadBytes);
+    const payload = frameBytes.subarray(frameHeaderBytes, frameHeaderBytes + header.payloadBytes);
     if (!payloadMatches(header, payload, this.#crcSeed)) return undefined;
     return { frame, position, payload, end: position + frameBytesOf(header.payloadBytes) };
   }
@@ -101,8 +101,8 @@ export class SegmentReader {
    */
   findLaterFrame(position: number, frame: number): number | undefined {
     const numberMax = frame + (this.#fileBytes - position) / frameHeaderBytes;
-    const top = sharedTopBytes(frame, Math.floor(numberMax));
-    const topAt = frameNumberTopByte + 1 - top.length;
+    const topBytes = sharedTopBytes(frame, Math.floor(numberMax));
+    const topBytesOffset = frameNumberTopByte + 1 - topBytes.length;
     for (let at = position + frameAlignmentBytes; at < this.#fileBytes; ) {
       const bytes = this.#bytesAt(at, frameHeaderBytes);
       const last = bytes.length - frameHeaderBytes;
@@ -110,14 +110,14 @@ export class SegmentReader {
       for (; offset <= last; offset += frameAlignmentBytes) {
         // Avoid a checksum at every offset. Skip zero pages (except their last offset, where a
         // header's number lies in the next page), and reject stale frames by number.
-        if (offset % zerosBytes === 0 && areZeros(bytes, offset)) {
-          offset += zerosBytes - 2 * frameAlignmentBytes;
+        if (offset % pageBytes === 0 && isZeroPage(bytes, offset)) {
+          offset += pageBytes - 2 * frameAlignmentBytes;
           continue;
         }
         if (bytes[offset + frameNumberTopByte] !== 0) {
           // Skip to just before the next offset that has these bytes.
-          const found = bytes.indexOf(top, offset + topAt + 1);
-          const next = found < 0 ? last + 1 : Math.min(found - topAt, last + 1);
+          const found = bytes.indexOf(topBytes, offset + topBytesOffset + 1);
+          const next = found < 0 ? last + 1 : Math.min(found - topBytesOffset, last + 1);
           offset = (Math.ceil(next / frameAlignmentBytes) - 1) * frameAlignmentBytes;
           continue;
         }
@@ -139,11 +139,11 @@ export class SegmentReader {
   #bytesAt(position: number, length: number): Buffer {
     const start = position - this.#windowStart;
     if (start < 0 || start + length > this.#window.length) {
-      const wanted = Math.min(Math.max(length, windowBytes), this.#fileBytes - position);
-      const fits = wanted <= this.#scratch.length;
+      const readBytes = Math.min(Math.max(length, readWindowBytes), this.#fileBytes - position);
+      const fits = readBytes <= this.#scratch.length;
       const bytes = fits
-        ? this.#scratch.subarray(0, Math.max(wanted, 0))
-        : Buffer.allocUnsafeSlow(wanted);
+        ? this.#scratch.subarray(0, Math.max(readBytes, 0))
+        : Buffer.allocUnsafeSlow(readBytes);
       this.#window = bytes.subarray(0, this.#file.read(bytes, position));
       this.#windowStart = position;
       return this.#window;
@@ -153,7 +153,7 @@ export class SegmentReader {
 }
 
 /** Reads a file's first page without validating it. */
-export const firstPageOf = (file: OpenFile): Buffer => {
+export const readFirstPage = (file: OpenFile): Buffer => {
   const page = Buffer.alloc(segmentHeaderBytes);
   return page.subarray(0, file.read(page, 0));
 };

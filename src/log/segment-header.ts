@@ -6,7 +6,7 @@ import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import { type HardState, type LogIndex, logIndex, type Term, term } from '#raft/types.ts';
-import { hardStateFrom, writeHardState } from './log-record.ts';
+import { decodeHardState, writeHardState } from './log-record.ts';
 
 /** Size of the header page. Frames follow it. */
 export const segmentHeaderBytes = 4096;
@@ -74,7 +74,7 @@ export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
  *
  * @throws CodedError `data_directory_foreign` for another format version
  */
-export const segmentHeaderFrom = (page: Buffer, path: string): SegmentHeader | undefined => {
+export const decodeSegmentHeader = (page: Buffer, path: string): SegmentHeader | undefined => {
   if (page.length < segmentHeaderBytes || !page.subarray(0, 8).equals(magic)) return undefined;
   const version = page.readUInt32LE(8);
   if (version !== formatVersion) {
@@ -88,30 +88,30 @@ export const segmentHeaderFrom = (page: Buffer, path: string): SegmentHeader | u
   if (length > segmentHeaderBytes - fixedBytes) return undefined;
   const message = page.subarray(fixedBytes, fixedBytes + length);
   if (crc32(message) !== page.readUInt32LE(16)) return undefined;
-  return headerFrom(message);
+  return decodeHeaderFields(message);
 };
 
-const headerFrom = (message: Buffer): SegmentHeader => {
-  const numbers: Record<number, number> = {};
+const decodeHeaderFields = (message: Buffer): SegmentHeader => {
+  const varints: Record<number, number> = {};
   let salt = new Uint8Array(0);
-  let hardState = hardStateFrom(new Uint8Array(0));
+  let hardState = decodeHardState(new Uint8Array(0));
   const reader = new WireReader(message);
   while (!reader.done) {
     const tag = reader.tag();
     const number = Math.floor(tag / 8);
-    if (tag % 8 === wireType.varint) numbers[number] = reader.varint();
+    if (tag % 8 === wireType.varint) varints[number] = reader.varint();
     else if (tag === field.salt * 8 + wireType.bytes) salt = new Uint8Array(reader.bytes());
     else if (tag === field.hardState * 8 + wireType.bytes) {
-      hardState = hardStateFrom(reader.bytes());
+      hardState = decodeHardState(reader.bytes());
     } else reader.skip(tag);
   }
   return {
-    number: numbers[field.number] ?? 0,
+    number: varints[field.number] ?? 0,
     salt,
-    firstFrame: numbers[field.firstFrame] ?? 0,
+    firstFrame: varints[field.firstFrame] ?? 0,
     hardState,
-    previousIndex: logIndex(numbers[field.previousIndex] ?? 0),
-    previousTerm: term(numbers[field.previousTerm] ?? 0),
-    bytes: numbers[field.bytes] ?? 0,
+    previousIndex: logIndex(varints[field.previousIndex] ?? 0),
+    previousTerm: term(varints[field.previousTerm] ?? 0),
+    bytes: varints[field.bytes] ?? 0,
   };
 };

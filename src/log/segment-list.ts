@@ -1,6 +1,6 @@
 // In-memory indexes of the log: its segments, and the file positions of entries.
 import { indexAfter, type LogIndex } from '#raft/types.ts';
-import type { ReadRecord } from './command-run.ts';
+import type { ScannedRecord } from './command-run.ts';
 import { positionSpacingBytes } from './limits.ts';
 
 /** One segment. */
@@ -11,7 +11,7 @@ export interface Segment {
   readonly firstFrame: number;
 }
 
-interface Listed {
+interface SegmentRange {
   readonly segment: Segment;
   /** The last entry of the log that lies in this segment or before it. */
   endIndex: LogIndex;
@@ -19,45 +19,45 @@ interface Listed {
 
 /** All segments, oldest first. The last one is active. */
 export class SegmentList {
-  readonly #listed: Listed[] = [];
+  readonly #ranges: SegmentRange[] = [];
 
   get last(): Segment | undefined {
-    return this.#listed.at(-1)?.segment;
+    return this.#ranges.at(-1)?.segment;
   }
 
   /** The segments from the one with this number on. */
   from(number: number): readonly Segment[] {
-    return this.#listed.map(({ segment }) => segment).filter((segment) => segment.number >= number);
+    return this.#ranges.map(({ segment }) => segment).filter((segment) => segment.number >= number);
   }
 
   /** Adds a new active segment to a log that ends at `lastIndex`. */
   add(segment: Segment, lastIndex: LogIndex): void {
-    this.#listed.push({ segment, endIndex: lastIndex });
+    this.#ranges.push({ segment, endIndex: lastIndex });
   }
 
   /** Records a batch written to the active segment. `lastIndex` is the new end of the log. */
-  apply(records: readonly ReadRecord[], lastIndex: LogIndex): void {
+  apply(records: readonly ScannedRecord[], lastIndex: LogIndex): void {
     for (const record of records) {
-      if (record.kind === 'truncate') this.#lower(indexAfter(record.from, -1));
-      else if (record.kind === 'snapshot') this.#lower(record.index);
+      if (record.kind === 'truncate') this.#capEndIndexes(indexAfter(record.from, -1));
+      else if (record.kind === 'snapshot') this.#capEndIndexes(record.index);
     }
-    const last = this.#listed.at(-1);
+    const last = this.#ranges.at(-1);
     if (last !== undefined) last.endIndex = lastIndex;
   }
 
   /** Returns the oldest segment and its last index, if it is inactive and ends by `index`. */
   oldestWithin(index: LogIndex): { segment: Segment; endIndex: LogIndex } | undefined {
-    const oldest = this.#listed[0];
-    if (oldest === undefined || this.#listed.length === 1) return undefined;
+    const oldest = this.#ranges[0];
+    if (oldest === undefined || this.#ranges.length === 1) return undefined;
     return oldest.endIndex <= index ? oldest : undefined;
   }
 
   removeOldest(): void {
-    this.#listed.shift();
+    this.#ranges.shift();
   }
 
-  #lower(index: LogIndex): void {
-    for (const listed of this.#listed) if (listed.endIndex > index) listed.endIndex = index;
+  #capEndIndexes(index: LogIndex): void {
+    for (const range of this.#ranges) if (range.endIndex > index) range.endIndex = index;
   }
 }
 
@@ -80,11 +80,11 @@ interface Point extends LogPosition {
 export class PositionIndex {
   #points: Point[] = [];
 
-  /** Indexes the batch whose frame is at `at`. */
-  apply(records: readonly ReadRecord[], at: LogPosition): void {
+  /** Indexes the batch whose frame is at `location`. */
+  apply(records: readonly ScannedRecord[], location: LogPosition): void {
     for (const record of records) {
-      if (record.kind === 'entry') this.#note(record.entry.index, at);
-      else if (record.kind === 'commands') this.#note(record.from, at);
+      if (record.kind === 'entry') this.#maybeAddPoint(record.entry.index, location);
+      else if (record.kind === 'commands') this.#maybeAddPoint(record.from, location);
       else if (record.kind === 'truncate') this.#truncate(record.from);
       else if (record.kind === 'snapshot') this.#points = [];
     }
@@ -112,13 +112,13 @@ export class PositionIndex {
     this.#points = this.#points.filter((point) => point.segment > through);
   }
 
-  #note(index: LogIndex, at: LogPosition): void {
+  #maybeAddPoint(index: LogIndex, location: LogPosition): void {
     const last = this.#points.at(-1);
-    const near =
+    const isNearLastPoint =
       last !== undefined &&
-      last.segment === at.segment &&
-      at.position - last.position < positionSpacingBytes;
-    if (!near) this.#points.push({ index, ...at });
+      last.segment === location.segment &&
+      location.position - last.position < positionSpacingBytes;
+    if (!isNearLastPoint) this.#points.push({ index, ...location });
   }
 
   #truncate(from: LogIndex): void {

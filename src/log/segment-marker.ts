@@ -4,23 +4,23 @@ import { join } from 'node:path';
 import { type FileSystem, isDiskFull } from '#io/file-system.ts';
 import { segmentNameOf } from './segment-file.ts';
 
-const markName = /^\d{20}\.newest$/;
+const markerPattern = /^\d{20}\.newest$/;
 
-const marksIn = (files: FileSystem, directory: string): readonly string[] =>
-  files.list(directory).filter((name) => markName.test(name));
+const listMarkers = (files: FileSystem, directory: string): readonly string[] =>
+  files.list(directory).filter((name) => markerPattern.test(name));
 
 /** A lower bound on the newest segment's number, or 0 if there is no marker. */
-export const markedNumber = (files: FileSystem, directory: string): number =>
-  Number.parseInt(marksIn(files, directory).at(-1) ?? '0', 10);
+export const readMarker = (files: FileSystem, directory: string): number =>
+  Number.parseInt(listMarkers(files, directory).at(-1) ?? '0', 10);
 
 /** Call once the segment's name is durable. On a full disk the marker lags, which is harmless. */
-export const markNewest = (files: FileSystem, directory: string, number: number): void => {
+export const writeMarker = (files: FileSystem, directory: string, number: number): void => {
   const name = segmentNameOf(number).replace(/log$/, 'newest');
-  const before = marksIn(files, directory).at(-1);
-  if (before === name) return;
+  const previous = listMarkers(files, directory).at(-1);
+  if (previous === name) return;
   try {
-    if (before === undefined) files.create(join(directory, name)).close();
-    else files.rename(join(directory, before), join(directory, name));
+    if (previous === undefined) files.create(join(directory, name)).close();
+    else files.rename(join(directory, previous), join(directory, name));
   } catch (error) {
     if (isDiskFull(error)) return;
     throw error;
@@ -29,7 +29,7 @@ export const markNewest = (files: FileSystem, directory: string, number: number)
 };
 
 /** Removes the marker, for a repair that discards segments. */
-export const forgetNewest = (files: FileSystem, directory: string): void => {
-  for (const name of marksIn(files, directory)) files.remove(join(directory, name));
+export const removeMarker = (files: FileSystem, directory: string): void => {
+  for (const name of listMarkers(files, directory)) files.remove(join(directory, name));
   files.syncDirectory(directory);
 };

@@ -11,17 +11,17 @@ import { DroppedFiles } from '#io/large-file.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import type { Random } from '#io/random.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
-import { readBatch } from './command-run.ts';
+import { scanBatch } from './command-run.ts';
 import type { DurableLogOptions, RecoveredLog } from './durable-log.ts';
 import { crcSeedOf, encodeFrameHeader, frameBytesOf } from './frame.ts';
-import { spareWantedAtShare } from './limits.ts';
-import { emptyBeginning, LogState } from './log-state.ts';
+import { spareThresholdFraction } from './limits.ts';
+import { emptyLogState, LogState } from './log-state.ts';
 import { EntryReader } from './read-entries.ts';
 import { type RecoveredSegments, recoverSegments } from './recover-log.ts';
 import { SegmentReader, segmentNameOf } from './segment-file.ts';
 import { encodeSegmentHeader, saltBytes, segmentHeaderBytes } from './segment-header.ts';
 import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
-import { markNewest } from './segment-marker.ts';
+import { writeMarker } from './segment-marker.ts';
 import { SpareSegments } from './spare-segments.ts';
 
 /** Injected dependencies. */
@@ -32,7 +32,7 @@ export interface SegmentedLogEffects {
 }
 
 /** The segment being written. */
-interface Active {
+interface ActiveSegment {
   readonly segment: Segment;
   readonly crcSeed: number;
   readonly file: OpenFile;
@@ -52,7 +52,7 @@ export class SegmentedLog {
   readonly #spares: SpareSegments;
   /** Compacted segments whose space has not been reclaimed yet. */
   readonly #compacted = new DroppedFiles();
-  #active: Active;
+  #active: ActiveSegment;
   #nextFrame: number;
   #failed = false;
 
@@ -69,15 +69,16 @@ export class SegmentedLog {
     const { directory, segmentBytes } = options;
     invariant(segmentBytes > segmentHeaderBytes, 'a segment is larger than its header');
     ensureDirectory(files, directory);
-    const found = recoverSegments(files, directory);
-    this.#state = found?.state ?? new LogState(emptyBeginning);
-    this.#segments = found?.segments ?? new SegmentList();
-    this.#positions = found?.positions ?? new PositionIndex();
-    this.#nextFrame = found?.nextFrame ?? 1;
+    const existing = recoverSegments(files, directory);
+    this.#state = existing?.state ?? new LogState(emptyLogState);
+    this.#segments = existing?.segments ?? new SegmentList();
+    this.#positions = existing?.positions ?? new PositionIndex();
+    this.#nextFrame = existing?.nextFrame ?? 1;
     this.#spares = new SpareSegments(files, directory, segmentBytes);
     // Directory entries from the previous run may not be durable yet.
     files.syncDirectory(directory);
-    this.#active = found === undefined ? this.#begin(0) : this.#resume(found);
+    this.#active =
+      existing === undefined ? this.#startSegment(0) : this.#reopenLastSegment(existing);
     this.#reader = new EntryReader(files, directory, this.#segments, this.#positions, this.#state);
     const { terms, hardState } = this.#state;
     this.recovered = {
@@ -87,7 +88,7 @@ export class SegmentedLog {
       terms: [...terms.ranges],
       lastIndex: terms.lastIndex,
       recentEntries: this.#reader.newest(options.recentBytesMax),
-      configurationEntries: found?.configurationEntries ?? [],
+      configurationEntries: existing?.configurationEntries ?? [],
     };
   }
 
@@ -133,7 +134,7 @@ export class SegmentedLog {
    */
   prepare(): boolean {
     const { position, segment } = this.#active;
-    if (this.#failed || position < segment.bytes * spareWantedAtShare) return false;
+    if (this.#failed || position < segment.bytes * spareThresholdFraction) return false;
     try {
       return this.#spares.prepareSlice();
     } catch (error) {
@@ -158,20 +159,20 @@ export class SegmentedLog {
   }
 
   #append(payload: Uint8Array): number {
-    const records = readBatch(payload);
+    const records = scanBatch(payload);
     const bytes = frameBytesOf(payload.length);
     if (this.#active.position + bytes > this.#active.segment.bytes) this.#rotate(bytes);
     const active = this.#active;
     const header = encodeFrameHeader(this.#nextFrame, payload, active.crcSeed);
     // A full disk may leave a partial frame. Recovery drops it, and a retry overwrites it.
-    refuseWhenFull(() => active.file.write([header, payload], active.position));
+    translateDiskFull(() => active.file.write([header, payload], active.position));
     const { clock } = this.#effects;
     const start = clock.monotonicMs();
     active.file.syncData();
     const micros = Math.round((clock.monotonicMs() - start) * 1000);
 
     const reason = this.#state.apply(records);
-    invariant(reason === undefined, `an append follows what is in the log: ${reason}`);
+    invariant(reason === undefined, `an append is consistent with the log: ${reason}`);
     const { segment, position } = active;
     this.#positions.apply(records, { segment: segment.number, position, frame: this.#nextFrame });
     this.#segments.apply(records, this.#state.terms.lastIndex);
@@ -185,18 +186,18 @@ export class SegmentedLog {
 
   #rotate(frameBytes: number): void {
     const previous = this.#active;
-    this.#active = this.#begin(frameBytes);
+    this.#active = this.#startSegment(frameBytes);
     previous.file.close();
   }
 
   /** Starts a segment large enough for the frame. It is renamed only after its header is synced. */
-  #begin(frameBytes: number): Active {
+  #startSegment(frameBytes: number): ActiveSegment {
     const { files, random } = this.#effects;
     const { directory, segmentBytes } = this.#options;
     const number = (this.#segments.last?.number ?? 0) + 1;
-    const needed = Math.max(segmentBytes, segmentHeaderBytes + frameBytes);
-    const spare = refuseWhenFull(
-      () => this.#spares.take(needed),
+    const fileBytes = Math.max(segmentBytes, segmentHeaderBytes + frameBytes);
+    const spare = translateDiskFull(
+      () => this.#spares.take(fileBytes),
       () => this.#spares.abandon(),
     );
     const salt = random.bytes(saltBytes);
@@ -208,11 +209,11 @@ export class SegmentedLog {
       hardState,
       previousIndex: terms.lastIndex,
       previousTerm: terms.lastTerm,
-      bytes: needed,
+      bytes: fileBytes,
     });
     const file = files.open(spare, 'write');
     try {
-      refuseWhenFull(() => file.write([page], 0));
+      translateDiskFull(() => file.write([page], 0));
       file.syncData();
     } catch (error) {
       file.close();
@@ -221,30 +222,33 @@ export class SegmentedLog {
     }
     files.rename(spare, join(directory, segmentNameOf(number)));
     files.syncDirectory(directory);
-    markNewest(files, directory, number);
-    this.#spares.forget(spare);
-    const segment = { number, bytes: needed, salt, firstFrame: this.#nextFrame };
+    writeMarker(files, directory, number);
+    this.#spares.untrack(spare);
+    const segment = { number, bytes: fileBytes, salt, firstFrame: this.#nextFrame };
     this.#segments.add(segment, terms.lastIndex);
     return { segment, crcSeed: crcSeedOf(salt), file, position: segmentHeaderBytes };
   }
 
   /** Reopens the last segment for appending. */
-  #resume(found: RecoveredSegments): Active {
+  #reopenLastSegment(existing: RecoveredSegments): ActiveSegment {
     const segment = this.#segments.last;
     invariant(segment !== undefined, 'a recovered log has a segment');
     const path = join(this.#options.directory, segmentNameOf(segment.number));
     const file = this.#effects.files.open(path, 'write');
-    if (found.lastFrame !== undefined) {
+    if (existing.lastFrame !== undefined) {
       // Rewrite the last frame, which may exist only in the page cache. If the previous run's sync
       // failed, a sync alone would succeed without writing it.
-      const frame = new SegmentReader(file, segment).frameAt(found.lastFrame, found.nextFrame - 1);
+      const frame = new SegmentReader(file, segment).frameAt(
+        existing.lastFrame,
+        existing.nextFrame - 1,
+      );
       invariant(frame !== undefined, 'the last frame can be read twice');
       const header = encodeFrameHeader(frame.frame, frame.payload, crcSeedOf(segment.salt));
       file.write([header, frame.payload], frame.position);
       file.syncData();
     }
-    markNewest(this.#effects.files, this.#options.directory, segment.number);
-    return { segment, crcSeed: crcSeedOf(segment.salt), file, position: found.end };
+    writeMarker(this.#effects.files, this.#options.directory, segment.number);
+    return { segment, crcSeed: crcSeedOf(segment.salt), file, position: existing.end };
   }
 
   #compact(index: LogIndex): void {
@@ -255,7 +259,8 @@ export class SegmentedLog {
       const oldest = this.#segments.oldestWithin(index);
       if (oldest === undefined) return;
       const path = join(directory, segmentNameOf(oldest.segment.number));
-      if (oldest.segment.bytes === segmentBytes && this.#spares.wanted) this.#spares.reuse(path);
+      if (oldest.segment.bytes === segmentBytes && this.#spares.hasCapacity)
+        this.#spares.reuse(path);
       else {
         // Freeing the space at once would delay appends by 0.4 ms per MB.
         this.#compacted.add(files.open(path, 'write'));
@@ -284,7 +289,7 @@ const ensureDirectory = (files: FileSystem, directory: string): void => {
 };
 
 /** Runs `step`. If the disk is full, calls `undo` and throws CodedError `disk_full`. */
-export const refuseWhenFull = <T>(step: () => T, undo: () => void = () => undefined): T => {
+export const translateDiskFull = <T>(step: () => T, undo: () => void = () => undefined): T => {
   try {
     return step();
   } catch (error) {

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { invariant } from '#invariant.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { sparesMax, zeroSliceBytes } from './limits.ts';
-import { segmentFileFrom, spareNameOf } from './segment-file.ts';
+import { parseSegmentFileName, spareNameOf } from './segment-file.ts';
 
-interface Filling {
+interface PartialSpare {
   readonly path: string;
   readonly file: OpenFile;
   filledBytes: number;
@@ -18,7 +18,7 @@ export class SpareSegments {
   readonly #directory: string;
   readonly #segmentBytes: number;
   readonly #ready: string[] = [];
-  #filling: Filling | undefined;
+  #partial: PartialSpare | undefined;
 
   /** Keeps complete spares from the previous run and removes partial ones. */
   constructor(files: FileSystem, directory: string, segmentBytes: number) {
@@ -26,40 +26,40 @@ export class SpareSegments {
     this.#directory = directory;
     this.#segmentBytes = segmentBytes;
     for (const name of files.list(directory)) {
-      if (segmentFileFrom(name)?.kind !== 'spare') continue;
+      if (parseSegmentFileName(name)?.kind !== 'spare') continue;
       const path = join(directory, name);
-      const whole = files.status(path)?.bytes === segmentBytes;
-      if (whole && this.#ready.length < sparesMax) this.#ready.push(path);
+      const isComplete = files.status(path)?.bytes === segmentBytes;
+      if (isComplete && this.#ready.length < sparesMax) this.#ready.push(path);
       else files.remove(path);
     }
   }
 
   /** Whether a segment that is no longer needed should become a spare. */
-  get wanted(): boolean {
+  get hasCapacity(): boolean {
     return this.#ready.length < sparesMax;
   }
 
   /** Writes one slice of the next spare; false when there is nothing to prepare. */
   prepareSlice(): boolean {
     if (this.#ready.length > 0) return false;
-    this.#filling ??= this.#create(this.#freePath());
-    return this.#fill(this.#filling);
+    this.#partial ??= this.#create(this.#unusedPath());
+    return this.#fill(this.#partial);
   }
 
   /** Removes a partial spare when the disk is full. */
   abandon(): void {
-    const filling = this.#filling;
-    if (filling === undefined) return;
-    this.#filling = undefined;
-    filling.file.close();
-    this.#files.remove(filling.path);
+    const partial = this.#partial;
+    if (partial === undefined) return;
+    this.#partial = undefined;
+    partial.file.close();
+    this.#files.remove(partial.path);
   }
 
   /**
-   * The path of a file of at least `bytes`; call `forget` or `discard` for it afterwards.
+   * The path of a file of at least `bytes`; call `untrack` or `discard` for it afterwards.
    */
   take(bytes: number): string {
-    if (bytes > this.#segmentBytes) return this.#makeLarge(bytes);
+    if (bytes > this.#segmentBytes) return this.#createOversized(bytes);
     while (this.prepareSlice());
     const path = this.#ready[0];
     invariant(path !== undefined, 'a fully prepared spare is ready');
@@ -67,67 +67,67 @@ export class SpareSegments {
   }
 
   /** Stops tracking a file that became a segment. */
-  forget(path: string): void {
-    const at = this.#ready.indexOf(path);
-    if (at >= 0) this.#ready.splice(at, 1);
+  untrack(path: string): void {
+    const position = this.#ready.indexOf(path);
+    if (position >= 0) this.#ready.splice(position, 1);
   }
 
   /** Removes a file that could not become a segment. */
   discard(path: string): void {
-    this.forget(path);
+    this.untrack(path);
     this.#files.remove(path);
   }
 
   /** Turns a standard-size segment into a spare. The caller syncs the directory. */
   reuse(path: string): void {
-    const spare = this.#freePath();
+    const spare = this.#unusedPath();
     this.#files.rename(path, spare);
     this.#ready.push(spare);
   }
 
   /** Closes a partial spare. The next run removes it. */
   close(): void {
-    this.#filling?.file.close();
-    this.#filling = undefined;
+    this.#partial?.file.close();
+    this.#partial = undefined;
   }
 
-  #makeLarge(bytes: number): string {
-    const filling = this.#create(this.#freePath());
+  #createOversized(bytes: number): string {
+    const partial = this.#create(this.#unusedPath());
     try {
-      while (filling.filledBytes < bytes) this.#writeSlice(filling, bytes);
+      while (partial.filledBytes < bytes) this.#writeSlice(partial, bytes);
     } catch (error) {
-      this.#files.remove(filling.path);
+      this.#files.remove(partial.path);
       throw error;
     } finally {
-      filling.file.close();
+      partial.file.close();
     }
-    return filling.path;
+    return partial.path;
   }
 
-  #create(path: string): Filling {
+  #create(path: string): PartialSpare {
     return { path, file: this.#files.create(path), filledBytes: 0 };
   }
 
-  #fill(filling: Filling): boolean {
-    this.#writeSlice(filling, this.#segmentBytes);
-    if (filling.filledBytes < this.#segmentBytes) return true;
-    filling.file.close();
-    this.#filling = undefined;
-    this.#ready.push(filling.path);
+  #fill(partial: PartialSpare): boolean {
+    this.#writeSlice(partial, this.#segmentBytes);
+    if (partial.filledBytes < this.#segmentBytes) return true;
+    partial.file.close();
+    this.#partial = undefined;
+    this.#ready.push(partial.path);
     return false;
   }
 
-  #writeSlice(filling: Filling, bytes: number): void {
-    const sliceBytes = Math.min(zeroSliceBytes, bytes - filling.filledBytes);
-    filling.file.writeZeros(sliceBytes, filling.filledBytes);
+  #writeSlice(partial: PartialSpare, bytes: number): void {
+    const sliceBytes = Math.min(zeroSliceBytes, bytes - partial.filledBytes);
+    partial.file.writeZeros(sliceBytes, partial.filledBytes);
     // Every slice is synced: otherwise the next append would wait for all of them.
-    filling.file.syncData();
-    filling.filledBytes += sliceBytes;
+    partial.file.syncData();
+    partial.filledBytes += sliceBytes;
   }
 
   /** Returns an unused spare path. */
-  #freePath(): string {
-    const used = [...this.#ready, this.#filling?.path];
+  #unusedPath(): string {
+    const used = [...this.#ready, this.#partial?.path];
     for (let slot = 1; ; slot++) {
       const path = join(this.#directory, spareNameOf(slot));
       if (!used.includes(path) && this.#files.status(path) === undefined) return path;

@@ -59,9 +59,10 @@ export class TermRanges {
   compact(index: LogIndex): void {
     const term = this.termOf(index) ?? termZero;
     const first = indexAfter(index);
-    const kept = this.#ranges.filter((range) => range.from > first);
+    const laterRanges = this.#ranges.filter((range) => range.from > first);
     const firstTerm = this.termOf(first);
-    this.#ranges = firstTerm === undefined ? [] : [{ from: first, term: firstTerm }, ...kept];
+    this.#ranges =
+      firstTerm === undefined ? [] : [{ from: first, term: firstTerm }, ...laterRanges];
     this.#compactedIndex = index;
     this.#compactedTerm = term;
   }

@@ -40,7 +40,7 @@ export type FromLogThread =
   | { readonly kind: 'closed' };
 
 /** Returns the bytes in an unshared buffer, which is safe to transfer. */
-export const transferable = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => {
+export const toTransferable = (bytes: Uint8Array): Uint8Array<ArrayBuffer> => {
   const { buffer } = bytes;
   return buffer instanceof ArrayBuffer && buffer.byteLength === bytes.length
     ? new Uint8Array(buffer)
@@ -61,5 +61,5 @@ export const serializeError = (error: unknown): SerializedError => {
 };
 
 /** Reverses `serializeError`. */
-export const errorFrom = ({ code, message, hint }: SerializedError): CodedError =>
+export const deserializeError = ({ code, message, hint }: SerializedError): CodedError =>
   new CodedError(code, message, hint === undefined ? {} : { hint });

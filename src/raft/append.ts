@@ -3,19 +3,19 @@ import { invariant } from '#invariant.ts';
 import { isVoter, membershipProblem, membersOf } from './configuration.ts';
 import { entryBytes } from './log-view.ts';
 import { reconcileProgress } from './progress.ts';
-import type { Leading, RaftState } from './raft-state.ts';
+import type { LeaderState, RaftState } from './raft-state.ts';
 import { type Entry, type EntryKind, indexAfter } from './types.ts';
 
 /** Appends an entry in the current term. The next Ready persists and replicates it. */
-export const appendOwn = (
+export const appendAsLeader = (
   state: RaftState,
-  role: Leading,
+  role: LeaderState,
   kind: EntryKind,
   data: Uint8Array,
 ): Entry => {
   invariant(state.role === role, 'only the leader creates entries');
   const entry: Entry = { index: indexAfter(state.log.lastIndex), term: state.term, kind, data };
-  invariant(entry.index >= role.barrierIndex, 'the first entry of a leadership is its barrier');
+  invariant(entry.index >= role.barrierIndex, 'a leader starts its term with a barrier');
   state.log.append([entry]);
   role.uncommittedBytes += entryBytes(entry);
   applyConfigurations(state, [entry]);
@@ -31,14 +31,14 @@ export const applyConfigurations = (state: RaftState, entries: readonly Entry[])
     invariant(membershipProblem(membership) === undefined, 'the log holds valid configurations');
     state.history.append({ index: entry.index, membership });
   }
-  if (state.role.kind === 'leader') followMembers(state, state.role);
+  if (state.role.kind === 'leader') updateFollowers(state, state.role);
 };
 
 /**
  * Tracks the members of every configuration that may still be in effect. Nodes removed by an
  * uncommitted configuration are included, so that they learn of their removal.
  */
-export const followMembers = (state: RaftState, role: Leading): void => {
+export const updateFollowers = (state: RaftState, role: LeaderState): void => {
   const members = new Set(
     state.history.since(state.commitIndex).flatMap(({ membership }) => membersOf(membership)),
   );

@@ -1,20 +1,20 @@
 // Advances the commit index (dissertation 3.5, 3.6.2). A commit may end a joint configuration (4.3)
 // or make a removed leader step down (4.2.2).
 import { invariant } from '#invariant.ts';
-import { appendOwn } from './append.ts';
+import { appendAsLeader } from './append.ts';
 import { isJoint, isVoter, leaveJoint } from './configuration.ts';
 import { entryBytes } from './log-view.ts';
-import { quorumReached } from './quorum.ts';
-import { type Leading, membershipOf, type RaftState } from './raft-state.ts';
+import { quorumValue } from './quorum.ts';
+import { type LeaderState, membershipOf, type RaftState } from './raft-state.ts';
 import { replicate } from './replication.ts';
 import { becomeFollower } from './role.ts';
 import { transferBeforeLeaving } from './transfer.ts';
-import { indexAfter, type LogIndex, laterOf, logIndex } from './types.ts';
+import { indexAfter, type LogIndex, logIndex, maxIndex } from './types.ts';
 
 /** Marks entries up to `index` as committed. */
 export const advanceCommit = (state: RaftState, index: LogIndex): void => {
   invariant(index >= state.commitIndex, 'the commit index never decreases');
-  invariant(index <= state.log.lastIndex, 'the log holds what is committed');
+  invariant(index <= state.log.lastIndex, 'the commit index is within the log');
   state.commitIndex = index;
 };
 
@@ -23,35 +23,35 @@ export const advanceCommit = (state: RaftState, index: LogIndex): void => {
  * earlier terms are committed only indirectly, because even one stored on a majority can still be
  * overwritten (3.6.2, figure 3.7).
  */
-export const maybeCommit = (state: RaftState, role: Leading): void => {
-  const reached = quorumReached(membershipOf(state), (node) =>
+export const maybeCommit = (state: RaftState, role: LeaderState): void => {
+  const quorumIndex = quorumValue(membershipOf(state), (node) =>
     node === state.self ? state.persistence.durableIndex : (role.progress.get(node)?.match ?? 0),
   );
-  if (reached <= state.commitIndex || reached < role.barrierIndex) return;
-  invariant(reached <= state.log.lastIndex, 'the quorum index is within the log');
-  const index = logIndex(reached);
+  if (quorumIndex <= state.commitIndex || quorumIndex < role.barrierIndex) return;
+  invariant(quorumIndex <= state.log.lastIndex, 'the quorum index is within the log');
+  const index = logIndex(quorumIndex);
   invariant(
     state.log.matches(index, state.term),
     'entries from the barrier on have the current term',
   );
-  countCommitted(state, role, index);
+  reduceUncommittedBytes(state, role, index);
   advanceCommit(state, index);
   afterCommit(state, role);
 };
 
-const countCommitted = (state: RaftState, role: Leading, index: LogIndex): void => {
-  const from = laterOf(indexAfter(state.commitIndex), role.barrierIndex);
+const reduceUncommittedBytes = (state: RaftState, role: LeaderState, index: LogIndex): void => {
+  const from = maxIndex(indexAfter(state.commitIndex), role.barrierIndex);
   const entries = state.log.slice(from, index, Number.POSITIVE_INFINITY);
   invariant(entries !== undefined, 'own entries stay in memory until they are committed');
   for (const entry of entries) role.uncommittedBytes -= entryBytes(entry);
   invariant(role.uncommittedBytes >= 0, 'the uncommitted bytes are never negative');
 };
 
-const afterCommit = (state: RaftState, role: Leading): void => {
+const afterCommit = (state: RaftState, role: LeaderState): void => {
   const { index, membership } = state.history.latest;
   if (index > state.commitIndex) return;
   if (isJoint(membership)) {
-    if (membership.autoLeave) leaveAutomatically(state, role);
+    if (membership.autoLeave) autoLeaveJoint(state, role);
     return;
   }
   role.membersDue = true;
@@ -59,18 +59,18 @@ const afterCommit = (state: RaftState, role: Leading): void => {
 };
 
 /** Leaves a committed joint configuration (4.3). */
-const leaveAutomatically = (state: RaftState, role: Leading): void => {
-  const left = leaveJoint(membershipOf(state));
-  invariant(left.kind === 'changed', 'a joint configuration can be left');
-  const entry = { membership: left.membership, context: new Uint8Array(0) };
-  appendOwn(state, role, 'configuration', state.options.configurationCodec.encode(entry));
+const autoLeaveJoint = (state: RaftState, role: LeaderState): void => {
+  const result = leaveJoint(membershipOf(state));
+  invariant(result.kind === 'changed', 'a joint configuration can be left');
+  const entry = { membership: result.membership, context: new Uint8Array(0) };
+  appendAsLeader(state, role, 'configuration', state.options.configurationCodec.encode(entry));
 };
 
 /**
  * Steps down once this leader's removal is committed (4.2.2). It first sends the commit index and
  * asks an up-to-date voter to campaign, which saves an election timeout (3.10).
  */
-const stepDownRemoved = (state: RaftState, role: Leading): void => {
+const stepDownRemoved = (state: RaftState, role: LeaderState): void => {
   invariant(state.history.latest.index <= state.commitIndex, 'the removal is committed');
   replicate(state, role);
   transferBeforeLeaving(state, role);

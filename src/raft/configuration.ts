@@ -13,12 +13,12 @@ export type ConfigurationFault =
   | 'needs-joint';
 
 /** The result of a change. */
-export type Changed =
+export type ChangeResult =
   | { readonly kind: 'changed'; readonly membership: Membership }
   | { readonly kind: 'refused'; readonly fault: ConfigurationFault };
 
 /** The membership of a node without a log. It has no voters, so the node never campaigns. */
-export const noMembership: Membership = {
+export const emptyMembership: Membership = {
   voters: [],
   votersOutgoing: [],
   learners: [],
@@ -84,7 +84,7 @@ const membershipOf = (draft: Draft, autoLeave: boolean): Membership => {
 };
 
 /** Applies one change to the incoming half. The outgoing half is never modified. */
-const applyStep = (draft: Draft, change: MembershipChange): void => {
+const applyChange = (draft: Draft, change: MembershipChange): void => {
   const { node } = change;
   switch (change.kind) {
     case 'add-voter':
@@ -110,9 +110,9 @@ const applyStep = (draft: Draft, change: MembershipChange): void => {
   }
 };
 
-const refused = (fault: ConfigurationFault): Changed => ({ kind: 'refused', fault });
+const refused = (fault: ConfigurationFault): ChangeResult => ({ kind: 'refused', fault });
 
-const votersChanged = (before: readonly NodeId[], after: ReadonlySet<NodeId>): number =>
+const countVoterChanges = (before: readonly NodeId[], after: ReadonlySet<NodeId>): number =>
   before.filter((node) => !after.has(node)).length +
   [...after].filter((node) => !before.includes(node)).length;
 
@@ -120,15 +120,15 @@ const votersChanged = (before: readonly NodeId[], after: ReadonlySet<NodeId>): n
  * Changes at most one voter, so that the old and new majorities overlap (4.1). Any number of
  * learners may change.
  */
-export const changeSimply = (
+export const applySimpleChange = (
   membership: Membership,
   changes: readonly MembershipChange[],
-): Changed => {
+): ChangeResult => {
   if (isJoint(membership)) return refused('already-joint');
   const draft = draftOf(membership);
-  for (const change of changes) applyStep(draft, change);
+  for (const change of changes) applyChange(draft, change);
   if (draft.voters.size === 0) return refused('no-voters-left');
-  if (votersChanged(membership.voters, draft.voters) > 1) return refused('needs-joint');
+  if (countVoterChanges(membership.voters, draft.voters) > 1) return refused('needs-joint');
   return { kind: 'changed', membership: membershipOf(draft, false) };
 };
 
@@ -137,17 +137,17 @@ export const enterJoint = (
   membership: Membership,
   changes: readonly MembershipChange[],
   autoLeave: boolean,
-): Changed => {
+): ChangeResult => {
   if (isJoint(membership)) return refused('already-joint');
   if (membership.voters.length === 0) return refused('no-voters-before');
   const draft = { ...draftOf(membership), votersOutgoing: new Set(membership.voters) };
-  for (const change of changes) applyStep(draft, change);
+  for (const change of changes) applyChange(draft, change);
   if (draft.voters.size === 0) return refused('no-voters-left');
   return { kind: 'changed', membership: membershipOf(draft, autoLeave) };
 };
 
 /** Leaves the joint configuration, keeping only the incoming voters (4.3). */
-export const leaveJoint = (membership: Membership): Changed => {
+export const leaveJoint = (membership: Membership): ChangeResult => {
   if (!isJoint(membership)) return refused('not-joint');
   const draft = draftOf(membership);
   for (const node of draft.learnersNext) draft.learners.add(node);

@@ -1,13 +1,13 @@
 // Elections (dissertation 3.4), PreVote (9.6) and the leader's CheckQuorum (6.2).
 import { invariant } from '#invariant.ts';
-import { appendOwn, followMembers } from './append.ts';
+import { appendAsLeader, updateFollowers } from './append.ts';
 import { isVoter } from './configuration.ts';
-import { forgetLoadRequests } from './entry-loads.ts';
+import { clearLoadRequests } from './entry-loads.ts';
 import { announcementBurst, messageNumberMax } from './limits.ts';
 import { quorumVote } from './quorum.ts';
 import {
-  type Campaigning,
-  type Leading,
+  type CandidateState,
+  type LeaderState,
   membershipOf,
   type RaftState,
   send,
@@ -31,7 +31,7 @@ export const campaign = (state: RaftState): void => {
   if (state.role.kind === 'leader' || !mayCampaign(state)) return;
   becomePreCandidate(state);
   requestVotes(state, { preVote: true, transfer: false });
-  tally(state);
+  tallyVotes(state);
 };
 
 /** Campaigns in a new term (3.4). `transfer` is set if the leader requested it (3.10). */
@@ -62,7 +62,7 @@ const requestVotes = (
 };
 
 /** Counts the votes of the current configuration's voters (4.1). */
-export const tally = (state: RaftState): void => {
+export const tallyVotes = (state: RaftState): void => {
   const { role } = state;
   invariant(
     role.kind === 'pre-candidate' || role.kind === 'candidate',
@@ -70,7 +70,7 @@ export const tally = (state: RaftState): void => {
   );
   switch (quorumVote(membershipOf(state), (node) => role.votes.get(node))) {
     case 'won':
-      win(state, role);
+      handleElectionWon(state, role);
       return;
     case 'lost':
       becomeFollower(state, state.term, undefined);
@@ -80,7 +80,7 @@ export const tally = (state: RaftState): void => {
   }
 };
 
-const win = (state: RaftState, role: Campaigning): void => {
+const handleElectionWon = (state: RaftState, role: CandidateState): void => {
   if (role.kind === 'pre-candidate') {
     startElection(state, false);
     return;
@@ -88,10 +88,10 @@ const win = (state: RaftState, role: Campaigning): void => {
   // Until its own vote is durable, this node could crash and vote again (3.8).
   if (state.persistence.durable.term !== state.term) return;
   const leadership = becomeLeader(state);
-  followMembers(state, leadership);
+  updateFollowers(state, leadership);
   // Commits and reads require an entry of the current term (3.6.2, 6.4).
-  const barrier = appendOwn(state, leadership, 'barrier', new Uint8Array(0));
-  invariant(barrier.index === leadership.barrierIndex, 'a leadership begins with its barrier');
+  const barrier = appendAsLeader(state, leadership, 'barrier', new Uint8Array(0));
+  invariant(barrier.index === leadership.barrierIndex, 'a leader starts its term with a barrier');
 };
 
 /** Counts the node's own vote once it is durable (3.8). */
@@ -100,7 +100,7 @@ export const countOwnVote = (state: RaftState): void => {
   if (state.role.kind !== 'candidate' || durable.term !== state.term) return;
   invariant(durable.votedFor === state.self, 'a candidate voted for itself');
   state.role.votes.set(state.self, true);
-  tally(state);
+  tallyVotes(state);
 };
 
 /** Advances a non-leader's election timer, and campaigns when it expires. */
@@ -110,15 +110,15 @@ export const tickElection = (state: RaftState): void => {
 };
 
 /** Advances a leader's timers. */
-export const tickLeader = (state: RaftState, role: Leading): void => {
+export const tickLeader = (state: RaftState, role: LeaderState): void => {
   state.electionElapsedTicks += 1;
   role.heartbeatElapsedTicks += 1;
   role.announcementsLeft = Math.min(role.announcementsLeft + 1, announcementBurst);
   tickTransfer(state, role);
   if (state.electionElapsedTicks >= state.options.electionTicks) {
     state.electionElapsedTicks = 0;
-    forgetLoadRequests(role.loads);
-    if (!quorumIsActive(state, role)) {
+    clearLoadRequests(role.loads);
+    if (!checkQuorum(state, role)) {
       becomeFollower(state, state.term, undefined);
       return;
     }
@@ -129,8 +129,8 @@ export const tickLeader = (state: RaftState, role: Leading): void => {
   }
 };
 
-/** Whether a quorum has responded since the last check (6.2). */
-const quorumIsActive = (state: RaftState, role: Leading): boolean => {
+/** Returns whether a quorum has responded since the last check, and resets the flags (6.2). */
+const checkQuorum = (state: RaftState, role: LeaderState): boolean => {
   const result = quorumVote(
     membershipOf(state),
     (node) => node === state.self || (role.progress.get(node)?.recentlyActive ?? false),

@@ -11,13 +11,13 @@ export interface EntryLoads {
   /** Runs of entries, newest last, at most `loadedRunsMax`. */
   readonly runs: (readonly Entry[])[];
   /** Requests by first index, and whether each has been passed to the driver. */
-  readonly wanted: Map<LogIndex, 'new' | 'asked'>;
+  readonly requests: Map<LogIndex, 'new' | 'submitted'>;
 }
 
-export const createEntryLoads = (): EntryLoads => ({ runs: [], wanted: new Map() });
+export const createEntryLoads = (): EntryLoads => ({ runs: [], requests: new Map() });
 
 /** Returns cached entries starting at `from`. On a miss, requests them and returns undefined. */
-export const loadedFrom = (
+export const getOrRequestEntries = (
   loads: EntryLoads,
   from: LogIndex,
   bytesMax: number,
@@ -27,14 +27,14 @@ export const loadedFrom = (
     const last = run.at(-1);
     if (first === undefined || last === undefined) continue;
     if (first.index > from || last.index < from) continue;
-    return withinBytes(run.slice(from - first.index), bytesMax);
+    return limitSize(run.slice(from - first.index), bytesMax);
   }
   invariant(loads.runs.length <= loadedRunsMax, 'loaded runs are bounded');
-  if (!loads.wanted.has(from)) loads.wanted.set(from, 'new');
+  if (!loads.requests.has(from)) loads.requests.set(from, 'new');
   return undefined;
 };
 
-const withinBytes = (entries: readonly Entry[], bytesMax: number): readonly Entry[] => {
+const limitSize = (entries: readonly Entry[], bytesMax: number): readonly Entry[] => {
   let bytes = 0;
   const end = entries.findIndex((entry, position) => {
     bytes += entryBytes(entry);
@@ -46,12 +46,12 @@ const withinBytes = (entries: readonly Entry[], bytesMax: number): readonly Entr
 /** Caches loaded entries. Drops those that were not requested or are no longer in the log. */
 export const cacheLoaded = (loads: EntryLoads, log: LogView, entries: readonly Entry[]): void => {
   const first = entries[0];
-  if (first === undefined || !loads.wanted.has(first.index)) return;
+  if (first === undefined || !loads.requests.has(first.index)) return;
   for (const [position, entry] of entries.entries()) {
     invariant(entry.index === first.index + position, 'loaded entries have no gap');
     if (!log.matches(entry.index, entry.term)) return;
   }
-  loads.wanted.delete(first.index);
+  loads.requests.delete(first.index);
   loads.runs.push(entries);
   if (loads.runs.length > loadedRunsMax) loads.runs.shift();
 };
@@ -59,18 +59,18 @@ export const cacheLoaded = (loads: EntryLoads, log: LogView, entries: readonly E
 /** Returns the requests not yet passed to the driver. */
 export const takeLoadRequests = (loads: EntryLoads, bytesMax: number): LoadRequest[] => {
   const requests: LoadRequest[] = [];
-  for (const [from, stage] of loads.wanted) {
+  for (const [from, stage] of loads.requests) {
     if (stage === 'new') requests.push({ from, bytesMax });
-    loads.wanted.set(from, 'asked');
+    loads.requests.set(from, 'submitted');
   }
   return requests;
 };
 
 /** Whether any request has not yet been passed to the driver. */
 export const hasLoadRequests = (loads: EntryLoads): boolean =>
-  [...loads.wanted.values()].includes('new');
+  [...loads.requests.values()].includes('new');
 
 /**
  * Clears outstanding requests once per election timeout, so that they are retried if still needed.
  */
-export const forgetLoadRequests = (loads: EntryLoads): void => loads.wanted.clear();
+export const clearLoadRequests = (loads: EntryLoads): void => loads.requests.clear();

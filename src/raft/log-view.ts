@@ -4,7 +4,7 @@
 import { invariant } from '#invariant.ts';
 import { cachedEntriesMax, entryOverheadBytes } from './limits.ts';
 import { createTermRanges, type TermRange } from './term-ranges.ts';
-import { type Entry, earlierOf, indexAfter, type LogIndex, type Term } from './types.ts';
+import { type Entry, indexAfter, type LogIndex, minIndex, type Term } from './types.ts';
 
 /** The initial state of a log view. */
 export interface LogViewStart {
@@ -135,7 +135,7 @@ export const createLogView = (start: LogViewStart): LogView => {
     matches: (index, term) => termAt(index) === term,
 
     lastAtMost(through, term) {
-      const bounded = earlierOf(through, lastIndex);
+      const bounded = minIndex(through, lastIndex);
       const found = bounded > compactedIndex ? terms.lastAtMost(bounded, term) : undefined;
       if (found !== undefined && found > compactedIndex) return found;
       return bounded >= compactedIndex && compactedTerm <= term ? compactedIndex : undefined;

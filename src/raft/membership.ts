@@ -69,7 +69,7 @@ export const createMembershipHistory = (first: Configuration): MembershipHistory
 
   const positionAt = (index: LogIndex): number => {
     const position = history.findLastIndex((configuration) => configuration.index <= index);
-    invariant(position >= 0, 'the configuration at an index from the applied one on is known');
+    invariant(position >= 0, 'the history covers every index from the applied index on');
     return position;
   };
 

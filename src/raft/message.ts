@@ -109,7 +109,8 @@ export const messageProblem = (
 ): string | undefined => {
   if (message.to !== self) return 'it is for another node';
   if (message.from === self) return 'it is from this node';
-  if (numbersOf(message).some((value) => value > messageNumberMax)) return 'a number is too large';
+  if (termsAndIndexesOf(message).some((value) => value > messageNumberMax))
+    return 'a number is too large';
   switch (message.kind) {
     case 'append':
       return appendProblem(message, codec);
@@ -131,7 +132,7 @@ export const messageProblem = (
   }
 };
 
-const numbersOf = (message: Message): readonly number[] => {
+const termsAndIndexesOf = (message: Message): readonly number[] => {
   switch (message.kind) {
     case 'append':
       return [message.term, message.prevIndex + message.entries.length, message.commitIndex];

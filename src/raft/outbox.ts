@@ -29,7 +29,7 @@ export const createOutbox = (): Outbox => ({
  *
  * @param termIsDurable whether the sender's current term is on disk
  */
-const mayLeaveNow = (message: Message, termIsDurable: boolean): boolean => {
+const maySendBeforeSync = (message: Message, termIsDurable: boolean): boolean => {
   switch (message.kind) {
     // The leader writes in parallel with its followers, and its term is already durable.
     case 'append':
@@ -54,12 +54,12 @@ const mayLeaveNow = (message: Message, termIsDurable: boolean): boolean => {
 
 /** Queues a message for sending before or after the sync. */
 export const enqueue = (outbox: Outbox, message: Message, termIsDurable: boolean): void => {
-  if (mayLeaveNow(message, termIsDurable)) outbox.messagesNow.push(message);
+  if (maySendBeforeSync(message, termIsDurable)) outbox.messagesNow.push(message);
   else outbox.messagesAfterSync.push(message);
 };
 
 /** Queues an alarm, up to `alarmsMax`. */
-export const raise = (outbox: Outbox, alarm: Alarm): void => {
+export const raiseAlarm = (outbox: Outbox, alarm: Alarm): void => {
   if (outbox.alarms.length < alarmsMax) outbox.alarms.push(alarm);
 };
 

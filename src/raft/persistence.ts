@@ -35,9 +35,13 @@ export interface Persistence {
   readonly durableIndex: LogIndex;
   /** The hard state that is on disk. */
   readonly durable: HardState;
+  /** The last entry passed to the driver for writing. */
   readonly submittedIndex: LogIndex;
+  /** Whether every submitted batch is durable. */
   readonly isIdle: boolean;
+  /** Records a truncation for the next batch. */
   truncatedFrom(index: LogIndex): void;
+  /** Records for the next batch that a snapshot has replaced the log. */
   pendingSnapshotReset(index: LogIndex, term: Term): void;
   /** Whether there is state that has not yet been passed to the driver for writing. */
   hasUnwrittenState(log: LogView, hardState: HardState): boolean;
@@ -51,17 +55,17 @@ const sameVote = (a: HardState, b: HardState): boolean =>
   a.term === b.term && a.votedFor === b.votedFor;
 
 /** Starts with the hard state and all entries up to `lastIndex` durable. */
-export const createPersistence = (lastIndex: LogIndex, start: HardState): Persistence => {
+export const createPersistence = (lastIndex: LogIndex, initialState: HardState): Persistence => {
   let sequence = 0;
   let durableIndex = lastIndex;
-  let durable = start;
+  let durable = initialState;
   let submittedIndex = lastIndex;
-  let handed = start;
+  let submittedState = initialState;
   let truncateFrom: LogIndex | undefined;
   let snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
   let pendingBatches: PendingBatch[] = [];
 
-  const lower = (through: LogIndex): void => {
+  const capDurableIndex = (through: LogIndex): void => {
     for (const batch of pendingBatches) if (batch.through > through) batch.through = through;
     if (durableIndex > through) durableIndex = through;
   };
@@ -84,12 +88,12 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
     },
 
     truncatedFrom(index) {
-      const kept = indexAfter(index, -1);
+      const lastRetained = indexAfter(index, -1);
       if (index <= submittedIndex) {
         if (truncateFrom === undefined || index < truncateFrom) truncateFrom = index;
-        submittedIndex = kept;
+        submittedIndex = lastRetained;
       }
-      lower(kept);
+      capDurableIndex(lastRetained);
     },
 
     pendingSnapshotReset(index, term) {
@@ -97,7 +101,7 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
       truncateFrom = undefined;
       submittedIndex = index;
       // The old log stays on disk until this batch is written, but no longer counts as durable.
-      lower(indexZero);
+      capDurableIndex(indexZero);
     },
 
     hasUnwrittenState: (log, hardState) =>
@@ -105,7 +109,7 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
       truncateFrom !== undefined ||
       submittedIndex < log.lastIndex ||
       // The commit index is only a hint (3.8), so it waits for the next batch.
-      !sameVote(hardState, handed),
+      !sameVote(hardState, submittedState),
 
     take(log, hardState) {
       const entries =
@@ -116,15 +120,19 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
         entries !== undefined,
         'entries stay in memory until they are submitted for writing',
       );
-      invariant(hardState.term >= handed.term, 'the term never decreases');
-      invariant(hardState.commitIndex >= handed.commitIndex, 'the commit index never decreases');
+      invariant(hardState.term >= submittedState.term, 'the term never decreases');
       invariant(
-        hardState.term > handed.term ||
-          handed.votedFor === undefined ||
-          hardState.votedFor === handed.votedFor,
+        hardState.commitIndex >= submittedState.commitIndex,
+        'the commit index never decreases',
+      );
+      invariant(
+        hardState.term > submittedState.term ||
+          submittedState.votedFor === undefined ||
+          hardState.votedFor === submittedState.votedFor,
         'a node votes once per term (dissertation 3.4)',
       );
-      const hasChanged = !sameVote(hardState, handed) || hardState.commitIndex > handed.commitIndex;
+      const hasChanged =
+        !sameVote(hardState, submittedState) || hardState.commitIndex > submittedState.commitIndex;
       sequence += 1;
       const batch: Batch = {
         sequence,
@@ -136,19 +144,19 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
       snapshot = undefined;
       truncateFrom = undefined;
       submittedIndex = log.lastIndex;
-      handed = hardState;
+      submittedState = hardState;
       pendingBatches.push({ sequence, through: submittedIndex, hardState });
       return batch;
     },
 
-    settle(settled) {
-      invariant(settled <= sequence, 'only a submitted batch becomes durable');
+    settle(durableSequence) {
+      invariant(durableSequence <= sequence, 'only a submitted batch becomes durable');
       for (const batch of pendingBatches) {
-        if (batch.sequence > settled) break;
+        if (batch.sequence > durableSequence) break;
         if (batch.through > durableIndex) durableIndex = batch.through;
         durable = batch.hardState;
       }
-      pendingBatches = pendingBatches.filter((batch) => batch.sequence > settled);
+      pendingBatches = pendingBatches.filter((batch) => batch.sequence > durableSequence);
       invariant(durableIndex <= submittedIndex, 'only submitted entries are durable');
     },
   };

@@ -3,10 +3,10 @@
 // - replicate: entries are pipelined, up to the in-flight limits.
 // - snapshot: the next entry is compacted, so no entries are sent until the snapshot is done.
 import { invariant } from '#invariant.ts';
-import { earlierOf, indexAfter, indexZero, type LogIndex, laterOf, type NodeId } from './types.ts';
+import { indexAfter, indexZero, type LogIndex, maxIndex, minIndex, type NodeId } from './types.ts';
 
 /** Limits of the in-flight window. */
-export interface WindowBounds {
+export interface InFlightLimits {
   readonly inFlightMessagesMax: number;
   readonly inFlightBytesMax: number;
 }
@@ -89,7 +89,7 @@ export const reconcileProgress = (
     if (!progress.has(node)) progress.set(node, createProgress(next, isActive));
 };
 
-const forgetInFlight = (progress: Progress): void => {
+const clearInFlight = (progress: Progress): void => {
   progress.inFlight = [];
   progress.inFlightBytes = 0;
   progress.emptyAppendDue = false;
@@ -98,12 +98,12 @@ const forgetInFlight = (progress: Progress): void => {
 /** Enters the probe state, starting after the last entry known to match. */
 export const becomeProbe = (progress: Progress): void => {
   const afterSnapshot = progress.state === 'snapshot' ? progress.pendingSnapshot : indexZero;
-  progress.next = indexAfter(laterOf(progress.match, afterSnapshot));
+  progress.next = indexAfter(maxIndex(progress.match, afterSnapshot));
   progress.state = 'probe';
   progress.probeSent = false;
   progress.probeEnd = indexAfter(progress.next, -1);
   progress.pendingSnapshot = indexZero;
-  forgetInFlight(progress);
+  clearInFlight(progress);
 };
 
 /** Enters the replicate state, starting after `match`. */
@@ -112,7 +112,7 @@ export const becomeReplicate = (progress: Progress): void => {
   progress.next = indexAfter(progress.match);
   progress.probeSent = false;
   progress.pendingSnapshot = indexZero;
-  forgetInFlight(progress);
+  clearInFlight(progress);
 };
 
 /** Enters the snapshot state, for a snapshot that ends at `index`. */
@@ -121,21 +121,21 @@ export const becomeSnapshot = (progress: Progress, index: LogIndex): void => {
   progress.state = 'snapshot';
   progress.pendingSnapshot = index;
   progress.probeSent = false;
-  forgetInFlight(progress);
+  clearInFlight(progress);
 };
 
 /** Whether flow control prevents sending to the follower. */
-export const isPaused = (progress: Progress, bounds: WindowBounds): boolean => {
+export const isPaused = (progress: Progress, limits: InFlightLimits): boolean => {
   if (progress.state === 'snapshot') return true;
   if (progress.state === 'probe') return progress.probeSent;
   return (
-    progress.inFlight.length >= Math.min(progress.window, bounds.inFlightMessagesMax) ||
-    progress.inFlightBytes >= bounds.inFlightBytesMax
+    progress.inFlight.length >= Math.min(progress.window, limits.inFlightMessagesMax) ||
+    progress.inFlightBytes >= limits.inFlightBytesMax
   );
 };
 
 /** Records that entries up to `lastIndex` were sent. */
-export const entriesSent = (progress: Progress, lastIndex: LogIndex, bytes: number): void => {
+export const recordEntriesSent = (progress: Progress, lastIndex: LogIndex, bytes: number): void => {
   invariant(
     progress.state !== 'snapshot',
     'a follower that waits for a snapshot is sent no entries',
@@ -148,7 +148,7 @@ export const entriesSent = (progress: Progress, lastIndex: LogIndex, bytes: numb
 };
 
 /** Records a probe with entries up to `end`, and pauses until its response. */
-export const probeSent = (progress: Progress, end: LogIndex): void => {
+export const recordProbeSent = (progress: Progress, end: LogIndex): void => {
   invariant(progress.state === 'probe', 'a probe is sent in state probe');
   progress.probeSent = true;
   progress.probeEnd = end;
@@ -156,28 +156,28 @@ export const probeSent = (progress: Progress, end: LogIndex): void => {
 
 /** Records an acknowledgement of entries up to `index`. Returns whether `match` advanced. */
 export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
-  const news = index > progress.match;
-  if (news) {
+  const matchAdvanced = index > progress.match;
+  if (matchAdvanced) {
     progress.match = index;
     progress.window += 1;
   }
   if (progress.next <= index) progress.next = indexAfter(index);
   const acknowledgedCount = progress.inFlight.findIndex((sent) => sent.lastIndex > index);
-  const gone = progress.inFlight.splice(
+  const acknowledgedAppends = progress.inFlight.splice(
     0,
     acknowledgedCount < 0 ? progress.inFlight.length : acknowledgedCount,
   );
-  for (const sent of gone) progress.inFlightBytes -= sent.bytes;
+  for (const sent of acknowledgedAppends) progress.inFlightBytes -= sent.bytes;
   invariant(progress.inFlightBytes >= 0, 'the bytes in flight are never negative');
   invariant(progress.next > progress.match, 'the next index exceeds the match index');
-  return news;
+  return matchAdvanced;
 };
 
 /**
  * Backs off after the follower rejected the entry at `rejected`. `matchHint` is the last index that
  * may match. Returns false for a stale rejection (3.5).
  */
-export const retreat = (progress: Progress, rejected: LogIndex, matchHint: LogIndex): boolean => {
+export const backOff = (progress: Progress, rejected: LogIndex, matchHint: LogIndex): boolean => {
   if (progress.state === 'snapshot') return false;
   if (progress.state === 'replicate') {
     if (rejected <= progress.match) return false;
@@ -187,7 +187,7 @@ export const retreat = (progress: Progress, rejected: LogIndex, matchHint: LogIn
   }
   if (progress.next !== rejected + 1) return false;
   // Retry after the hint. Go back at least one entry, but stay above `match`.
-  progress.next = laterOf(earlierOf(indexAfter(matchHint), rejected), indexAfter(progress.match));
+  progress.next = maxIndex(minIndex(indexAfter(matchHint), rejected), indexAfter(progress.match));
   progress.probeSent = false;
   progress.probeEnd = indexAfter(progress.next, -1);
   return true;

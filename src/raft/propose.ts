@@ -1,30 +1,41 @@
 // Proposals of commands, barriers and configuration changes. They are appended or refused
 // immediately, never queued.
-import { appendOwn } from './append.ts';
-import { type Changed, changeSimply, enterJoint, isJoint, leaveJoint } from './configuration.ts';
+import { appendAsLeader } from './append.ts';
+import {
+  applySimpleChange,
+  type ChangeResult,
+  enterJoint,
+  isJoint,
+  leaveJoint,
+} from './configuration.ts';
 import { entryOverheadBytes } from './limits.ts';
 import type { Membership, MembershipChange } from './membership.ts';
-import { type Leading, leaderOf, type RaftState } from './raft-state.ts';
-import type { Proposed, Refusal } from './ready.ts';
+import { type LeaderState, leaderOf, type RaftState } from './raft-state.ts';
+import type { ProposeResult, Refusal } from './ready.ts';
 import type { EntryKind } from './types.ts';
 
-const refuse = (refusal: Refusal): Proposed => ({ kind: 'refused', refusal });
+const refuse = (refusal: Refusal): ProposeResult => ({ kind: 'refused', refusal });
 
 /** Returns the leader state, or a refusal if not leader or during a transfer (3.10). */
-const leadershipThatAppends = (state: RaftState): Leading | Refusal => {
+const checkCanPropose = (state: RaftState): LeaderState | Refusal => {
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
   if (role.transfer !== undefined) return { kind: 'transfer-in-progress' };
   return role;
 };
 
-const append = (state: RaftState, role: Leading, kind: EntryKind, data: Uint8Array): Proposed => {
+const append = (
+  state: RaftState,
+  role: LeaderState,
+  kind: EntryKind,
+  data: Uint8Array,
+): ProposeResult => {
   const bytes = role.uncommittedBytes + data.length + entryOverheadBytes;
   // Always accept one entry, or an oversized one could never be proposed.
   if (role.uncommittedBytes > 0 && bytes > state.options.uncommittedBytesMax) {
     return refuse({ kind: 'too-much-uncommitted' });
   }
-  const { index, term } = appendOwn(state, role, kind, data);
+  const { index, term } = appendAsLeader(state, role, kind, data);
   return { kind: 'accepted', index, term };
 };
 
@@ -33,21 +44,21 @@ export const propose = (
   state: RaftState,
   kind: 'command' | 'barrier',
   data: Uint8Array,
-): Proposed => {
-  const role = leadershipThatAppends(state);
+): ProposeResult => {
+  const role = checkCanPropose(state);
   return role.kind === 'leader' ? append(state, role, kind, data) : refuse(role);
 };
 
 /** Appends all commands or none; the result names the first. Only that one has to fit. */
-export const proposeAll = (state: RaftState, commands: readonly Uint8Array[]): Proposed => {
-  const role = leadershipThatAppends(state);
+export const proposeAll = (state: RaftState, commands: readonly Uint8Array[]): ProposeResult => {
+  const role = checkCanPropose(state);
   if (role.kind !== 'leader') return refuse(role);
   const [first, ...rest] = commands;
   if (first === undefined) return refuse({ kind: 'invalid', reason: 'the batch is empty' });
-  const proposed = append(state, role, 'command', first);
-  if (proposed.kind === 'accepted')
-    for (const data of rest) appendOwn(state, role, 'command', data);
-  return proposed;
+  const result = append(state, role, 'command', first);
+  if (result.kind === 'accepted')
+    for (const data of rest) appendAsLeader(state, role, 'command', data);
+  return result;
 };
 
 /**
@@ -58,8 +69,8 @@ export const proposeConfiguration = (
   state: RaftState,
   changes: readonly MembershipChange[],
   context: Uint8Array,
-): Proposed => {
-  const role = leadershipThatAppends(state);
+): ProposeResult => {
+  const role = checkCanPropose(state);
   if (role.kind !== 'leader') return refuse(role);
   if (state.commitIndex < role.barrierIndex) {
     return refuse({ kind: 'no-entry-of-own-term-committed' });
@@ -69,16 +80,19 @@ export const proposeConfiguration = (
   if (isJoint(membership) && (membership.autoLeave || changes.length > 0)) {
     return refuse({ kind: 'configuration-in-progress' });
   }
-  const changed = change(membership, changes);
-  if (changed.kind === 'refused') return refuse({ kind: 'invalid', reason: changed.fault });
-  const data = state.options.configurationCodec.encode({ membership: changed.membership, context });
+  const result = applyChanges(membership, changes);
+  if (result.kind === 'refused') return refuse({ kind: 'invalid', reason: result.fault });
+  const data = state.options.configurationCodec.encode({ membership: result.membership, context });
   return append(state, role, 'configuration', data);
 };
 
 /** Uses a single step if the majorities overlap, and a joint configuration otherwise (4.3). */
-const change = (membership: Membership, changes: readonly MembershipChange[]): Changed => {
+const applyChanges = (
+  membership: Membership,
+  changes: readonly MembershipChange[],
+): ChangeResult => {
   if (isJoint(membership)) return leaveJoint(membership);
-  const simple = changeSimply(membership, changes);
+  const simple = applySimpleChange(membership, changes);
   if (simple.kind === 'changed' || simple.fault !== 'needs-joint') return simple;
   return enterJoint(membership, changes, true);
 };

@@ -12,23 +12,23 @@ const majorityOf = (size: number): number => Math.floor(size / 2) + 1;
  * The highest value that a majority of `voters` has reached. Infinity if there are none, so that an
  * empty outgoing half has no effect.
  */
-export const majorityReached = (
+export const majorityValue = (
   voters: readonly NodeId[],
-  reachedBy: (node: NodeId) => number,
+  valueOfNode: (node: NodeId) => number,
 ): number => {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
-  const reached = voters.map(reachedBy).sort((a, b) => b - a);
-  return reached[majorityOf(voters.length) - 1] ?? 0;
+  const values = voters.map(valueOfNode).sort((a, b) => b - a);
+  return values[majorityOf(voters.length) - 1] ?? 0;
 };
 
 /** The highest value that a quorum has reached. A joint quorum needs both majorities (4.3). */
-export const quorumReached = (
+export const quorumValue = (
   membership: Pick<Membership, 'voters' | 'votersOutgoing'>,
-  reachedBy: (node: NodeId) => number,
+  valueOfNode: (node: NodeId) => number,
 ): number =>
   Math.min(
-    majorityReached(membership.voters, reachedBy),
-    majorityReached(membership.votersOutgoing, reachedBy),
+    majorityValue(membership.voters, valueOfNode),
+    majorityValue(membership.votersOutgoing, valueOfNode),
   );
 
 /** Tallies the votes of `voters`. An undefined vote is pending. */

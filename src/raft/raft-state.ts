@@ -19,7 +19,7 @@ import {
   type Entry,
   type HardState,
   type LogIndex,
-  laterOf,
+  maxIndex,
   type NodeId,
   type Term,
 } from './types.ts';
@@ -30,8 +30,8 @@ interface ReadRound {
   readonly contexts: readonly number[];
 }
 
-/** A leader's reads. */
-export interface Reads {
+/** Read-index requests that wait for a quorum. */
+export interface PendingReads {
   /** Reads that arrived since the last round began. */
   waiting: number[];
   /** Rounds in progress, oldest first. */
@@ -84,13 +84,13 @@ export interface RaftStart {
 }
 
 /** Follower state. */
-export interface Following {
+export interface FollowerState {
   readonly kind: 'follower';
   readonly leader: NodeId | undefined;
 }
 
 /** Candidate or pre-candidate (9.6) state. */
-export interface Campaigning {
+export interface CandidateState {
   readonly kind: 'pre-candidate' | 'candidate';
   readonly votes: Map<NodeId, boolean>;
 }
@@ -103,7 +103,7 @@ export interface Transfer {
 }
 
 /** Leader state, discarded on stepping down. */
-export interface Leading {
+export interface LeaderState {
   readonly kind: 'leader';
   /** The first entry of the term: nothing is served before it is committed (3.6.2, 6.4). */
   readonly barrierIndex: LogIndex;
@@ -111,7 +111,7 @@ export interface Leading {
   readonly progress: Map<NodeId, Progress>;
   /** Removed members must still be sent the commit index before their progress is dropped. */
   membersDue: boolean;
-  readonly reads: Reads;
+  readonly reads: PendingReads;
   readonly loads: EntryLoads;
   /** Total size of this term's uncommitted entries. */
   uncommittedBytes: number;
@@ -136,7 +136,7 @@ export interface RaftState {
   votedFor: NodeId | undefined;
   commitIndex: LogIndex;
   appliedIndex: LogIndex;
-  role: Following | Campaigning | Leading;
+  role: FollowerState | CandidateState | LeaderState;
   /** Ticks since the last leader contact, the start of the campaign or the last CheckQuorum. */
   electionElapsedTicks: number;
   /** The current randomized election timeout (3.4). */
@@ -173,7 +173,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
   const log = createLogView({ ...start, cachedBytesMax: options.cachedBytesMax });
   invariant(start.compactedIndex <= start.appliedIndex, 'only applied entries are compacted');
   invariant(start.appliedIndex <= start.lastIndex, 'the applied index is within the log');
-  invariant(hardState.commitIndex <= start.lastIndex, 'the log holds what is committed');
+  invariant(hardState.commitIndex <= start.lastIndex, 'the commit index is within the log');
   // A torn write may have kept an entry but lost the hard state after it. The entry proves the
   // term, and no vote in that term was sent, because it would have waited for this write (3.8).
   const isTorn = log.lastTerm > hardState.term;
@@ -189,7 +189,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     history.append({ index: entry.index, membership });
   }
   // Applied entries are committed, even if the stored commit index lags (3.8).
-  const commitIndex = laterOf(hardState.commitIndex, start.appliedIndex);
+  const commitIndex = maxIndex(hardState.commitIndex, start.appliedIndex);
   return {
     options,
     self: options.self,
@@ -204,7 +204,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     appliedIndex: start.appliedIndex,
     role: { kind: 'follower', leader: undefined },
     electionElapsedTicks: 0,
-    electionTimeoutTicks: drawElectionTimeout(options),
+    electionTimeoutTicks: randomElectionTimeout(options),
     softState: { role: 'follower', term: hardState.term, leader: undefined },
     lostLogTerm: undefined,
     softStateReported: undefined,
@@ -216,9 +216,9 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
 export const checkState = (state: RaftState): void => {
   const { log, persistence, role } = state;
   invariant(state.appliedIndex <= state.commitIndex, 'only committed entries are applied');
-  invariant(state.commitIndex <= log.lastIndex, 'the log holds what is committed');
+  invariant(state.commitIndex <= log.lastIndex, 'the commit index is within the log');
   invariant(log.compactedIndex <= state.appliedIndex, 'only applied entries are compacted');
-  invariant(log.lastTerm <= state.term, 'no entry is from a later term than the present one');
+  invariant(log.lastTerm <= state.term, 'the last log term does not exceed the current term');
   invariant(persistence.submittedIndex <= log.lastIndex, 'submitted entries are in the log');
   invariant(
     persistence.durable.term <= state.term,
@@ -226,7 +226,7 @@ export const checkState = (state: RaftState): void => {
   );
   invariant(
     state.history.latest.index <= log.lastIndex,
-    'the configuration in force is in the log',
+    'the configuration in effect is in the log',
   );
   if (role.kind === 'follower') return;
   if (role.kind !== 'leader') {
@@ -236,7 +236,7 @@ export const checkState = (state: RaftState): void => {
     );
     return;
   }
-  invariant(role.barrierIndex <= log.lastIndex, 'a leadership begins with its barrier');
+  invariant(role.barrierIndex <= log.lastIndex, 'a leader starts its term with a barrier');
   invariant(!role.progress.has(state.self), 'a leader does not follow itself');
   for (const progress of role.progress.values()) {
     invariant(progress.match <= log.lastIndex, 'the match index is within the log');
@@ -250,13 +250,13 @@ export const checkState = (state: RaftState): void => {
 };
 
 /** A timeout from `electionTicks` to `2 * electionTicks - 1`, so that votes rarely split (3.4). */
-export const drawElectionTimeout = (options: RaftOptions): number => {
-  const drawn = options.random(options.electionTicks);
+export const randomElectionTimeout = (options: RaftOptions): number => {
+  const jitter = options.random(options.electionTicks);
   invariant(
-    Number.isSafeInteger(drawn) && drawn >= 0 && drawn < options.electionTicks,
+    Number.isSafeInteger(jitter) && jitter >= 0 && jitter < options.electionTicks,
     'the random number is within the requested range',
   );
-  return options.electionTicks + drawn;
+  return options.electionTicks + jitter;
 };
 
 /** The leader of the current term, if known. It may be this node. */

@@ -14,7 +14,7 @@ import {
   type RaftState,
 } from './raft-state.ts';
 import { readIndex } from './read-index.ts';
-import type { Proposed, Ready, Refusal, SoftState } from './ready.ts';
+import type { ProposeResult, Ready, Refusal, SoftState } from './ready.ts';
 import {
   reportApplied,
   reportCompacted,
@@ -52,24 +52,24 @@ export interface Raft {
   readonly lastTerm: Term;
   /** The highest index known to be committed. Apply only up to Ready.commitIndex. */
   readonly commitIndex: LogIndex;
-  /** Empty unless this node leads. */
+  /** Empty unless this node is the leader. */
   readonly followers: readonly Follower[];
   /** One tick of the driver's clock. */
   tick(): void;
   /** Handles a message from a peer. An invalid one is dropped and raises an alarm. */
   step(message: Message): void;
   /** Appends a command. Takes ownership of `data`. */
-  propose(data: Uint8Array): Proposed;
+  propose(data: Uint8Array): ProposeResult;
   /** Appends all commands as consecutive entries, or none. The result names the first entry. */
-  proposeAll(commands: readonly Uint8Array[]): Proposed;
+  proposeAll(commands: readonly Uint8Array[]): ProposeResult;
   /** Appends a no-op entry. The optional `data` is opaque to the core. */
-  proposeBarrier(data?: Uint8Array): Proposed;
+  proposeBarrier(data?: Uint8Array): ProposeResult;
   /**
    * Proposes a membership change. `context` is stored in the entry and is opaque to the core.
    * Changing several voters enters a joint configuration, which is left automatically by an entry
    * with an empty context. Empty `changes` leave a joint configuration that has no `autoLeave`.
    */
-  proposeConfiguration(changes: readonly MembershipChange[], context: Uint8Array): Proposed;
+  proposeConfiguration(changes: readonly MembershipChange[], context: Uint8Array): ProposeResult;
   /** Starts or joins a read-index round. The result is a ReadState with this context. */
   readIndex(context: number): Refusal | undefined;
   transferLeadership(to: NodeId): Refusal | undefined;

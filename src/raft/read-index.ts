@@ -3,12 +3,18 @@
 // round. Heartbeats carry the round number, and confirming a round also confirms earlier ones.
 import { invariant } from '#invariant.ts';
 import { readRoundsInFlightMax, readsWaitingMax } from './limits.ts';
-import { quorumReached } from './quorum.ts';
-import { type Leading, leaderOf, membershipOf, type RaftState, type Reads } from './raft-state.ts';
+import { quorumValue } from './quorum.ts';
+import {
+  type LeaderState,
+  leaderOf,
+  membershipOf,
+  type PendingReads,
+  type RaftState,
+} from './raft-state.ts';
 import type { Refusal } from './ready.ts';
 import { indexZero } from './types.ts';
 
-export const createReads = (): Reads => ({
+export const createPendingReads = (): PendingReads => ({
   waiting: [],
   rounds: [],
   lastRound: 0,
@@ -31,7 +37,7 @@ export const readIndex = (state: RaftState, context: number): Refusal | undefine
  * Starts a round for the queued reads, and returns whether it did. The caller then sends
  * heartbeats, so that only messages sent after the reads arrived can confirm them.
  */
-export const startReadRound = (state: RaftState, role: Leading): boolean => {
+export const startReadRound = (state: RaftState, role: LeaderState): boolean => {
   const { reads } = role;
   if (reads.waiting.length === 0 || reads.rounds.length >= readRoundsInFlightMax) return false;
   reads.lastRound += 1;
@@ -46,21 +52,21 @@ export const startReadRound = (state: RaftState, role: Leading): boolean => {
 };
 
 /** The number that heartbeats carry: the latest round's while any is in progress, else 0. */
-export const readContextNow = (role: Leading): number =>
+export const currentReadContext = (role: LeaderState): number =>
   role.reads.rounds.length === 0 ? 0 : role.reads.lastRound;
 
 /** Completes the rounds that a quorum has confirmed. */
-export const finishReadRounds = (state: RaftState, role: Leading): void => {
+export const finishReadRounds = (state: RaftState, role: LeaderState): void => {
   const { reads } = role;
   if (reads.rounds.length === 0) return;
-  const confirmed = quorumReached(membershipOf(state), (node) =>
+  const confirmed = quorumValue(membershipOf(state), (node) =>
     node === state.self ? reads.lastRound : (role.progress.get(node)?.readRound ?? 0),
   );
-  const done = reads.rounds.filter((round) => round.number <= confirmed);
-  if (done.length === 0) return;
+  const confirmedRounds = reads.rounds.filter((round) => round.number <= confirmed);
+  if (confirmedRounds.length === 0) return;
   invariant(confirmed <= reads.lastRound, 'only a round that was begun is confirmed');
   reads.rounds = reads.rounds.filter((round) => round.number > confirmed);
-  for (const { contexts, index } of done) {
+  for (const { contexts, index } of confirmedRounds) {
     reads.inFlight -= contexts.length;
     invariant(index <= state.commitIndex, 'a read waits for a committed entry');
     for (const context of contexts) {
@@ -70,7 +76,7 @@ export const finishReadRounds = (state: RaftState, role: Leading): void => {
 };
 
 /** Fails all pending reads when leadership ends. */
-export const refuseReads = (state: RaftState, role: Leading): void => {
+export const refuseReads = (state: RaftState, role: LeaderState): void => {
   const contexts = [...role.reads.rounds.flatMap((round) => round.contexts), ...role.reads.waiting];
   for (const context of contexts) {
     state.outbox.readStates.push({ context, index: indexZero, refused: true });

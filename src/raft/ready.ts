@@ -104,6 +104,6 @@ export type Refusal =
   | { readonly kind: 'invalid'; readonly reason: string };
 
 /** The result of a proposal. */
-export type Proposed =
+export type ProposeResult =
   | { readonly kind: 'accepted'; readonly index: LogIndex; readonly term: Term }
   | { readonly kind: 'refused'; readonly refusal: Refusal };

@@ -1,29 +1,29 @@
 // A leader's appends and heartbeats (dissertation 3.5, 10.2.1). Appends are made once a turn, when
 // the driver takes a Ready: all proposals of the turn share one message per follower.
 import { invariant } from '#invariant.ts';
-import { followMembers } from './append.ts';
-import { loadedFrom } from './entry-loads.ts';
+import { updateFollowers } from './append.ts';
+import { getOrRequestEntries } from './entry-loads.ts';
 import { entryBytes } from './log-view.ts';
 import {
   becomeProbe,
   becomeSnapshot,
-  entriesSent,
   isPaused,
   type Progress,
-  probeSent,
+  recordEntriesSent,
+  recordProbeSent,
 } from './progress.ts';
-import { type Leading, membershipOf, type RaftState, send } from './raft-state.ts';
-import { readContextNow } from './read-index.ts';
-import { type Entry, earlierOf, indexAfter, type LogIndex, type NodeId } from './types.ts';
+import { type LeaderState, membershipOf, type RaftState, send } from './raft-state.ts';
+import { currentReadContext } from './read-index.ts';
+import { type Entry, indexAfter, type LogIndex, minIndex, type NodeId } from './types.ts';
 
 /** Sends pending entries to each follower, subject to flow control. */
-export const replicate = (state: RaftState, role: Leading): void => {
+export const replicate = (state: RaftState, role: LeaderState): void => {
   maybeAnnounceCommit(state, role);
-  for (const [node, progress] of role.progress) sendWhatIsDue(state, role, node, progress);
+  for (const [node, progress] of role.progress) replicateTo(state, role, node, progress);
   if (!role.membersDue) return;
   // Removed members have now been sent the commit of their removal, if flow control allowed.
   role.membersDue = false;
-  followMembers(state, role);
+  updateFollowers(state, role);
 };
 
 /**
@@ -31,14 +31,19 @@ export const replicate = (state: RaftState, role: Leading): void => {
  * so that followers apply many entries in one transaction and get no extra message for each commit.
  * A configuration is announced at once, because a removed member is sent nothing later.
  */
-const maybeAnnounceCommit = (state: RaftState, role: Leading): void => {
+const maybeAnnounceCommit = (state: RaftState, role: LeaderState): void => {
   if (role.announcedIndex === state.commitIndex) return;
   if (role.announcementsLeft > 0) role.announcementsLeft -= 1;
   else if (role.announcedIndex >= state.history.latest.index) return;
   role.announcedIndex = state.commitIndex;
 };
 
-const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
+const replicateTo = (
+  state: RaftState,
+  role: LeaderState,
+  node: NodeId,
+  progress: Progress,
+): void => {
   // In-flight entries may be lost and later ones are compacted, so restart from `match`.
   if (progress.emptyAppendDue && isCompacted(state, progress)) becomeProbe(progress);
   while (!isPaused(progress, state.options)) {
@@ -49,15 +54,15 @@ const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: 
     const entries = entriesFor(state, role, progress.next);
     if (progress.state === 'probe') {
       sendAppend(state, role, node, progress, entries);
-      probeSent(progress, indexAfter(progress.next, entries.length - 1));
+      recordProbeSent(progress, indexAfter(progress.next, entries.length - 1));
       return;
     }
     if (entries.length === 0) break;
     sendAppend(state, role, node, progress, entries);
   }
-  const isBehindInCommit = progress.commitSent < role.announcedIndex;
+  const hasUnsentCommit = progress.commitSent < role.announcedIndex;
   const maySendCommit = progress.state === 'replicate' && !isPaused(progress, state.options);
-  if (progress.emptyAppendDue || (isBehindInCommit && maySendCommit))
+  if (progress.emptyAppendDue || (hasUnsentCommit && maySendCommit))
     sendAppend(state, role, node, progress, []);
 };
 
@@ -66,20 +71,20 @@ const isCompacted = (state: RaftState, progress: Progress): boolean =>
   indexAfter(progress.next, -1) < state.log.compactedIndex;
 
 /** The entries for the follower's next append. Empty if none are in memory. */
-const entriesFor = (state: RaftState, role: Leading, next: LogIndex): readonly Entry[] => {
+const entriesFor = (state: RaftState, role: LeaderState, next: LogIndex): readonly Entry[] => {
   const { lastIndex } = state.log;
   if (next > lastIndex) return [];
   const { appendBytesMax } = state.options;
   return (
     state.log.slice(next, lastIndex, appendBytesMax) ??
-    loadedFrom(role.loads, next, appendBytesMax) ??
+    getOrRequestEntries(role.loads, next, appendBytesMax) ??
     []
   );
 };
 
 const sendAppend = (
   state: RaftState,
-  role: Leading,
+  role: LeaderState,
   node: NodeId,
   progress: Progress,
   entries: readonly Entry[],
@@ -91,7 +96,7 @@ const sendAppend = (
   if (last !== undefined) {
     let bytes = 0;
     for (const entry of entries) bytes += entryBytes(entry);
-    entriesSent(progress, last.index, bytes);
+    recordEntriesSent(progress, last.index, bytes);
   }
   progress.commitSent = role.announcedIndex;
   progress.emptyAppendDue = false;
@@ -115,7 +120,7 @@ const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): vo
   const index = state.appliedIndex;
   const indexTerm = state.log.termAt(index);
   invariant(indexTerm !== undefined, 'the term of the applied entry is known');
-  invariant(index >= progress.next - 1, 'a snapshot holds what is compacted');
+  invariant(index >= progress.next - 1, 'the snapshot covers the compacted entries');
   becomeSnapshot(progress, index);
   state.outbox.snapshotRequests.push({
     to: node,
@@ -135,25 +140,30 @@ const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): vo
  * The commit index is capped at the follower's match index, because the rest of its log may come
  * from another leader.
  */
-const sendHeartbeat = (state: RaftState, role: Leading, node: NodeId, progress: Progress): void => {
+const sendHeartbeat = (
+  state: RaftState,
+  role: LeaderState,
+  node: NodeId,
+  progress: Progress,
+): void => {
   const { match } = progress;
   send(state, {
     kind: 'heartbeat',
     from: state.self,
     to: node,
     term: state.term,
-    commitIndex: earlierOf(match, state.commitIndex),
-    readContext: readContextNow(role),
+    commitIndex: minIndex(match, state.commitIndex),
+    readContext: currentReadContext(role),
   });
 };
 
 /** Called every `heartbeatTicks`. */
-export const sendHeartbeats = (state: RaftState, role: Leading): void => {
+export const sendHeartbeats = (state: RaftState, role: LeaderState): void => {
   for (const [node, progress] of role.progress) sendHeartbeat(state, role, node, progress);
 };
 
 /** Sends a read-index round's heartbeats, to voters only (6.4). */
-export const sendReadHeartbeats = (state: RaftState, role: Leading): void => {
+export const sendReadHeartbeats = (state: RaftState, role: LeaderState): void => {
   const { voters, votersOutgoing } = membershipOf(state);
   for (const [node, progress] of role.progress) {
     if (voters.includes(node) || votersOutgoing.includes(node)) {

@@ -4,7 +4,7 @@ import { invariant } from '#invariant.ts';
 import { maybeCommit } from './commit.ts';
 import { countOwnVote } from './election.ts';
 import { cacheLoaded } from './entry-loads.ts';
-import { becomeProbe, probeSent } from './progress.ts';
+import { becomeProbe, recordProbeSent } from './progress.ts';
 import type { RaftState } from './raft-state.ts';
 import { maybeSendTimeoutNow } from './transfer.ts';
 import { type Entry, indexAfter, type LogIndex, type NodeId } from './types.ts';
@@ -67,5 +67,5 @@ export const reportSnapshot = (state: RaftState, node: NodeId, sent: boolean): v
   if (!sent) progress.pendingSnapshot = progress.match;
   becomeProbe(progress);
   // Pause until the node responds to the snapshot or to a heartbeat.
-  probeSent(progress, indexAfter(progress.next, -1));
+  recordProbeSent(progress, indexAfter(progress.next, -1));
 };

@@ -3,15 +3,15 @@
 import { invariant } from '#invariant.ts';
 import { createEntryLoads } from './entry-loads.ts';
 import { announcementBurst } from './limits.ts';
-import { drawElectionTimeout, type Leading, type RaftState } from './raft-state.ts';
-import { createReads, refuseReads } from './read-index.ts';
+import { type LeaderState, type RaftState, randomElectionTimeout } from './raft-state.ts';
+import { createPendingReads, refuseReads } from './read-index.ts';
 import { indexAfter, type LogIndex, type NodeId, type Term, term as termOf } from './types.ts';
 
 /** Fails a leader's pending reads and resets the election timer. */
 const leaveRole = (state: RaftState): void => {
   if (state.role.kind === 'leader') refuseReads(state, state.role);
   state.electionElapsedTicks = 0;
-  state.electionTimeoutTicks = drawElectionTimeout(state.options);
+  state.electionTimeoutTicks = randomElectionTimeout(state.options);
 };
 
 /** Enters a later term and clears the vote (3.4). */
@@ -51,18 +51,18 @@ export const becomeCandidate = (state: RaftState): void => {
  *
  * @returns the leader state, whose `barrierIndex` is the next log index
  */
-export const becomeLeader = (state: RaftState): Leading => {
+export const becomeLeader = (state: RaftState): LeaderState => {
   invariant(state.role.kind === 'candidate', 'only a candidate becomes leader');
   invariant(state.votedFor === state.self, 'a leader voted for itself');
   invariant(state.persistence.durable.term === state.term, "a leader's term is on its disk");
   leaveRole(state);
   const barrierIndex: LogIndex = indexAfter(state.log.lastIndex);
-  const role: Leading = {
+  const role: LeaderState = {
     kind: 'leader',
     barrierIndex,
     progress: new Map(),
     membersDue: true,
-    reads: createReads(),
+    reads: createPendingReads(),
     loads: createEntryLoads(),
     uncommittedBytes: 0,
     transfer: undefined,

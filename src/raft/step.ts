@@ -9,7 +9,7 @@ import { receiveTimeoutNow } from '#raft/handlers/timeout-now.ts';
 import { receiveVoteReply } from '#raft/handlers/vote-reply.ts';
 import { receiveVoteRequest } from '#raft/handlers/vote-request.ts';
 import { type Message, messageProblem } from './message.ts';
-import { raise } from './outbox.ts';
+import { raiseAlarm } from './outbox.ts';
 import { leaderOf, type RaftState, send } from './raft-state.ts';
 import { becomeFollower } from './role.ts';
 
@@ -17,14 +17,14 @@ import { becomeFollower } from './role.ts';
 export const step = (state: RaftState, message: Message): void => {
   const problem = messageProblem(message, state.self, state.options.configurationCodec);
   if (problem !== undefined) {
-    raise(state.outbox, { kind: 'malformed-message', node: message.from, reason: problem });
+    raiseAlarm(state.outbox, { kind: 'malformed-message', node: message.from, reason: problem });
     return;
   }
   if (message.term > state.term) {
     if (message.kind === 'vote-request' && !message.transfer && hasRecentLeader(state)) return;
     if (advancesTerm(message)) becomeFollower(state, message.term, undefined);
   }
-  if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);
+  if (message.term < state.term && !isValidFromStaleTerm(message)) rejectStaleTerm(state, message);
   else receive(state, message);
 };
 
@@ -43,7 +43,7 @@ const advancesTerm = (message: Message): boolean => {
 };
 
 /** A snapshot contains only committed entries, so it is valid even from a stale term. */
-const outlivesTerm = (message: Message): boolean => message.kind === 'snapshot';
+const isValidFromStaleTerm = (message: Message): boolean => message.kind === 'snapshot';
 
 /**
  * Sends the current term to a stale sender. Otherwise a node returning with a higher term could

@@ -7,7 +7,7 @@ import { checkState, currentSoftState, hardStateOf, type RaftState } from './raf
 import { finishReadRounds, startReadRound } from './read-index.ts';
 import type { Ready } from './ready.ts';
 import { replicate, sendReadHeartbeats } from './replication.ts';
-import { earlierOf, type LogIndex, laterOf } from './types.ts';
+import { type LogIndex, maxIndex, minIndex } from './types.ts';
 
 /** On a leader, starts a round for queued reads and sends pending appends. */
 const endTurn = (state: RaftState): void => {
@@ -22,11 +22,8 @@ const endTurn = (state: RaftState): void => {
 /** The highest index that is committed and locally durable. Never decreases. */
 const applicableIndex = (state: RaftState): LogIndex => {
   const { durableIndex } = state.persistence;
-  return laterOf(state.commitIndexReported, earlierOf(durableIndex, state.commitIndex));
+  return maxIndex(state.commitIndexReported, minIndex(durableIndex, state.commitIndex));
 };
-
-/** Whether messages that wait for a sync can be released without another write. */
-const restsOnNothing = (state: RaftState): boolean => state.persistence.isIdle;
 
 /** Whether `takeReady` would return any work. */
 export const hasReady = (state: RaftState): boolean => {
@@ -35,7 +32,7 @@ export const hasReady = (state: RaftState): boolean => {
   return (
     outbox.messagesNow.length > 0 ||
     state.persistence.hasUnwrittenState(state.log, hardStateOf(state)) ||
-    (outbox.messagesAfterSync.length > 0 && restsOnNothing(state)) ||
+    (outbox.messagesAfterSync.length > 0 && state.persistence.isIdle) ||
     currentSoftState(state) !== state.softStateReported ||
     applicableIndex(state) > state.commitIndexReported ||
     outbox.readStates.length > 0 ||
@@ -56,7 +53,7 @@ export const takeReady = (state: RaftState): Ready => {
     : undefined;
   const softState = currentSoftState(state);
   const commitIndex = applicableIndex(state);
-  invariant(commitIndex <= state.commitIndex, 'only what is committed may be applied');
+  invariant(commitIndex <= state.commitIndex, 'only committed entries may be applied');
   const ready: Ready = {
     sequence: persistence.sequence,
     truncateFrom: batch?.truncateFrom,
@@ -91,7 +88,7 @@ export const takeReady = (state: RaftState): Ready => {
  * because they may depend on a pending batch.
  */
 const takeMessagesAfterSync = (state: RaftState, withBatch: boolean): readonly Message[] => {
-  if (!withBatch && !restsOnNothing(state)) return [];
+  if (!withBatch && !state.persistence.isIdle) return [];
   const messages = state.outbox.messagesAfterSync;
   state.outbox.messagesAfterSync = [];
   return messages;
@@ -100,5 +97,5 @@ const takeMessagesAfterSync = (state: RaftState, withBatch: boolean): readonly M
 /** Entries stay in memory until they are committed and submitted for writing. */
 const evict = (state: RaftState): void => {
   const { submittedIndex } = state.persistence;
-  state.log.evict(earlierOf(submittedIndex, state.commitIndex));
+  state.log.evict(minIndex(submittedIndex, state.commitIndex));
 };

@@ -27,9 +27,9 @@ export interface TermRanges {
 export const createTermRanges = (initial: readonly TermRange[]): TermRanges => {
   const ranges: TermRange[] = [...initial];
   for (const [position, range] of ranges.entries()) {
-    const before = ranges[position - 1];
+    const previous = ranges[position - 1];
     invariant(
-      before === undefined || (before.from < range.from && before.term < range.term),
+      previous === undefined || (previous.from < range.from && previous.term < range.term),
       'the ranges of terms ascend in index and in term',
     );
   }
@@ -65,8 +65,8 @@ export const createTermRanges = (initial: readonly TermRange[]): TermRanges => {
       invariant(index <= lastIndex, 'a log is compacted within its bounds');
       const first = index === lastIndex ? undefined : ranges[positionOf(indexAfter(index))];
       while ((ranges[0]?.from ?? Number.POSITIVE_INFINITY) <= index) ranges.shift();
-      const kept = ranges[0];
-      if (first !== undefined && kept?.term !== first.term) {
+      const firstRemaining = ranges[0];
+      if (first !== undefined && firstRemaining?.term !== first.term) {
         ranges.unshift({ from: indexAfter(index), term: first.term });
       }
     },

@@ -2,7 +2,7 @@
 // date and sends TimeoutNow. It gives up after an election timeout. Followers that have stopped
 // applying are not eligible.
 import { invariant } from '#invariant.ts';
-import { type Leading, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
+import { type LeaderState, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
 import type { NodeId } from './types.ts';
 
@@ -26,23 +26,23 @@ const sendTimeoutNow = (state: RaftState, to: NodeId): void => {
 };
 
 /** Whether a follower has the complete log and is not stalled. */
-const isFit = (state: RaftState, role: Leading, node: NodeId): boolean => {
+const isEligibleTarget = (state: RaftState, role: LeaderState, node: NodeId): boolean => {
   const progress = role.progress.get(node);
   return progress?.match === state.log.lastIndex && !progress.isStalled;
 };
 
 /** Sends TimeoutNow once, as soon as the target is eligible. */
-export const maybeSendTimeoutNow = (state: RaftState, role: Leading): void => {
+export const maybeSendTimeoutNow = (state: RaftState, role: LeaderState): void => {
   const { transfer } = role;
   if (transfer === undefined || transfer.timeoutNowSent) return;
-  if (!isFit(state, role, transfer.to)) return;
+  if (!isEligibleTarget(state, role, transfer.to)) return;
   invariant(transfer.to !== state.self, 'the transfer target is another node');
   transfer.timeoutNowSent = true;
   sendTimeoutNow(state, transfer.to);
 };
 
 /** Aborts a transfer after an election timeout (3.10). */
-export const tickTransfer = (state: RaftState, role: Leading): void => {
+export const tickTransfer = (state: RaftState, role: LeaderState): void => {
   if (role.transfer === undefined) return;
   role.transfer.elapsedTicks += 1;
   if (role.transfer.elapsedTicks >= state.options.electionTicks) role.transfer = undefined;
@@ -52,11 +52,11 @@ export const tickTransfer = (state: RaftState, role: Leading): void => {
  * Sends TimeoutNow to one eligible voter, preferring the target of a pending transfer. Two would
  * split the vote.
  */
-export const transferBeforeLeaving = (state: RaftState, role: Leading): void => {
+export const transferBeforeLeaving = (state: RaftState, role: LeaderState): void => {
   const { transfer } = role;
   if (transfer?.timeoutNowSent === true) return;
-  const wanted = transfer === undefined ? [] : [transfer.to];
-  const candidates = [...wanted, ...membershipOf(state).voters];
-  const fit = candidates.find((node) => isFit(state, role, node));
-  if (fit !== undefined) sendTimeoutNow(state, fit);
+  const preferred = transfer === undefined ? [] : [transfer.to];
+  const candidates = [...preferred, ...membershipOf(state).voters];
+  const target = candidates.find((node) => isEligibleTarget(state, role, node));
+  if (target !== undefined) sendTimeoutNow(state, target);
 };

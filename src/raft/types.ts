@@ -3,7 +3,7 @@ import { invariant } from '#invariant.ts';
 
 declare const brand: unique symbol;
 
-/** A participant's name, not empty. Made by {@link nodeId} only. */
+/** A node's non-empty name. Created by {@link nodeId} only. */
 export type NodeId = string & { readonly [brand]: 'NodeId' };
 
 /** Asserts that `value` is a valid node id. */
@@ -17,7 +17,7 @@ export type Term = number & { readonly [brand]: 'Term' };
 
 /** Asserts that `value` is a valid term. */
 export const term = (value: number): Term => {
-  invariant(Number.isSafeInteger(value) && value >= 0, 'a term is a whole number from 0');
+  invariant(Number.isSafeInteger(value) && value >= 0, 'a term is a non-negative integer');
   return value as Term;
 };
 
@@ -29,7 +29,7 @@ export type LogIndex = number & { readonly [brand]: 'LogIndex' };
 
 /** Asserts that `value` is a valid log index. */
 export const logIndex = (value: number): LogIndex => {
-  invariant(Number.isSafeInteger(value) && value >= 0, 'a log index is a whole number from 0');
+  invariant(Number.isSafeInteger(value) && value >= 0, 'a log index is a non-negative integer');
   return value as LogIndex;
 };
 
@@ -40,10 +40,10 @@ export const indexZero = logIndex(0);
 export const indexAfter = (index: LogIndex, by = 1): LogIndex => logIndex(index + by);
 
 /** The smaller of two indexes. */
-export const earlierOf = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.min(a, b));
+export const minIndex = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.min(a, b));
 
 /** The greater of two indexes. */
-export const laterOf = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.max(a, b));
+export const maxIndex = (a: LogIndex, b: LogIndex): LogIndex => logIndex(Math.max(a, b));
 
 /** Commands are opaque to the core. Barriers are no-ops, used by new leaders and strong reads. */
 export type EntryKind = 'command' | 'configuration' | 'barrier';

@@ -59,7 +59,7 @@ const connect = (disk: SimulatedDisk, settings: Partial<DurableLogOptions> = {})
       post: (message, transfer) => {
         toThread.push(structuredClone(message, { transfer: [...transfer] }));
       },
-      end: () => Promise.resolve(),
+      terminate: () => Promise.resolve(),
     },
     opened,
     {

@@ -33,13 +33,13 @@ const handleAcceptance = (
     raise(state.outbox, { kind: 'malformed-message', node: from, reason });
     return;
   }
-  const hasChanged = acknowledge(progress, matchIndex);
+  const matchAdvanced = acknowledge(progress, matchIndex);
   // Only the response to the probe ends probing. If stale responses did, each would trigger a burst
   // of appends, whose responses would trigger more.
-  const meets = progress.state === 'probe' && matchIndex >= progress.probeEnd;
+  const probeSucceeded = progress.state === 'probe' && matchIndex >= progress.probeEnd;
   const hasSnapshot = progress.state === 'snapshot' && progress.match >= state.log.compactedIndex;
-  if (meets || (hasChanged && hasSnapshot)) becomeReplicate(progress);
-  if (!hasChanged) return;
+  if (probeSucceeded || (matchAdvanced && hasSnapshot)) becomeReplicate(progress);
+  if (!matchAdvanced) return;
   maybeCommit(state, role);
   // Committing may have ended the leadership.
   if (state.role === role) maybeSendTimeoutNow(state, role);
@@ -51,7 +51,7 @@ const handleRejection = (
   message: AppendReply & { readonly accepted: false },
 ): void => {
   if (message.hintIndex > message.lastIndex) {
-    noteLostLog(state, progress, message);
+    handleLostLog(state, progress, message);
     return;
   }
   const { log } = state;
@@ -64,7 +64,7 @@ const handleRejection = (
  * The follower lost committed entries that it had acknowledged (see heartbeat.ts). `match` is not
  * lowered, because commits cannot be undone. An operator must intervene.
  */
-const noteLostLog = (
+const handleLostLog = (
   state: RaftState,
   progress: Progress,
   { from, rejectedIndex, lastIndex }: AppendReply & { readonly accepted: false },

@@ -13,12 +13,12 @@ import {
   laterOf,
   termZero,
 } from '#raft/types.ts';
-import { followLeader, isContradiction } from './leader-checks.ts';
+import { detectCommitConflict, followLeader } from './leader-checks.ts';
 
 /** Appends the entries if they match the log. The reply is sent after the sync. */
 export const receiveAppend = (state: RaftState, message: Append): void => {
   if (!followLeader(state, message)) return;
-  if (isContradiction(state, message.from, message.prevIndex, message.prevTerm)) return;
+  if (detectCommitConflict(state, message.from, message.prevIndex, message.prevTerm)) return;
   if (message.prevIndex < state.commitIndex) {
     receiveBelowCommit(state, message);
     return;
@@ -36,19 +36,23 @@ export const receiveAppend = (state: RaftState, message: Append): void => {
  * committed entries (3.6.3), so only later ones are appended.
  */
 const receiveBelowCommit = (state: RaftState, message: Append): void => {
-  if (message.entries.some(({ index, term }) => isContradiction(state, message.from, index, term)))
+  if (
+    message.entries.some(({ index, term }) =>
+      detectCommitConflict(state, message.from, index, term),
+    )
+  )
     return;
-  const behind = message.entries.filter((entry) => entry.index > state.commitIndex);
-  appendFromLeader(state, behind);
-  acceptUpTo(state, message, behind.at(-1)?.index ?? state.commitIndex);
+  const uncommitted = message.entries.filter((entry) => entry.index > state.commitIndex);
+  appendFromLeader(state, uncommitted);
+  acceptUpTo(state, message, uncommitted.at(-1)?.index ?? state.commitIndex);
 };
 
 /** Truncates conflicting entries and appends missing ones. Matching entries are kept (3.5). */
 const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => {
   const position = entries.findIndex((entry) => !state.log.matches(entry.index, entry.term));
   if (position < 0) return;
-  const news = entries.slice(position);
-  const first = news[0];
+  const newEntries = entries.slice(position);
+  const first = newEntries[0];
   invariant(first !== undefined, 'there is at least one new entry');
   if (first.index <= state.log.lastIndex) {
     invariant(first.index > state.commitIndex, 'a committed entry is never truncated');
@@ -58,8 +62,8 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
     // Truncating a configuration entry reverts that configuration (4.1).
     state.history.truncateFrom(first.index);
   }
-  state.log.append(news);
-  applyConfigurations(state, news);
+  state.log.append(newEntries);
+  applyConfigurations(state, newEntries);
 };
 
 const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): void => {
@@ -84,8 +88,8 @@ const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): vo
  */
 export const rejectAppend = (state: RaftState, message: Append): void => {
   const { log } = state;
-  const found = log.lastAtMost(message.prevIndex, message.prevTerm);
-  const hintIndex = laterOf(found ?? state.commitIndex, state.commitIndex);
+  const possibleMatch = log.lastAtMost(message.prevIndex, message.prevTerm);
+  const hintIndex = laterOf(possibleMatch ?? state.commitIndex, state.commitIndex);
   send(state, {
     kind: 'append-reply',
     from: state.self,

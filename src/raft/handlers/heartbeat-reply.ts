@@ -13,8 +13,8 @@ export const receiveHeartbeatReply = (state: RaftState, message: HeartbeatReply)
   if (progress === undefined) return;
   progress.recentlyActive = true;
   progress.probeSent = false;
-  const isStill = progress.match === progress.matchAtHeartbeat;
-  if (progress.state === 'replicate' && isStill && progress.next > progress.match + 1) {
+  const matchUnchanged = progress.match === progress.matchAtHeartbeat;
+  if (progress.state === 'replicate' && matchUnchanged && progress.next > progress.match + 1) {
     progress.emptyAppendDue = true;
   }
   progress.matchAtHeartbeat = progress.match;

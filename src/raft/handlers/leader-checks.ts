@@ -30,7 +30,7 @@ export const followLeader = (state: RaftState, message: Append | Heartbeat | Sna
  * Raises an alarm and returns true if the leader's entry conflicts with a committed one. Leader
  * completeness (3.6.3) rules this out unless disks were rolled back.
  */
-export const isContradiction = (
+export const detectCommitConflict = (
   state: RaftState,
   leader: NodeId,
   index: LogIndex,
@@ -39,9 +39,10 @@ export const isContradiction = (
   const { log } = state;
   if (index > state.commitIndex) return false;
   // Terms never decrease, so the compacted term is an upper bound for compacted entries.
-  const known = log.termAt(laterOf(index, log.compactedIndex));
-  invariant(known !== undefined, 'the log holds what is committed');
-  const fits = index < log.compactedIndex ? term <= known : term === known;
-  if (!fits) raise(state.outbox, { kind: 'committed-entry-contradicted', node: leader, index });
-  return !fits;
+  const localTerm = log.termAt(laterOf(index, log.compactedIndex));
+  invariant(localTerm !== undefined, 'the commit index is within the log');
+  const isConsistent = index < log.compactedIndex ? term <= localTerm : term === localTerm;
+  if (!isConsistent)
+    raise(state.outbox, { kind: 'committed-entry-contradicted', node: leader, index });
+  return !isConsistent;
 };

@@ -5,17 +5,18 @@ import type { Snapshot } from '#raft/message.ts';
 import { retractAcknowledgements } from '#raft/outbox.ts';
 import { type RaftState, send } from '#raft/raft-state.ts';
 import { indexAfter } from '#raft/types.ts';
-import { followLeader, isContradiction } from './leader-checks.ts';
+import { detectCommitConflict, followLeader } from './leader-checks.ts';
 
 /**
  * Installs a snapshot that is ahead of the commit index. It contains only committed entries, so it
  * is valid even if its sender's term has ended.
  */
 export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
-  invariant(message.term <= state.term, 'a later term was entered before');
-  const isLate = message.term < state.term;
-  if (isLate ? state.role.kind !== 'follower' : !followLeader(state, message)) return;
-  if (!isLate && isContradiction(state, message.from, message.index, message.indexTerm)) return;
+  invariant(message.term <= state.term, 'step() has already advanced the term');
+  const isStaleTerm = message.term < state.term;
+  if (isStaleTerm ? state.role.kind !== 'follower' : !followLeader(state, message)) return;
+  if (!isStaleTerm && detectCommitConflict(state, message.from, message.index, message.indexTerm))
+    return;
   installSnapshot(state, message);
   send(state, {
     kind: 'append-reply',

@@ -11,7 +11,7 @@ export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void
     message.preVote ? message.term >= state.term : message.term === state.term,
     'a vote request has the current term, a PreVote the current or the next',
   );
-  const granted = isFree(state, message) && isUpToDate(state, message);
+  const granted = canVoteFor(state, message) && isUpToDate(state, message);
   if (granted && !message.preVote) {
     invariant(
       state.votedFor === undefined || state.votedFor === message.from,
@@ -32,7 +32,7 @@ export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void
 };
 
 /** Whether this node can still vote for this candidate in the requested term (3.4). */
-const isFree = (state: RaftState, message: VoteRequest): boolean => {
+const canVoteFor = (state: RaftState, message: VoteRequest): boolean => {
   if (message.term > state.term) return true;
   if (state.votedFor === message.from) return true;
   return state.votedFor === undefined && leaderOf(state) === undefined;

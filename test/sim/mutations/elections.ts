@@ -35,14 +35,14 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'messages do not wait for the pending batch that they depend on',
     file: 'raft/take-ready.ts',
-    find: 'if (!withBatch && !restsOnNothing(state)) return [];',
+    find: 'if (!withBatch && !state.persistence.isIdle) return [];',
     replace: '',
   },
   {
     name: 'entries are applied before they are locally durable',
     file: 'raft/take-ready.ts',
-    find: 'earlierOf(durableIndex, state.commitIndex));',
-    replace: 'laterOf(earlierOf(durableIndex, state.commitIndex), state.commitIndex));',
+    find: 'minIndex(durableIndex, state.commitIndex));',
+    replace: 'maxIndex(minIndex(durableIndex, state.commitIndex), state.commitIndex));',
   },
   {
     name: 'the leader counts its own entries before they are on disk',
@@ -53,9 +53,9 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'an entry of an older term is committed by counting',
     file: 'raft/commit.ts',
-    find: "reached < role.barrierIndex) return;\n  invariant(reached <= state.log.lastIndex, 'the quorum index is within the log');\n  const index = logIndex(reached);\n  invariant(\n    state.log.matches(index, state.term),\n    'entries from the barrier on have the current term',\n  );\n  countCommitted(state, role, index);",
+    find: "quorumIndex < role.barrierIndex) return;\n  invariant(quorumIndex <= state.log.lastIndex, 'the quorum index is within the log');\n  const index = logIndex(quorumIndex);\n  invariant(\n    state.log.matches(index, state.term),\n    'entries from the barrier on have the current term',\n  );\n  reduceUncommittedBytes(state, role, index);",
     replace:
-      'false) return;\n  const index = logIndex(reached);\n  if (index >= role.barrierIndex) countCommitted(state, role, index);',
+      'false) return;\n  const index = logIndex(quorumIndex);\n  if (index >= role.barrierIndex) reduceUncommittedBytes(state, role, index);',
   },
   {
     name: 'a candidate wins before its own vote is durable',
@@ -96,7 +96,7 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'elections are held without a PreVote',
     file: 'raft/election.ts',
-    find: '  becomePreCandidate(state);\n  requestVotes(state, { preVote: true, transfer: false });\n  tally(state);',
+    find: '  becomePreCandidate(state);\n  requestVotes(state, { preVote: true, transfer: false });\n  tallyVotes(state);',
     replace: '  startElection(state, false);',
   },
   {
@@ -114,8 +114,8 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'a leader without a quorum does not step down',
     file: 'raft/election.ts',
-    find: 'if (!quorumIsActive(state, role)) {',
-    replace: 'if (!quorumIsActive(state, role) && state.term < 0) {',
+    find: 'if (!checkQuorum(state, role)) {',
+    replace: 'if (!checkQuorum(state, role) && state.term < 0) {',
   },
   {
     name: 'a learner campaigns',
@@ -139,14 +139,14 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'learners are counted like voters',
     file: 'raft/quorum.ts',
-    find: '    majorityReached(membership.voters, reachedBy),\n    majorityReached(membership.votersOutgoing, reachedBy),\n  );',
+    find: '    majorityValue(membership.voters, valueOfNode),\n    majorityValue(membership.votersOutgoing, valueOfNode),\n  );',
     replace:
-      "    majorityReached([...membership.voters, ...('learners' in membership ? (membership.learners as NodeId[]) : [])], reachedBy),\n    majorityReached(membership.votersOutgoing, reachedBy),\n  );",
+      "    majorityValue([...membership.voters, ...('learners' in membership ? (membership.learners as NodeId[]) : [])], valueOfNode),\n    majorityValue(membership.votersOutgoing, valueOfNode),\n  );",
   },
   {
     name: 'a joint configuration commits with one of its majorities',
     file: 'raft/quorum.ts',
-    find: '    majorityReached(membership.votersOutgoing, reachedBy),\n  );',
+    find: '    majorityValue(membership.votersOutgoing, valueOfNode),\n  );',
     replace: '    Number.POSITIVE_INFINITY,\n  );',
   },
   {
@@ -164,8 +164,8 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'two voters change without a joint configuration',
     file: 'raft/configuration.ts',
-    find: 'if (votersChanged(membership.voters, draft.voters) > 1)',
-    replace: 'if (votersChanged(membership.voters, draft.voters) > 9)',
+    find: 'if (countVoterChanges(membership.voters, draft.voters) > 1)',
+    replace: 'if (countVoterChanges(membership.voters, draft.voters) > 9)',
   },
   {
     name: 'a configuration is proposed while another is uncommitted',
@@ -188,7 +188,7 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'a joint configuration is not left',
     file: 'raft/commit.ts',
-    find: 'if (membership.autoLeave) leaveAutomatically(state, role);',
+    find: 'if (membership.autoLeave) autoLeaveJoint(state, role);',
     replace: '',
   },
   {

@@ -23,8 +23,8 @@ export const logMutations: readonly Mutation[] = [
   {
     name: 'log: the first page of a segment is not synced',
     file: 'log/segmented-log.ts',
-    find: '      refuseWhenFull(() => file.write([page], 0));\n      file.syncData();\n',
-    replace: '      refuseWhenFull(() => file.write([page], 0));\n',
+    find: '      translateDiskFull(() => file.write([page], 0));\n      file.syncData();\n',
+    replace: '      translateDiskFull(() => file.write([page], 0));\n',
   },
   {
     name: 'log: the vote is not in the first page of a segment',
@@ -72,8 +72,8 @@ export const logMutations: readonly Mutation[] = [
   {
     name: 'log: a hole is taken for the end of the log',
     file: 'log/recover-log.ts',
-    find: '      if (later !== undefined) {',
-    replace: '      if (later === -1) {',
+    find: '      if (laterFrameOffset !== undefined) {',
+    replace: '      if (laterFrameOffset === -1) {',
   },
   {
     name: 'log: the entries before an installed snapshot stay',
@@ -91,12 +91,12 @@ export const logMutations: readonly Mutation[] = [
     name: 'log: a batch is reported when the one before it is durable',
     file: 'log/log-client.ts',
     find: '    for (const { sequence } of batch) this.#events',
-    replace: '    for (const { sequence } of [...batch, ...this.#sent]) this.#events',
+    replace: '    for (const { sequence } of [...batch, ...this.#inFlight]) this.#events',
   },
   {
     name: 'log: a read ignores pending appends',
     file: 'log/log-client.ts',
-    find: 'const appends = [...this.#sent, ...this.#waiting].map',
-    replace: 'const appends = [...this.#sent].map',
+    find: 'const appends = [...this.#inFlight, ...this.#queue].map',
+    replace: 'const appends = [...this.#inFlight].map',
   },
 ];

@@ -18,7 +18,7 @@ export const replicationMutations: readonly Mutation[] = [
     name: 'a read completes without a confirmation round',
     file: 'raft/read-index.ts',
     find:
-      'const confirmed = quorumReached(membershipOf(state), (node) =>\n' +
+      'const confirmed = quorumValue(membershipOf(state), (node) =>\n' +
       '    node === state.self ? reads.lastRound : (role.progress.get(node)?.readRound ?? 0),\n  );',
     replace: 'const confirmed = reads.lastRound;',
   },
@@ -37,11 +37,11 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a heartbeat reply from an earlier term counts',
     file: 'raft/step.ts',
-    find: 'if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);',
+    find: 'if (message.term < state.term && !isValidFromStaleTerm(message)) rejectStaleTerm(state, message);',
     replace:
       "if (message.kind === 'heartbeat-reply' && message.term < state.term)\n" +
       '    receive(state, { ...message, term: state.term });\n' +
-      '  else if (message.term < state.term && !outlivesTerm(message)) rejectStaleTerm(state, message);',
+      '  else if (message.term < state.term && !isValidFromStaleTerm(message)) rejectStaleTerm(state, message);',
   },
   {
     name: 'a read completes before a commit in the current term',
@@ -76,7 +76,7 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'an installed snapshot leaves the old log counted as durable',
     file: 'raft/persistence.ts',
-    find: '      lower(indexZero);\n',
+    find: '      capDurableIndex(indexZero);\n',
     replace: '',
   },
   {
@@ -100,15 +100,15 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'the commit index in heartbeats is not capped at the match index',
     file: 'raft/replication.ts',
-    find: 'commitIndex: earlierOf(match, state.commitIndex),',
+    find: 'commitIndex: minIndex(match, state.commitIndex),',
     replace: 'commitIndex: match < 0 ? match : state.commitIndex,',
   },
   {
     name: 'a leader lowers what a follower acknowledged',
     file: 'raft/progress.ts',
-    find: 'progress.next = laterOf(earlierOf(indexAfter(matchHint), rejected), indexAfter(progress.match));',
+    find: 'progress.next = maxIndex(minIndex(indexAfter(matchHint), rejected), indexAfter(progress.match));',
     replace:
-      'progress.next = earlierOf(indexAfter(matchHint), rejected); progress.match = earlierOf(progress.match, matchHint);',
+      'progress.next = minIndex(indexAfter(matchHint), rejected); progress.match = minIndex(progress.match, matchHint);',
   },
   {
     name: 'lost appends are not detected',
@@ -155,7 +155,7 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a leadership transfer asks a voter whose log is behind',
     file: 'raft/transfer.ts',
-    find: '  if (!isFit(state, role, transfer.to)) return;\n',
+    find: '  if (!isEligibleTarget(state, role, transfer.to)) return;\n',
     replace: '',
   },
   {
@@ -227,7 +227,7 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'entries are evicted before they are committed',
     file: 'raft/take-ready.ts',
-    find: 'state.log.evict(earlierOf(submittedIndex, state.commitIndex));',
+    find: 'state.log.evict(minIndex(submittedIndex, state.commitIndex));',
     replace: 'state.log.evict(submittedIndex);',
   },
   {
@@ -239,7 +239,8 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'the commit index alone is written and synced',
     file: 'raft/persistence.ts',
-    find: '      !sameVote(hardState, handed),',
-    replace: '      !sameVote(hardState, handed) || hardState.commitIndex > handed.commitIndex,',
+    find: '      !sameVote(hardState, submittedState),',
+    replace:
+      '      !sameVote(hardState, submittedState) || hardState.commitIndex > submittedState.commitIndex,',
   },
 ];

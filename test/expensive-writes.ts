@@ -1,5 +1,5 @@
 // Hostile requests that the authorizer allows. Each must finish, or be stopped by the leader's time
-// or memory limit, without reaching the log unfinished. e2e/poison-writes.test.ts has further ones.
+// or memory limit, without reaching the log unfinished. See also poison-writes.test.ts in e2e.
 
 export interface ExpensiveWrite {
   readonly name: string;
@@ -9,26 +9,27 @@ export interface ExpensiveWrite {
   readonly statements: readonly string[];
 }
 
-const times = (count: number, text: string): readonly string[] =>
+const repeat = (count: number, text: string): readonly string[] =>
   Array.from({ length: count }, () => text);
 
-const numbers = (count: number): string =>
+const seriesSql = (count: number): string =>
   `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ${count}) SELECT x FROM c`;
 
-const filled = (table: string, rows: number): string => `CREATE TABLE ${table} AS ${numbers(rows)}`;
+const createFilledTableSql = (table: string, rows: number): string =>
+  `CREATE TABLE ${table} AS ${seriesSql(rows)}`;
 
-const slow = 'length(hex(zeroblob(50000000 + x)))';
+const slowExpression = 'length(hex(zeroblob(50000000 + x)))';
 
 export const expensiveWrites: readonly ExpensiveWrite[] = [
   {
     name: 'endless recursion',
     setup: [],
-    statements: [`CREATE TABLE endless AS ${numbers(-1)} WHERE x < 0`],
+    statements: [`CREATE TABLE endless AS ${seriesSql(-1)} WHERE x < 0`],
   },
   {
     name: 'many slow LIKE updates of one row',
     setup: ["CREATE TABLE doc AS SELECT printf('%.1000000c', 'a') AS body, 0 AS hit"],
-    statements: times(
+    statements: repeat(
       1000,
       `UPDATE doc SET hit = body LIKE '%${'a'.repeat(200)}b%' WHERE rowid = 1`,
     ),
@@ -38,23 +39,23 @@ export const expensiveWrites: readonly ExpensiveWrite[] = [
     setup: [
       'CREATE TABLE ev(k, seen)',
       'UPDATE ev SET seen = 1 WHERE k = 7',
-      `INSERT INTO ev(k) ${numbers(150_000)}`,
+      `INSERT INTO ev(k) ${seriesSql(150_000)}`,
     ],
-    statements: times(1000, 'UPDATE ev SET seen = 1 WHERE k = 7'),
+    statements: repeat(1000, 'UPDATE ev SET seen = 1 WHERE k = 7'),
   },
   {
     name: 'a value that doubles',
-    setup: [filled('longer', 1)],
-    statements: times(40, 'UPDATE longer SET x = x || x'),
+    setup: [createFilledTableSql('longer', 1)],
+    statements: repeat(40, 'UPDATE longer SET x = x || x'),
   },
   {
     name: 'a table that doubles',
-    setup: [filled('taller', 1)],
-    statements: times(40, 'INSERT INTO taller SELECT * FROM taller'),
+    setup: [createFilledTableSql('taller', 1)],
+    statements: repeat(40, 'INSERT INTO taller SELECT * FROM taller'),
   },
   {
     name: 'a window frame that is computed again for each row',
-    setup: [filled('framed', 50_000)],
+    setup: [createFilledTableSql('framed', 50_000)],
     statements: [
       `INSERT INTO framed SELECT sum(x) OVER (ORDER BY x
         ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING EXCLUDE TIES) FROM framed`,
@@ -63,7 +64,7 @@ export const expensiveWrites: readonly ExpensiveWrite[] = [
   {
     name: 'an upsert whose trigger extends the table that it reads',
     setup: [
-      filled('source', 10),
+      createFilledTableSql('source', 10),
       'CREATE TABLE total(id INTEGER PRIMARY KEY, n)',
       'CREATE TRIGGER feeds AFTER UPDATE ON total BEGIN INSERT INTO source VALUES(1); END',
     ],
@@ -73,17 +74,17 @@ export const expensiveWrites: readonly ExpensiveWrite[] = [
   },
   {
     name: 'a slow CHECK',
-    setup: [`CREATE TABLE checked(x CHECK (${slow}))`],
-    statements: [`INSERT INTO checked ${numbers(10_000)}`],
+    setup: [`CREATE TABLE checked(x CHECK (${slowExpression}))`],
+    statements: [`INSERT INTO checked ${seriesSql(10_000)}`],
   },
   {
     name: 'a slow index expression',
-    setup: [filled('keyed', 10_000)],
-    statements: [`CREATE INDEX slow ON keyed(${slow})`],
+    setup: [createFilledTableSql('keyed', 10_000)],
+    statements: [`CREATE INDEX slow ON keyed(${slowExpression})`],
   },
   {
     name: 'a replaced function for each row of a cross join',
-    setup: [filled('dated', 10_000)],
+    setup: [createFilledTableSql('dated', 10_000)],
     statements: [
       "DELETE FROM dated WHERE x = (SELECT max(date(a.x + b.x, '+1 day')) FROM dated a, dated b)",
     ],
@@ -91,7 +92,7 @@ export const expensiveWrites: readonly ExpensiveWrite[] = [
   {
     name: 'a full-text index rebuilt from an endless view',
     setup: [
-      `CREATE VIEW no_end AS ${numbers(-1)} WHERE x < 0`,
+      `CREATE VIEW no_end AS ${seriesSql(-1)} WHERE x < 0`,
       'CREATE VIRTUAL TABLE no_end_index USING fts5(x, content = no_end, content_rowid = x)',
     ],
     statements: ["INSERT INTO no_end_index(no_end_index) VALUES('rebuild')"],
@@ -99,6 +100,8 @@ export const expensiveWrites: readonly ExpensiveWrite[] = [
   {
     name: 'a TEMP table that fills the memory',
     setup: [],
-    statements: [`CREATE TEMP TABLE hoard AS SELECT zeroblob(1000000) AS b FROM (${numbers(-1)})`],
+    statements: [
+      `CREATE TEMP TABLE hoard AS SELECT zeroblob(1000000) AS b FROM (${seriesSql(-1)})`,
+    ],
   },
 ];

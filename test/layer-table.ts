@@ -2,7 +2,7 @@
 // module may be used. A layer is a directory or root file of src, or certs-tool.
 
 /** Files of src that every layer may import. */
-export const common: readonly string[] = [
+export const commonFiles: readonly string[] = [
   'invariant',
   'errors',
   'limits',
@@ -13,11 +13,11 @@ export const common: readonly string[] = [
 ];
 
 /** Directories without effects: no clock, disk, network, randomness, process. */
-export const pure: readonly string[] = ['identity', 'raft', 'protocol', 'sql'];
+export const pureLayers: readonly string[] = ['identity', 'raft', 'protocol', 'sql'];
 
 /** From the lowest layer to the highest. A layer imports only those listed before it. */
 export const layers: readonly string[] = [
-  ...common,
+  ...commonFiles,
   'identity',
   'command-line',
   'certs-tool',
@@ -58,7 +58,7 @@ export const layers: readonly string[] = [
 ];
 
 /** Lower layers that a layer must not import either, by prefix. */
-export const forbidden: Readonly<Record<string, readonly string[]>> = {
+export const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
   io: ['raft'],
   http: ['db', 'raft', 'log', 'transport', 'workers'],
   cli: ['db/writer', 'db/reader'],
@@ -71,10 +71,12 @@ export interface ModuleRule {
 }
 
 /** All directories that may have side effects. */
-const effects = layers.filter((layer) => !pure.includes(layer)).map((layer) => `${layer}/`);
+const impureLayers = layers
+  .filter((layer) => !pureLayers.includes(layer))
+  .map((layer) => `${layer}/`);
 
 /** HTTP servers and clients. */
-const overHttp = ['http/', 'cli/', 'cluster/', 'backup/store/'];
+const httpUsers = ['http/', 'cli/', 'cluster/', 'backup/store/'];
 
 /**
  * All permitted external modules. A name that ends in `/` matches a whole scope.
@@ -88,7 +90,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:timers/promises', only: ['server/'] },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
-  { module: 'lru-cache', only: effects },
+  { module: 'lru-cache', only: impureLayers },
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
   { module: 'pino', only: ['telemetry/'] },
   { module: '@bufbuild/', only: ['protocol/'] },
@@ -114,9 +116,9 @@ export const moduleRules: readonly ModuleRule[] = [
       'tls/',
     ],
   },
-  { module: 'node:https', only: [...overHttp, 'cdc/webhook-client.ts'] },
-  { module: 'node:http', only: [...overHttp, 'cdc/webhook-client.ts'] },
-  { module: '#io/plain-http.ts', only: [...overHttp, 'cdc/webhook-client.ts'] },
+  { module: 'node:https', only: [...httpUsers, 'cdc/webhook-client.ts'] },
+  { module: 'node:http', only: [...httpUsers, 'cdc/webhook-client.ts'] },
+  { module: '#io/plain-http.ts', only: [...httpUsers, 'cdc/webhook-client.ts'] },
   { module: 'node:dns', only: ['transport/', 'cluster/'] },
   { module: 'node:dns/promises', only: ['transport/', 'cluster/'] },
   // Processes and threads. `stockade up` supervises whole nodes, so cli starts processes too.
@@ -134,14 +136,14 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:vm', only: ['io/garbage-collector.ts'] },
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },
-  { module: 'node:crypto', only: effects },
+  { module: 'node:crypto', only: impureLayers },
   { module: 'node:zlib', only: ['log/', 'db/', 'transport/', 'cluster/', 'http/'] },
   // Modules without side effects.
-  { module: 'node:buffer', only: effects },
-  { module: 'node:events', only: effects },
-  { module: 'node:path', only: effects },
-  { module: 'node:stream', only: effects },
-  { module: 'node:stream/promises', only: effects },
-  { module: 'node:url', only: effects },
-  { module: 'node:util', only: effects },
+  { module: 'node:buffer', only: impureLayers },
+  { module: 'node:events', only: impureLayers },
+  { module: 'node:path', only: impureLayers },
+  { module: 'node:stream', only: impureLayers },
+  { module: 'node:stream/promises', only: impureLayers },
+  { module: 'node:url', only: impureLayers },
+  { module: 'node:util', only: impureLayers },
 ];

@@ -1,83 +1,95 @@
 // Checks every import in src and certs-tool against the layer table.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { forbidden, layers, moduleRules, pure } from './layer-table.ts';
+import { forbiddenImports, layers, moduleRules, pureLayers } from './layer-table.ts';
 import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
 
 /** A path as the table names it, without the `src/` prefix. */
-const placeOf = (path: string): string => path.replace(/^src\//, '');
-const layerOf = (place: string): string =>
-  layers.find((layer) => place.startsWith(`${layer}/`) || place === `${layer}.ts`) ?? '';
+const tablePathOf = (path: string): string => path.replace(/^src\//, '');
+const layerOf = (tablePath: string): string =>
+  layers.find((layer) => tablePath.startsWith(`${layer}/`) || tablePath === `${layer}.ts`) ?? '';
 
 const directoryOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
 
-const isAllowedIn = (place: string, only: readonly string[]): boolean =>
-  only.some((rule) => (rule.endsWith('/') ? place.startsWith(rule) : place === rule));
+const isAllowedIn = (tablePath: string, only: readonly string[]): boolean =>
+  only.some((rule) => (rule.endsWith('/') ? tablePath.startsWith(rule) : tablePath === rule));
 
 /** Why an import of another layer is not allowed; undefined when it is. */
-const faultOfLayer = (place: string, module: string): string | undefined => {
-  const from = layerOf(place);
+const checkLayerImport = (tablePath: string, module: string): string | undefined => {
+  const from = layerOf(tablePath);
   const to = layerOf(module.slice(1));
-  if (!module.endsWith('.ts')) return 'an import names a .ts file';
+  if (!module.endsWith('.ts')) return 'the import must name a .ts file';
   if (to === from) {
-    const sameDirectory = directoryOf(place) === directoryOf(module.slice(1));
+    const sameDirectory = directoryOf(tablePath) === directoryOf(module.slice(1));
     return sameDirectory ? 'inside a directory import ./x.ts' : undefined;
   }
   if (to === '') return 'it belongs to no layer';
   const isLower = layers.indexOf(to) < layers.indexOf(from);
-  if (isLower && !forbidden[from]?.some((prefix) => to.startsWith(prefix))) return undefined;
-  return `${from} must not see ${to}`;
+  if (isLower && !forbiddenImports[from]?.some((prefix) => to.startsWith(prefix))) return undefined;
+  return `${from} must not import ${to}`;
 };
 
-const faultOfModule = (place: string, module: string): string | undefined => {
+const checkExternalImport = (tablePath: string, module: string): string | undefined => {
   const rule = moduleRules.find((candidate) =>
     candidate.module.endsWith('/')
       ? module.startsWith(candidate.module)
       : module === candidate.module,
   );
-  if (rule === undefined) return 'the rule table does not name it';
-  return isAllowedIn(place, rule.only) ? undefined : `its rule is ${rule.only.join(', ')}`;
+  if (rule === undefined) return 'it is not listed in moduleRules';
+  return isAllowedIn(tablePath, rule.only)
+    ? undefined
+    : `it is allowed only in ${rule.only.join(', ')}`;
 };
 
 /** Browser code may import only its own files. */
-const isOfConsole = (path: string): boolean => path.startsWith('src/http/console/');
+const isConsoleFile = (path: string): boolean => path.startsWith('src/http/console/');
 
-const faultOf = (path: string, found: Import): string | undefined => {
-  const place = placeOf(path);
-  const { kind, module } = found;
-  if (isOfConsole(path)) {
-    return /^\.\/[\w-]+\.js$/.test(module) ? undefined : 'a page imports its own files only';
+const checkImport = (path: string, imported: Import): string | undefined => {
+  const tablePath = tablePathOf(path);
+  const { kind, module } = imported;
+  if (isConsoleFile(path)) {
+    return /^\.\/[\w-]+\.js$/.test(module)
+      ? undefined
+      : 'the console may import only its own files';
   }
-  if (kind === 'export') return 'nothing is exported from elsewhere (no barrels)';
+  if (kind === 'export') return 're-exports are not allowed';
   if (/^(?:\.|#protocol)\/generated\/\w+_pb\.js$/.test(module)) return undefined;
-  if (module === '?') return 'a dynamic import names its module';
+  if (module === '?') return 'a dynamic import must use a string literal';
   if (module.startsWith('..')) return 'across directories import #layer/x.ts, never ../';
   if (module.startsWith('./')) {
-    return /^\.\/[\w-]+(?:\/[\w-]+)*\.ts$/.test(module) ? undefined : 'an import names a .ts file';
+    return /^\.\/[\w-]+(?:\/[\w-]+)*\.ts$/.test(module)
+      ? undefined
+      : 'the import must name a .ts file';
   }
-  return module.startsWith('#') ? faultOfLayer(place, module) : faultOfModule(place, module);
+  return module.startsWith('#')
+    ? checkLayerImport(tablePath, module)
+    : checkExternalImport(tablePath, module);
 };
 
-const faultsIn = (files: readonly SourceFile[]): readonly string[] =>
+const findViolations = (files: readonly SourceFile[]): readonly string[] =>
   files.flatMap(({ path, text }) =>
     importsOf(text)
-      .map((found) => ({ found, fault: faultOf(path, found) }))
-      .filter(({ fault }) => fault !== undefined)
-      .map(({ found, fault }) => `${path}:${found.line} imports ${found.module}: ${fault}`),
+      .map((imported) => ({ imported, violation: checkImport(path, imported) }))
+      .filter(({ violation }) => violation !== undefined)
+      .map(
+        ({ imported, violation }) =>
+          `${path}:${imported.line} imports ${imported.module}: ${violation}`,
+      ),
   );
 
 const sources = sourceFiles(['src', 'certs-tool']);
 
 /** Checks a synthetic file that has a single import. */
-const faultsOf = (path: string, text: string): readonly string[] => faultsIn([{ path, text }]);
+const checkSource = (path: string, text: string): readonly string[] =>
+  findViolations([{ path, text }]);
 
 test('every import in src and certs-tool follows the layer table', () => {
   assert.ok(sources.length > 10);
-  assert.deepEqual(faultsIn(sources), []);
+  assert.deepEqual(findViolations(sources), []);
 });
 
 test('every directory of src is a layer of the table', () => {
-  for (const { path } of sources) assert.ok(layerOf(placeOf(path)) !== '', path);
+  for (const { path } of sources) assert.ok(layerOf(tablePathOf(path)) !== '', path);
 });
 
 test('imports that violate a layer or module rule, or use ../, are reported', () => {
@@ -104,7 +116,7 @@ test('imports that violate a layer or module rule, or use ../, are reported', ()
     ['certs-tool/x.ts', "import '#io/clock.ts';"],
     ['certs-tool/x.ts', "type Clock = import('#io/clock.ts').Clock;"],
   ] as const) {
-    assert.equal(faultsOf(path, text).length, 1, `${path}: ${text}`);
+    assert.equal(checkSource(path, text).length, 1, `${path}: ${text}`);
   }
 });
 
@@ -119,7 +131,7 @@ test('allowed imports are not reported', () => {
     ['src/http/console/x.js', "import { y } from './y.js';"],
     ['src/cli/up/x.ts', "import type { Command } from '#cli/command.ts';"],
   ] as const) {
-    assert.deepEqual(faultsOf(path, text), [], text);
+    assert.deepEqual(checkSource(path, text), [], text);
   }
 });
 
@@ -141,16 +153,16 @@ test('imports are found in every form, and none in strings, comments or patterns
     type Eight = import('h').Eight;
     await import(text);
   `;
-  const found = importsOf(text);
+  const imported = importsOf(text);
   assert.deepEqual(
-    found.map(({ module }) => module),
+    imported.map(({ module }) => module),
     [...['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', '?']],
   );
   assert.deepEqual(
-    found.map(({ kind }) => kind).filter((kind) => kind !== 'import'),
+    imported.map(({ kind }) => kind).filter((kind) => kind !== 'import'),
     ['export', 'export', 'dynamic', 'dynamic', 'dynamic'],
   );
-  assert.equal(found[0]?.line, 2);
+  assert.equal(imported[0]?.line, 2);
   assert.equal(codeOf(text).length, text.length);
 });
 
@@ -158,11 +170,11 @@ test('imports are found in every form, and none in strings, comments or patterns
 const otherLoaders = /\b(?:require|createRequire|getBuiltinModule|eval)\s*\(|\bnew\s+Function\b/;
 
 /** See that file for the reason. It follows the rule for `node:http`. */
-const loadsHttp = 'src/io/plain-http.ts';
+const httpLoaderPath = 'src/io/plain-http.ts';
 
 test('modules are loaded only by import, except for node:http', () => {
   for (const { path, text } of sources) {
-    if (path !== loadsHttp) assert.doesNotMatch(codeOf(text), otherLoaders, path);
+    if (path !== httpLoaderPath) assert.doesNotMatch(codeOf(text), otherLoaders, path);
   }
 });
 
@@ -191,7 +203,7 @@ test('certs-tool reaches the disk through one file', () => {
 });
 
 /** Globals with effects, which need no import. */
-const effects = new RegExp(
+const impureGlobals = new RegExp(
   [
     String.raw`\b(?:process|console|performance|crypto|Date)\s*\.`,
     String.raw`\b(?:fetch|setTimeout|setInterval|setImmediate|queueMicrotask)\s*\(`,
@@ -202,9 +214,10 @@ const effects = new RegExp(
 
 test('pure directories use no clock, timer, randomness, network or process', () => {
   for (const { path, text } of sources) {
-    if (pure.includes(layerOf(placeOf(path)))) assert.doesNotMatch(codeOf(text), effects, path);
+    if (pureLayers.includes(layerOf(tablePathOf(path))))
+      assert.doesNotMatch(codeOf(text), impureGlobals, path);
   }
-  assert.match('const now = Date.now();', effects);
+  assert.match('const now = Date.now();', impureGlobals);
 });
 
 test('consensus imports its own files and the invariant, nothing else', () => {

@@ -1,13 +1,15 @@
 // The programs that tests spawn: the bundles if tools/test.mjs built them, otherwise the sources.
 import { join } from 'node:path';
 
-const made = process.env['STOCKADE_TEST_PROGRAMS'];
+const bundleDirectory = process.env['STOCKADE_TEST_PROGRAMS'];
 
-const programAt = (path: string): string =>
-  made === undefined ? join(import.meta.dirname, '..', `${path}.ts`) : join(made, `${path}.js`);
+const programPath = (path: string): string =>
+  bundleDirectory === undefined
+    ? join(import.meta.dirname, '..', `${path}.ts`)
+    : join(bundleDirectory, `${path}.js`);
 
 /** The main program of `stockade`. */
-export const stockadeProgram = programAt('src/cli/main');
+export const stockadeProgram = programPath('src/cli/main');
 
 /** The main program of `stockade-certs`. */
-export const certsProgram = programAt('certs-tool/main');
+export const certsProgram = programPath('certs-tool/main');

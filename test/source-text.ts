@@ -12,21 +12,21 @@ export interface SourceFile {
   readonly text: string;
 }
 
-const filesBelow = (path: string): readonly string[] => {
+const listFiles = (path: string): readonly string[] => {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (stat === undefined || path.endsWith('node_modules')) return [];
   if (stat.isFile()) return [path];
-  return readdirSync(path).flatMap((name) => filesBelow(join(path, name)));
+  return readdirSync(path).flatMap((name) => listFiles(join(path, name)));
 };
 
-const notOurs = /^test\/(?:data|conformance\/data)\/|\/generated\//;
+const excludedPaths = /^test\/(?:data|conformance\/data)\/|\/generated\//;
 
 /** The sources below the named directories, without generated code and data, in order. */
 export const sourceFiles = (directories: readonly string[], from = root): readonly SourceFile[] =>
   directories
-    .flatMap((directory) => filesBelow(join(from, directory)))
+    .flatMap((directory) => listFiles(join(from, directory)))
     .map((path) => ({ path: relative(from, path).replaceAll('\\', '/'), full: path }))
-    .filter(({ path }) => /\.(?:ts|mjs|js)$/.test(path) && !notOurs.test(path))
+    .filter(({ path }) => /\.(?:ts|mjs|js)$/.test(path) && !excludedPaths.test(path))
     .map(({ path, full }) => ({ path, text: readFileSync(full, 'utf8') }))
     .sort((one, other) => (one.path < other.path ? -1 : 1));
 
@@ -48,8 +48,8 @@ const templatePart = /(?:\\[\s\S]|\$(?!\{)|[^`\\$])*(?:`|\$\{)/y;
 const comment = /\/\/[^\n]*|\/\*[\s\S]*?\*\//y;
 
 /** Matches a sticky pattern at an offset; the empty string when it does not match there. */
-const matchAt = (pattern: RegExp, text: string, at: number): string => {
-  pattern.lastIndex = at;
+const matchAt = (pattern: RegExp, text: string, offset: number): string => {
+  pattern.lastIndex = offset;
   return pattern.exec(text)?.[0] ?? '';
 };
 
@@ -61,12 +61,12 @@ export const codeOf = (text: string): string => {
   let code = '';
   /** For each open template: how many braces are open inside its current `${`. */
   const templates: number[] = [];
-  const takeTemplate = (): void => {
+  const scanTemplate = (): void => {
     const part = matchAt(templatePart, text, code.length);
-    if (part === '') throw new Error('a template without an end');
-    const ends = part.endsWith('`');
-    code += blank(part.slice(0, ends ? -1 : -2)) + (ends ? '`' : '${');
-    if (!ends) templates.push(0);
+    if (part === '') throw new Error('unterminated template literal');
+    const isClosed = part.endsWith('`');
+    code += blank(part.slice(0, isClosed ? -1 : -2)) + (isClosed ? '`' : '${');
+    if (!isClosed) templates.push(0);
   };
   while (code.length < text.length) {
     const character = text[code.length] ?? '';
@@ -79,11 +79,11 @@ export const codeOf = (text: string): string => {
     else if (string !== '') code += character + blank(string.slice(1, -1)) + character;
     else if (character === '`') {
       code += character;
-      takeTemplate();
+      scanTemplate();
     } else if (character === '}' && depth === 0) {
       code += character;
       templates.pop();
-      takeTemplate();
+      scanTemplate();
     } else {
       if (depth !== undefined && character === '{') templates.push((templates.pop() ?? 0) + 1);
       if (depth !== undefined && character === '}') templates.push((templates.pop() ?? 0) - 1);

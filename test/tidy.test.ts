@@ -5,25 +5,27 @@ import { codeOf, type SourceFile, sourceFiles } from './source-text.ts';
 
 const columnsMax = 100;
 
-const product = sourceFiles(['src', 'certs-tool']);
-const everything = sourceFiles(['src', 'certs-tool', 'test', 'tools']);
+const productFiles = sourceFiles(['src', 'certs-tool']);
+const allFiles = sourceFiles(['src', 'certs-tool', 'test', 'tools']);
 
 /** Returns `path:line` for every line that violates a rule. */
-const faults = (
+const findViolations = (
   files: readonly SourceFile[],
-  isFault: (line: string, index: number, lines: readonly string[]) => boolean,
+  isViolation: (line: string, index: number, lines: readonly string[]) => boolean,
 ): readonly string[] =>
   files.flatMap(({ path, text }) => {
     const lines = text.split('\n');
     return lines.flatMap((line, index) =>
-      isFault(line, index, lines) ? [`${path}:${index + 1} ${line.trim().slice(0, 80)}`] : [],
+      isViolation(line, index, lines) ? [`${path}:${index + 1} ${line.trim().slice(0, 80)}`] : [],
     );
   });
 
 test('every source file starts with a comment', () => {
-  const silent = everything.filter(({ text }) => !/^(?:#![^\n]*\n)?(?:\/\/ \S|\/\*\*)/.test(text));
+  const withoutHeader = allFiles.filter(
+    ({ text }) => !/^(?:#![^\n]*\n)?(?:\/\/ \S|\/\*\*)/.test(text),
+  );
   assert.deepEqual(
-    silent.map(({ path }) => path),
+    withoutHeader.map(({ path }) => path),
     [],
   );
 });
@@ -31,29 +33,31 @@ test('every source file starts with a comment', () => {
 test(`no comment is wider than ${columnsMax} columns, unless it holds a URL (code is Biome's)`, () => {
   const isWide = (line: string): boolean =>
     line.length > columnsMax && /^\s*(?:\/\/|\/?\*)/.test(line) && !/https?:\/\/\S{40}/.test(line);
-  assert.deepEqual(faults(everything, isWide), []);
+  assert.deepEqual(findViolations(allFiles, isWide), []);
 });
 
 test('no file has a marker of unfinished work', () => {
   const marker = new RegExp(`\\b(?:${['TO' + 'DO', 'FIX' + 'ME', 'X' + 'XX'].join('|')})\\b`);
   assert.deepEqual(
-    faults(everything, (line) => marker.test(line)),
+    findViolations(allFiles, (line) => marker.test(line)),
     [],
   );
 });
 
 test('there are no default exports', () => {
-  const byDefault = everything.filter(({ text }) => /\bexport\s+default\b/.test(codeOf(text)));
+  const withDefaultExport = allFiles.filter(({ text }) =>
+    /\bexport\s+default\b/.test(codeOf(text)),
+  );
   assert.deepEqual(
-    byDefault.map(({ path }) => path),
+    withDefaultExport.map(({ path }) => path),
     [],
   );
 });
 
 test('exports are declared inline, next to their documentation', () => {
-  const lists = product.filter(({ text }) => /\bexport\s*\{/.test(codeOf(text)));
+  const withExportList = productFiles.filter(({ text }) => /\bexport\s*\{/.test(codeOf(text)));
   assert.deepEqual(
-    lists.map(({ path }) => path),
+    withExportList.map(({ path }) => path),
     [],
   );
 });

@@ -196,4 +196,4 @@ const readVarintFields = (reader: WireReader): Record<number, number> => {
 const bytesTag = (field: number): number => field * 8 + wireType.bytes;
 const varintTag = (field: number): number => field * 8 + wireType.varint;
 const corruptRecordError = (reason: string): CodedError =>
-  new CodedError('bad_request', `broken log: ${reason}`);
+  new CodedError('bad_request', `corrupt log record: ${reason}`);

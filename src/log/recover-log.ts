@@ -148,7 +148,7 @@ class Recovery {
     withOpenFile(this.#files, path, (file) => {
       const header = decodeSegmentHeader(readFirstPage(file), path);
       if (header === undefined || header.number !== number) {
-        throw logDamagedError(path, 'its first page cannot be read');
+        throw logDamagedError(path, 'the segment header is corrupt');
       }
       const state = this.#applyHeader(header, path);
       const actualBytes = file.status().bytes;
@@ -165,13 +165,13 @@ class Recovery {
       }
       // A crash never shortens a segment, and the loss would otherwise look like a torn last frame.
       if (actualBytes < bytes)
-        throw logDamagedError(path, `it has ${actualBytes} bytes, and was made with ${bytes}`);
+        throw logDamagedError(path, `it has ${actualBytes} bytes but was created with ${bytes}`);
       if (!isLast) return;
       const laterFrameOffset = reader.findLaterFrame(this.end, this.#nextFrame);
       if (laterFrameOffset !== undefined) {
         throw logDamagedError(
           `${path}, byte ${this.end}`,
-          `no frame can be read there, but one follows at byte ${laterFrameOffset}`,
+          `the frame is corrupt, but a later frame exists at byte ${laterFrameOffset}`,
         );
       }
     });
@@ -196,8 +196,8 @@ class Recovery {
     if (!isContinuous) {
       throw logDamagedError(
         path,
-        `it begins with frame ${firstFrame} after entry ${index}, but the segment before it can ` +
-          `be read to frame ${this.#nextFrame - 1} and entry ${state.terms.lastIndex} only`,
+        `it begins with frame ${firstFrame} after entry ${index}, but the previous segment ` +
+          `ends at frame ${this.#nextFrame - 1} and entry ${state.terms.lastIndex}`,
       );
     }
     return state;

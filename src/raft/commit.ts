@@ -54,7 +54,7 @@ const afterCommit = (state: RaftState, role: LeaderState): void => {
     if (membership.autoLeave) autoLeaveJoint(state, role);
     return;
   }
-  role.membersDue = true;
+  role.followersNeedUpdate = true;
   if (!isVoter(membership, state.self)) stepDownRemoved(state, role);
 };
 

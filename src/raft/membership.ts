@@ -58,7 +58,7 @@ export interface MembershipHistory {
   append(configuration: Configuration): void;
   truncateFrom(index: LogIndex): void;
   /** Drops configurations that were superseded at or before `index`. */
-  forgetBefore(index: LogIndex): void;
+  dropBefore(index: LogIndex): void;
   /** Replaces the history with a snapshot's configuration. */
   restart(configuration: Configuration): void;
 }
@@ -95,7 +95,7 @@ export const createMembershipHistory = (first: Configuration): MembershipHistory
         invariant(history.length > 0, 'the applied configuration is never truncated');
       }
     },
-    forgetBefore(index) {
+    dropBefore(index) {
       history.splice(0, positionAt(index));
     },
     restart(configuration) {

@@ -40,15 +40,15 @@ export interface Persistence {
   /** Whether every submitted batch is durable. */
   readonly isIdle: boolean;
   /** Records a truncation for the next batch. */
-  truncatedFrom(index: LogIndex): void;
+  recordTruncation(index: LogIndex): void;
   /** Records for the next batch that a snapshot has replaced the log. */
-  pendingSnapshotReset(index: LogIndex, term: Term): void;
+  recordSnapshot(index: LogIndex, term: Term): void;
   /** Whether there is state that has not yet been passed to the driver for writing. */
   hasUnwrittenState(log: LogView, hardState: HardState): boolean;
   /** Returns all unwritten state as the next batch. */
   take(log: LogView, hardState: HardState): Batch;
   /** Marks the batches up to `sequence` as durable. */
-  settle(sequence: number): void;
+  markDurable(sequence: number): void;
 }
 
 const sameVote = (a: HardState, b: HardState): boolean =>
@@ -87,7 +87,7 @@ export const createPersistence = (lastIndex: LogIndex, initialState: HardState):
       return pendingBatches.length === 0;
     },
 
-    truncatedFrom(index) {
+    recordTruncation(index) {
       const lastRetained = indexAfter(index, -1);
       if (index <= submittedIndex) {
         if (truncateFrom === undefined || index < truncateFrom) truncateFrom = index;
@@ -96,7 +96,7 @@ export const createPersistence = (lastIndex: LogIndex, initialState: HardState):
       capDurableIndex(lastRetained);
     },
 
-    pendingSnapshotReset(index, term) {
+    recordSnapshot(index, term) {
       snapshot = { index, term };
       truncateFrom = undefined;
       submittedIndex = index;
@@ -149,7 +149,7 @@ export const createPersistence = (lastIndex: LogIndex, initialState: HardState):
       return batch;
     },
 
-    settle(durableSequence) {
+    markDurable(durableSequence) {
       invariant(durableSequence <= sequence, 'only a submitted batch becomes durable');
       for (const batch of pendingBatches) {
         if (batch.sequence > durableSequence) break;

@@ -110,7 +110,7 @@ export interface LeaderState {
   /** Every follower that is sent the log, by name. */
   readonly progress: Map<NodeId, Progress>;
   /** Removed members must still be sent the commit index before their progress is dropped. */
-  membersDue: boolean;
+  followersNeedUpdate: boolean;
   readonly reads: PendingReads;
   readonly loads: EntryLoads;
   /** Total size of this term's uncommitted entries. */

@@ -20,9 +20,9 @@ import { type Entry, indexAfter, type LogIndex, minIndex, type NodeId } from './
 export const replicate = (state: RaftState, role: LeaderState): void => {
   maybeAnnounceCommit(state, role);
   for (const [node, progress] of role.progress) replicateTo(state, role, node, progress);
-  if (!role.membersDue) return;
+  if (!role.followersNeedUpdate) return;
   // Removed members have now been sent the commit of their removal, if flow control allowed.
-  role.membersDue = false;
+  role.followersNeedUpdate = false;
   updateFollowers(state, role);
 };
 

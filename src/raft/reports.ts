@@ -13,7 +13,7 @@ import { type Entry, indexAfter, type LogIndex, type NodeId } from './types.ts';
  * Marks batches as durable, so this node's vote and entries count toward a quorum (3.8, 10.2.1).
  */
 export const reportDurable = (state: RaftState, sequence: number): void => {
-  state.persistence.settle(sequence);
+  state.persistence.markDurable(sequence);
   countOwnVote(state);
   if (state.role.kind === 'leader') maybeCommit(state, state.role);
 };
@@ -24,7 +24,7 @@ export const reportApplied = (state: RaftState, index: LogIndex): void => {
   if (index <= state.appliedIndex) return;
   invariant(index <= state.commitIndexReported, 'only entries reported as committed are applied');
   state.appliedIndex = index;
-  state.history.forgetBefore(index);
+  state.history.dropBefore(index);
 };
 
 /** Completes a LoadRequest. */

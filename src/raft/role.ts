@@ -61,7 +61,7 @@ export const becomeLeader = (state: RaftState): LeaderState => {
     kind: 'leader',
     barrierIndex,
     progress: new Map(),
-    membersDue: true,
+    followersNeedUpdate: true,
     reads: createPendingReads(),
     loads: createEntryLoads(),
     uncommittedBytes: 0,

@@ -13,7 +13,7 @@ export const transferLeadership = (state: RaftState, to: NodeId): Refusal | unde
   if (role.transfer !== undefined) return { kind: 'transfer-in-progress' };
   if (to === state.self) return { kind: 'invalid', reason: 'this node is already the leader' };
   if (!membershipOf(state).voters.includes(to)) {
-    return { kind: 'invalid', reason: 'only a voter can lead' };
+    return { kind: 'invalid', reason: 'only a voter can become the leader' };
   }
   if (role.progress.get(to)?.isStalled === true) return { kind: 'target-stalled' };
   role.transfer = { to, elapsedTicks: 0, timeoutNowSent: false };

@@ -2,26 +2,26 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
-import { type ReadRecord, readBatch } from '#log/command-run.ts';
+import { type ScannedRecord, scanBatch } from '#log/command-run.ts';
 import { decodeBatch, encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 import { entryAt, hardStateOf } from './log-fixtures.ts';
 
 /** The parts of records that recovery needs, without command data. */
-const factsOf = (records: readonly ReadRecord[]): readonly unknown[] =>
+const summarize = (records: readonly ScannedRecord[]): readonly unknown[] =>
   records.flatMap((record): readonly unknown[] => {
     if (record.kind === 'commands') {
       return Array.from({ length: record.count }, (_, at) => [record.from + at, record.term]);
     }
     if (record.kind !== 'entry') return [record];
-    const { index, term: ofEntry, kind, data } = record.entry;
-    return [kind === 'command' ? [index, ofEntry] : [index, ofEntry, kind, [...data]]];
+    const { index, term: entryTerm, kind, data } = record.entry;
+    return [kind === 'command' ? [index, entryTerm] : [index, entryTerm, kind, [...data]]];
   });
 
-const factsOrFault = (read: () => readonly ReadRecord[]): unknown => {
+const summaryOrError = (read: () => readonly ScannedRecord[]): unknown => {
   try {
-    return factsOf(read());
+    return summarize(read());
   } catch (error) {
     assert.ok(error instanceof CodedError, String(error));
     return error.message;
@@ -39,10 +39,10 @@ const batch: fc.Arbitrary<readonly LogRecord[]> = fc
           data: fc.array(fc.uint8Array({ maxLength: 200 }), { minLength: 1, maxLength: 5 }),
           kind: fc.constantFrom('command' as const, 'command' as const, 'barrier' as const),
         })
-        .map(({ from, term: ofRun, data, kind }): readonly LogRecord[] =>
+        .map(({ from, term: runTerm, data, kind }): readonly LogRecord[] =>
           data.map((bytes, at) => ({
             kind: 'entry',
-            entry: entryAt(Math.min(from + at, Number.MAX_SAFE_INTEGER), ofRun, bytes, kind),
+            entry: entryAt(Math.min(from + at, Number.MAX_SAFE_INTEGER), runTerm, bytes, kind),
           })),
         ),
       fc.constant<readonly LogRecord[]>([
@@ -62,7 +62,7 @@ test('a run is one record, however many commands it has', () => {
     (_, at): LogRecord => ({ kind: 'entry', entry: entryAt(100 + at, 3, 'x') }),
   );
   const state: LogRecord = { kind: 'hard-state', hardState: hardStateOf(3, 99, 'n1') };
-  assert.deepEqual(readBatch(encodeBatch([...commands, state, ...commands.slice(0, 1)])), [
+  assert.deepEqual(scanBatch(encodeBatch([...commands, state, ...commands.slice(0, 1)])), [
     { kind: 'commands', from: 100, term: 3, count: 500 },
     state,
     { kind: 'commands', from: 100, term: 3, count: 1 },
@@ -72,7 +72,7 @@ test('a run is one record, however many commands it has', () => {
 test('scanning a batch agrees with decoding it', () => {
   fc.assert(
     fc.property(batch, (records) => {
-      assert.deepEqual(factsOf(readBatch(encodeBatch(records))), factsOf(records));
+      assert.deepEqual(summarize(scanBatch(encodeBatch(records))), summarize(records));
     }),
   );
 });
@@ -80,12 +80,13 @@ test('scanning a batch agrees with decoding it', () => {
 test('scanner and decoder agree on corrupted input', () => {
   fc.assert(
     fc.property(batch, fc.nat(), fc.nat(255), fc.nat(40), (records, at, byte, cut) => {
-      const whole = encodeBatch(records);
-      whole[at % whole.length] = byte;
-      const bytes = cut < 30 ? whole : whole.subarray(0, Math.max(0, whole.length - (cut - 30)));
+      const encoded = encodeBatch(records);
+      encoded[at % encoded.length] = byte;
+      const bytes =
+        cut < 30 ? encoded : encoded.subarray(0, Math.max(0, encoded.length - (cut - 30)));
       assert.deepEqual(
-        factsOrFault(() => readBatch(bytes)),
-        factsOrFault(() => decodeBatch(bytes)),
+        summaryOrError(() => scanBatch(bytes)),
+        summaryOrError(() => decodeBatch(bytes)),
       );
     }),
     { numRuns: 3000 },

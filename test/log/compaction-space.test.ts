@@ -15,12 +15,12 @@ const mib = 2 ** 20;
 test('compacted segments are unlinked at once and freed when idle', (t) => {
   const directory = temporaryDirectory(t);
   const idle: (() => void)[] = [];
-  const cuts: number[] = [];
+  const truncations: number[] = [];
   const files: FileSystem = {
     ...systemFiles,
     open: (path, access) => ({
       ...systemFiles.open(path, access),
-      truncate: (bytes) => void cuts.push(bytes),
+      truncate: (bytes) => void truncations.push(bytes),
     }),
   };
   const timers = { after: () => () => undefined, whenIdle: (work: () => void) => idle.push(work) };
@@ -36,7 +36,7 @@ test('compacted segments are unlinked at once and freed when idle', (t) => {
   }
   service.receive({ kind: 'compact', index: logIndex(3) });
   const segments = readdirSync(directory).filter((name) => name.endsWith('.log'));
-  assert.deepEqual([segments.length, cuts], [1, []]);
+  assert.deepEqual([segments.length, truncations], [1, []]);
   idle.shift()?.();
-  assert.deepEqual([cuts, idle.length], [[mib], 1]);
+  assert.deepEqual([truncations, idle.length], [[mib], 1]);
 });

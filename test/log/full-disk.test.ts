@@ -5,9 +5,9 @@ import { CodedError } from '#errors.ts';
 import { frameBytesOf } from '#log/frame.ts';
 import { encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
-import { entriesAt, entryAt, plain } from './log-fixtures.ts';
+import { entriesAt, entryAt, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, directory, logFilesOn, openOn } from './simulated-log.ts';
+import { directory, logFilesOn, openSimulatedLog, readAllEntries } from './simulated-log.ts';
 
 const isFull = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'disk_full';
@@ -20,17 +20,17 @@ const batchOf = (index: number, bytes: number): Buffer => {
 test('a batch refused on a full disk is not stored and can be retried', () => {
   for (const availableBytes of [0, 10, 20, 100, 700]) {
     const disk = new SimulatedDisk();
-    const { log } = openOn(disk);
+    const { log } = openSimulatedLog(disk);
     log.append(batchOf(1, 50));
     disk.availableBytes = availableBytes;
     assert.throws(() => log.append(batchOf(2, 800)), isFull);
-    assert.equal(openOn(disk.crash()).log.recovered.lastIndex, 1);
+    assert.equal(openSimulatedLog(disk.crash()).log.recovered.lastIndex, 1);
     disk.availableBytes = Number.POSITIVE_INFINITY;
     log.append(batchOf(2, 800));
     log.append(batchOf(3, 50));
-    const again = openOn(disk);
+    const reopened = openSimulatedLog(disk);
     assert.deepEqual(
-      contentOf(again).map((entry) => entry.data.length),
+      readAllEntries(reopened).map((entry) => entry.data.length),
       [50, 800, 50],
     );
   }
@@ -38,18 +38,18 @@ test('a batch refused on a full disk is not stored and can be retried', () => {
 
 test('a refused batch does not reappear after a shorter one', () => {
   const disk = new SimulatedDisk();
-  const { log } = openOn(disk);
+  const { log } = openSimulatedLog(disk);
   disk.availableBytes = 900;
   assert.throws(() => log.append(batchOf(1, 1000)), isFull);
   disk.availableBytes = Number.POSITIVE_INFINITY;
   log.append(batchOf(1, 10));
-  assert.equal(openOn(disk).log.recovered.lastIndex, 1);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, 1);
 });
 
 test('a segment that does not fit is refused and leaves no file', () => {
   for (const availableBytes of [0, 1000, 4000, 6143, 6144, 8000]) {
     const disk = new SimulatedDisk();
-    const { log } = openOn(disk);
+    const { log } = openSimulatedLog(disk);
     log.append(batchOf(1, 1000));
     const before = disk.list(directory);
     disk.availableBytes = availableBytes;
@@ -60,7 +60,7 @@ test('a segment that does not fit is refused and leaves no file', () => {
     log.append(batchOf(2, 9000));
     log.append(batchOf(3, 1500));
     assert.deepEqual(
-      contentOf(openOn(disk)).map((entry) => entry.data.length),
+      readAllEntries(openSimulatedLog(disk)).map((entry) => entry.data.length),
       [1000, 9000, 1500],
     );
   }
@@ -68,7 +68,7 @@ test('a segment that does not fit is refused and leaves no file', () => {
 
 test('an oversized batch gets a larger, preallocated segment', () => {
   const disk = new SimulatedDisk();
-  const { log } = openOn(disk);
+  const { log } = openSimulatedLog(disk);
   const large = batchOf(1, 9001);
   log.append(large);
   // Without preallocation, the file would end exactly where the frame ends.
@@ -79,24 +79,24 @@ test('an oversized batch gets a larger, preallocated segment', () => {
 
 test('preallocation is safely abandoned on a full disk', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   opened.log.append(batchOf(1, 1200));
   disk.availableBytes = 100;
   assert.equal(opened.log.prepare(), false);
   assert.deepEqual(logFilesOn(disk).length, 1);
   disk.availableBytes = Number.POSITIVE_INFINITY;
   opened.log.append(batchOf(2, 200));
-  assert.equal(openOn(disk).log.recovered.lastIndex, 2);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, 2);
 });
 
 test('nothing is written after a disk error', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   opened.append({ entries: entriesAt(1, 3) });
   disk.failNextSync = true;
   assert.throws(() => opened.append({ entries: [entryAt(4)] }), /EIO/);
   const { writes } = disk;
   assert.throws(() => opened.append({ entries: [entryAt(5)] }), /a log that has failed/);
   assert.equal(disk.writes, writes);
-  assert.deepEqual(plain(opened.log.read(entryAt(1).index, 1)), plain([entryAt(1)]));
+  assert.deepEqual(plainEntries(opened.log.read(entryAt(1).index, 1)), plainEntries([entryAt(1)]));
 });

@@ -11,13 +11,13 @@ import { encodeBatch } from '#log/log-record.ts';
 import { LogService } from '#log/log-service.ts';
 import { spareNameOf } from '#log/segment-file.ts';
 import {
-  errorFrom,
+  deserializeError,
   type FromLogThread,
   serializeError,
   type ToLogThread,
 } from '#log/thread-message.ts';
 import { logIndex, term } from '#raft/types.ts';
-import { appendOf, entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
+import { appendOf, entriesAt, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import { directory } from './simulated-log.ts';
 
@@ -172,31 +172,40 @@ test('reads reflect pending entries, truncations and snapshots', async () => {
   const read = async (from: number, bytesMax = 1 << 20) => {
     const entries = client.read(logIndex(from), bytesMax);
     settle();
-    return plain(await entries);
+    return plainEntries(await entries);
   };
   // Responses come in order, before and after the batches are written.
-  const early = client.read(logIndex(3), 1 << 20);
-  assert.deepEqual(plain(await client.read(logIndex(5), 1)), plain(entriesAt(5, 5, 2)));
-  assert.deepEqual(plain(await client.read(logIndex(7), 1)), plain(entriesAt(7, 7, 2)));
-  assert.deepEqual(plain(await client.read(logIndex(8), 1)), []);
+  const earlyRead = client.read(logIndex(3), 1 << 20);
+  assert.deepEqual(
+    plainEntries(await client.read(logIndex(5), 1)),
+    plainEntries(entriesAt(5, 5, 2)),
+  );
+  assert.deepEqual(
+    plainEntries(await client.read(logIndex(7), 1)),
+    plainEntries(entriesAt(7, 7, 2)),
+  );
+  assert.deepEqual(plainEntries(await client.read(logIndex(8), 1)), []);
   settle();
-  assert.deepEqual(plain(await early), plain(entriesAt(3, 4)));
-  assert.deepEqual(await read(3), plain([...entriesAt(3, 4), ...entriesAt(5, 7, 2)]));
+  assert.deepEqual(plainEntries(await earlyRead), plainEntries(entriesAt(3, 4)));
+  assert.deepEqual(await read(3), plainEntries([...entriesAt(3, 4), ...entriesAt(5, 7, 2)]));
   assert.deepEqual(await read(9), []);
 
   client.append(5, appendOf({ hardState: hardStateOf(2) }));
   client.append(6, appendOf({ truncateFrom: logIndex(6) }));
-  const cut = client.read(logIndex(5), 1 << 20);
-  assert.deepEqual(plain(await client.read(logIndex(6), 1)), []);
+  const truncatedRead = client.read(logIndex(5), 1 << 20);
+  assert.deepEqual(plainEntries(await client.read(logIndex(6), 1)), []);
   settle();
-  assert.deepEqual(plain(await cut), plain(entriesAt(5, 5, 2)));
+  assert.deepEqual(plainEntries(await truncatedRead), plainEntries(entriesAt(5, 5, 2)));
 
   client.append(7, appendOf({ snapshot: { index: logIndex(9), term: term(3) } }));
   client.append(8, appendOf({ entries: entriesAt(10, 12, 3) }));
-  assert.deepEqual(plain(await client.read(logIndex(7), 1)), []);
-  assert.deepEqual(plain(await client.read(logIndex(10), 1)), plain(entriesAt(10, 10, 3)));
+  assert.deepEqual(plainEntries(await client.read(logIndex(7), 1)), []);
+  assert.deepEqual(
+    plainEntries(await client.read(logIndex(10), 1)),
+    plainEntries(entriesAt(10, 10, 3)),
+  );
   assert.deepEqual(await read(4), []);
-  assert.deepEqual(await read(11), plain(entriesAt(11, 12, 3)));
+  assert.deepEqual(await read(11), plainEntries(entriesAt(11, 12, 3)));
 });
 
 test('a read returns at least one entry and respects its size limit', async () => {
@@ -216,7 +225,7 @@ test('a read returns at least one entry and respects its size limit', async () =
   }
 });
 
-test('a failed sync is reported once, ends the log, and nothing more is written or reported', async () => {
+test('a failed sync is reported once, stops the log, and nothing more is written or reported', async () => {
   const disk = new SimulatedDisk();
   const { client, durable, failures, settle, turn } = connect(disk);
   client.append(1, appendOf({ entries: [entryAt(1)] }));
@@ -268,7 +277,7 @@ test('reads work while the disk is full', async () => {
   settle();
   const read = client.read(logIndex(1), 1 << 20);
   settle();
-  assert.deepEqual(plain(await read), plain([entryAt(1)]));
+  assert.deepEqual(plainEntries(await read), plainEntries([entryAt(1)]));
 });
 
 test('a held log queues appends and writes them when released', async () => {
@@ -283,7 +292,7 @@ test('a held log queues appends and writes them when released', async () => {
   assert.equal(connect(disk.crash()).client.recovered.lastIndex, 0);
   const read = client.read(logIndex(1), 1 << 20);
   settle();
-  assert.deepEqual(plain(await read).slice(0, 1), plain([entryAt(1)]));
+  assert.deepEqual(plainEntries(await read).slice(0, 1), plainEntries([entryAt(1)]));
   client.hold(false);
   settle();
   assert.deepEqual(durable, [1, 2, 3]);
@@ -318,9 +327,9 @@ test('close waits for pending appends unless the disk is full', async () => {
   disk.availableBytes = 0;
   second.client.append(6, appendOf({ entries: [entryAt(6)] }));
   second.settle();
-  const gaveUp = second.client.close();
+  const closedWhileFull = second.client.close();
   second.settle();
-  await gaveUp;
+  await closedWhileFull;
   second.runTimers();
   assert.deepEqual(second.durable, []);
   disk.availableBytes = Number.POSITIVE_INFINITY;
@@ -412,13 +421,13 @@ test('a broken invariant is rethrown, not reported as a disk error', () => {
 
 test('a duplicate opened message is ignored', () => {
   const { client, durable, settle } = connect(new SimulatedDisk());
-  const nothing = new Uint8Array(0);
+  const empty = new Uint8Array(0);
   const { recovered } = client;
   client.receive({
     kind: 'opened',
     recovered: { ...recovered, lastIndex: logIndex(7) },
-    recentEntries: nothing,
-    configurationEntries: nothing,
+    recentEntries: empty,
+    configurationEntries: empty,
   });
   client.append(1, appendOf({ entries: [entryAt(1)] }));
   settle();
@@ -429,16 +438,16 @@ test('non-Error values and errors without a hint can be serialized', () => {
   const thrown = serializeError('the cable fell out');
   assert.equal(thrown.code, 'storage_failed');
   assert.match(thrown.message, /the cable fell out/);
-  const back = errorFrom(serializeError(new CodedError('disk_full', 'No space.')));
-  assert.equal(back.code, 'disk_full');
-  assert.ok(!('hint' in back.details), 'a missing hint stays absent');
+  const restored = deserializeError(serializeError(new CodedError('disk_full', 'No space.')));
+  assert.equal(restored.code, 'disk_full');
+  assert.ok(!('hint' in restored.details), 'a missing hint stays absent');
 });
 
 test('releasing a failed log does not write its queued appends', () => {
   const { client, failures, toThread } = connect(new SimulatedDisk());
   client.hold(true);
   client.append(1, appendOf({ entries: [entryAt(1)] }));
-  client.fail(new Error('the thread ended'));
+  client.fail(new Error('the thread exited'));
   client.hold(false);
   assert.deepEqual(toThread, []);
   assert.equal(failures.length, 1);

@@ -47,7 +47,7 @@ export const temporaryDirectory = (context: TestContext): string => {
 };
 
 /** Entries as plain values: their data may be Buffers or views of any kind. */
-export const plain = (entries: readonly Entry[]): unknown[] =>
+export const plainEntries = (entries: readonly Entry[]): unknown[] =>
   entries.map(({ index, term: entryTerm, kind, data }) => [
     index,
     entryTerm,

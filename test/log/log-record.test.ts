@@ -51,8 +51,8 @@ const plainRecord = (item: LogRecord): unknown =>
 test('records round-trip', () => {
   fc.assert(
     fc.property(fc.array(record, { maxLength: 20 }), (records) => {
-      const again = decodeBatch(encodeBatch(records));
-      assert.deepEqual(again.map(plainRecord), records.map(plainRecord));
+      const decoded = decodeBatch(encodeBatch(records));
+      assert.deepEqual(decoded.map(plainRecord), records.map(plainRecord));
     }),
   );
 });
@@ -74,13 +74,13 @@ test('the encoding matches log.proto', () => {
 });
 
 test('a record of an unknown kind is refused, an unknown field inside a record is skipped', () => {
-  const refused = (hex: string): void => {
+  const assertRejected = (hex: string): void => {
     assert.throws(() => decodeBatch(Buffer.from(hex, 'hex')), CodedError, hex);
   };
-  refused('0a042a020809');
-  refused('0a082202080922020809');
-  refused('0a0a0a08080110011804220168');
-  refused('1204220208090a');
+  assertRejected('0a042a020809');
+  assertRejected('0a082202080922020809');
+  assertRejected('0a0a0a08080110011804220168');
+  assertRejected('1204220208090a');
   const [snapshot] = decodeBatch(Buffer.from('0a06220408097805', 'hex'));
   assert.deepEqual(snapshot, { kind: 'snapshot', index: 9, term: 0 });
 });

@@ -13,14 +13,14 @@ import {
   entriesAt,
   entryAt,
   hardStateOf,
-  plain,
+  plainEntries,
   temporaryDirectory,
 } from './log-fixtures.ts';
 
 const settings = { segmentBytes: 64 * 1024, recentBytesMax: 64 * 1024 };
 
 /** An open log that records its callbacks. */
-const openAt = async (context: TestContext, options: DurableLogOptions) => {
+const openLog = async (context: TestContext, options: DurableLogOptions) => {
   const durable: number[] = [];
   const syncs = new Set<number>();
   let wake = (): void => undefined;
@@ -34,7 +34,7 @@ const openAt = async (context: TestContext, options: DurableLogOptions) => {
       throw error;
     },
   });
-  const until = async (sequence: number): Promise<void> => {
+  const waitForDurable = async (sequence: number): Promise<void> => {
     while (!durable.includes(sequence)) {
       await new Promise<void>((resolve) => {
         wake = resolve;
@@ -48,21 +48,21 @@ const openAt = async (context: TestContext, options: DurableLogOptions) => {
   };
   // A test that fails half-way must not leave a thread that keeps the process alive.
   context.after(() => (closed ? undefined : close()));
-  return { log, durable, syncs, until, close };
+  return { log, durable, syncs, waitForDurable, close };
 };
 
 test('entries, terms, hard state and configurations survive a reopen', async (context) => {
   const directory = temporaryDirectory(context);
-  const first = await openAt(context, { directory, ...settings });
+  const first = await openLog(context, { directory, ...settings });
   assert.equal(first.log.recovered.lastIndex, 0);
   const configuration = entryAt(4, 2, 'members', 'configuration');
   first.log.append(1, appendOf({ entries: entriesAt(1, 3), hardState: hardStateOf(1, 0, 'n1') }));
   first.log.append(2, appendOf({ entries: [configuration], hardState: hardStateOf(2, 3, 'n2') }));
-  await first.until(2);
+  await first.waitForDurable(2);
   await first.close();
   assert.deepEqual(first.durable, [1, 2]);
 
-  const second = await openAt(context, { directory, ...settings });
+  const second = await openLog(context, { directory, ...settings });
   const { recovered } = second.log;
   assert.deepEqual(recovered.hardState, hardStateOf(2, 3, 'n2'));
   assert.equal(recovered.lastIndex, 4);
@@ -70,13 +70,16 @@ test('entries, terms, hard state and configurations survive a reopen', async (co
     { from: 1, term: 1 },
     { from: 4, term: 2 },
   ]);
-  assert.deepEqual(plain(recovered.recentEntries), plain([...entriesAt(1, 3), configuration]));
-  assert.deepEqual(plain(recovered.configurationEntries), plain([configuration]));
+  assert.deepEqual(
+    plainEntries(recovered.recentEntries),
+    plainEntries([...entriesAt(1, 3), configuration]),
+  );
+  assert.deepEqual(plainEntries(recovered.configurationEntries), plainEntries([configuration]));
   await second.close();
 });
 
 test('a read returns both durable and pending entries', async (context) => {
-  const { log, until, close } = await openAt(context, {
+  const { log, waitForDurable, close } = await openLog(context, {
     directory: temporaryDirectory(context),
     ...settings,
   });
@@ -84,20 +87,26 @@ test('a read returns both durable and pending entries', async (context) => {
     log.append(index, appendOf({ entries: [entryAt(index)] }));
   }
   const waiting = await log.read(logIndex(50), 1);
-  assert.deepEqual(plain(waiting), plain([entryAt(50)]));
-  await until(50);
-  assert.deepEqual(plain(await log.read(logIndex(1), 1 << 20)), plain(entriesAt(1, 50)));
+  assert.deepEqual(plainEntries(waiting), plainEntries([entryAt(50)]));
+  await waitForDurable(50);
+  assert.deepEqual(
+    plainEntries(await log.read(logIndex(1), 1 << 20)),
+    plainEntries(entriesAt(1, 50)),
+  );
   await close();
 });
 
 test('a burst of appends shares syncs and survives a reopen', async (context) => {
   const directory = temporaryDirectory(context);
-  const { log, durable, syncs, until, close } = await openAt(context, { directory, ...settings });
+  const { log, durable, syncs, waitForDurable, close } = await openLog(context, {
+    directory,
+    ...settings,
+  });
   const data = Buffer.alloc(200, 'x');
   for (let index = 1; index <= 2000; index++) {
     log.append(index, appendOf({ entries: [entryAt(index, 1, data)] }));
   }
-  await until(2000);
+  await waitForDurable(2000);
   assert.deepEqual(
     durable,
     Array.from({ length: 2000 }, (_, at) => at + 1),
@@ -105,43 +114,43 @@ test('a burst of appends shares syncs and survives a reopen', async (context) =>
   assert.ok(syncs.size <= 2, 'one sync for the first, one for all that came while it ran');
   log.compact(logIndex(1000));
   await close();
-  const again = await openAt(context, { directory, ...settings });
-  assert.equal(again.log.recovered.lastIndex, 2000);
-  const from = again.log.recovered.compactedIndex + 1;
-  const entries = await again.log.read(logIndex(from), 1 << 20);
+  const reopened = await openLog(context, { directory, ...settings });
+  assert.equal(reopened.log.recovered.lastIndex, 2000);
+  const from = reopened.log.recovered.compactedIndex + 1;
+  const entries = await reopened.log.read(logIndex(from), 1 << 20);
   assert.equal(entries.length, 2001 - from);
-  await again.close();
+  await reopened.close();
 });
 
 test('segments stay intact through rotation, compaction and reuse', async (context) => {
   const directory = temporaryDirectory(context);
-  const { log, until, close } = await openAt(context, { directory, ...settings });
+  const { log, waitForDurable, close } = await openLog(context, { directory, ...settings });
   const data = Buffer.alloc(4000, 'x');
   for (let index = 1; index <= 200; index++) {
     log.append(
       index,
       appendOf({ entries: [entryAt(index, 1, data)], hardState: hardStateOf(1, index) }),
     );
-    await until(index);
+    await waitForDurable(index);
     if (index % 20 === 0) log.compact(logIndex(index - 10));
   }
   await close();
   const names = systemFiles.list(directory);
   assert.ok(names.length <= 5, names.join(' '));
-  const again = await openAt(context, { directory, ...settings });
-  assert.equal(again.log.recovered.lastIndex, 200);
-  assert.ok(again.log.recovered.compactedIndex > 150);
-  assert.equal(again.log.recovered.recentEntries.at(-1)?.index, 200);
-  await again.close();
+  const reopened = await openLog(context, { directory, ...settings });
+  assert.equal(reopened.log.recovered.lastIndex, 200);
+  assert.ok(reopened.log.recovered.compactedIndex > 150);
+  assert.equal(reopened.log.recovered.recentEntries.at(-1)?.index, 200);
+  await reopened.close();
 });
 
 test('recent entries are consecutive and within the limit across many segments', async (context) => {
   const directory = temporaryDirectory(context);
-  const { log, until, close } = await openAt(context, { directory, ...settings });
+  const { log, waitForDurable, close } = await openLog(context, { directory, ...settings });
   for (let index = 1; index <= 300; index++) {
     log.append(index, appendOf({ entries: [entryAt(index, 1, Buffer.alloc(1000, index))] }));
   }
-  await until(300);
+  await waitForDurable(300);
   await close();
   for (const [recentBytesMax, count] of [
     [0, 0],
@@ -150,37 +159,37 @@ test('recent entries are consecutive and within the limit across many segments',
     [100_500, 97],
     [1 << 20, 300],
   ] as const) {
-    const again = await openAt(context, { directory, ...settings, recentBytesMax });
-    const { recentEntries } = again.log.recovered;
+    const reopened = await openLog(context, { directory, ...settings, recentBytesMax });
+    const { recentEntries } = reopened.log.recovered;
     assert.equal(recentEntries.length, count);
     assert.deepEqual(
       recentEntries.map((entry) => entry.index),
       Array.from({ length: count }, (_, at) => 301 - count + at),
     );
-    await again.close();
+    await reopened.close();
   }
 });
 
 const rejectsWith = (context: TestContext, directory: string, code: string): Promise<void> =>
   assert.rejects(
-    openAt(context, { directory, ...settings }),
+    openLog(context, { directory, ...settings }),
     (error) => error instanceof CodedError && error.code === code,
   );
 
 test('opening a damaged log fails with a hint', async (context) => {
   const directory = temporaryDirectory(context);
-  const { log, until, close } = await openAt(context, { directory, ...settings });
+  const { log, waitForDurable, close } = await openLog(context, { directory, ...settings });
   log.append(1, appendOf({ entries: [entryAt(1)] }));
-  await until(1);
+  await waitForDurable(1);
   log.append(2, appendOf({ entries: [entryAt(2)] }));
-  await until(2);
+  await waitForDurable(2);
   await close();
   const path = join(directory, '00000000000000000001.log');
   const bytes = readFileSync(path);
   bytes[4096 + 25] = 0xff;
   writeFileSync(path, bytes);
   await assert.rejects(
-    openAt(context, { directory, ...settings }),
+    openLog(context, { directory, ...settings }),
     (error) =>
       error instanceof CodedError &&
       error.code === 'log_damaged' &&
@@ -192,9 +201,9 @@ test('PERM-07 the log directory is 0700 and its files 0600; a directory open to 
   const directory = temporaryDirectory(context);
   const before = process.umask(0o000);
   context.after(() => process.umask(before));
-  const { log, until, close } = await openAt(context, { directory, ...settings });
+  const { log, waitForDurable, close } = await openLog(context, { directory, ...settings });
   log.append(1, appendOf({ entries: [entryAt(1, 1, Buffer.alloc(70_000))] }));
-  await until(1);
+  await waitForDurable(1);
   await close();
   assert.equal(statSync(directory).mode & 0o777, 0o700);
   for (const name of systemFiles.list(directory)) {

@@ -6,9 +6,9 @@ import { seededRandom } from '#io/random.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { type Entry, type HardState, logIndex, term } from '#raft/types.ts';
 import { fc } from '#test/seeded-fast-check.ts';
-import { appendOf, entryAt, hardStateOf, plain } from './log-fixtures.ts';
+import { appendOf, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { PowerCut, SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, openOn, type SimulatedLog } from './simulated-log.ts';
+import { openSimulatedLog, readAllEntries, type SimulatedLog } from './simulated-log.ts';
 
 /** A model of the log as a plain list. */
 interface Model {
@@ -27,9 +27,9 @@ const emptyModel: Model = {
   compactable: 0,
 };
 
-const lastOf = (model: Model): number => model.entries.at(-1)?.index ?? model.base.index;
+const lastIndexOf = (model: Model): number => model.entries.at(-1)?.index ?? model.base.index;
 
-const appended = (model: Model, append: LogAppend): Model => {
+const applyAppend = (model: Model, append: LogAppend): Model => {
   let { base, entries } = model;
   if (append.snapshot !== undefined) {
     base = append.snapshot;
@@ -66,21 +66,21 @@ const matches = (
   const configurations = expected.filter((entry) => entry.kind === 'configuration');
   return (
     compactedTerm === termAtBeginning &&
-    recovered.lastIndex === lastOf(model) &&
-    same(recovered.hardState, model.hardState) &&
-    same(plain(content), plain(expected)) &&
-    same(plain(recovered.recentEntries), plain(expected)) &&
-    same(plain(recovered.configurationEntries), plain(configurations)) &&
-    termsFit(recovered, expected) &&
-    state.terms.lastIndex === lastOf(model)
+    recovered.lastIndex === lastIndexOf(model) &&
+    jsonEquals(recovered.hardState, model.hardState) &&
+    jsonEquals(plainEntries(content), plainEntries(expected)) &&
+    jsonEquals(plainEntries(recovered.recentEntries), plainEntries(expected)) &&
+    jsonEquals(plainEntries(recovered.configurationEntries), plainEntries(configurations)) &&
+    termsMatch(recovered, expected) &&
+    state.terms.lastIndex === lastIndexOf(model)
   );
 };
 
-const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
+const jsonEquals = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
 
-const termsFit = (recovered: RecoveredLog, entries: readonly Entry[]): boolean => {
+const termsMatch = (recovered: RecoveredLog, entries: readonly Entry[]): boolean => {
   const starts = entries.filter((entry, at) => entry.term !== entries[at - 1]?.term);
-  return same(
+  return jsonEquals(
     recovered.terms,
     starts.map((entry) => ({ from: entry.index, term: entry.term })),
   );
@@ -91,7 +91,7 @@ type Step =
       readonly kind: 'append';
       readonly count: number;
       readonly bytes: number;
-      readonly up: boolean;
+      readonly newTerm: boolean;
     }
   | { readonly kind: 'truncate'; readonly back: number; readonly count: number }
   | { readonly kind: 'commit'; readonly back: number }
@@ -110,7 +110,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
       kind: fc.constant('append' as const),
       count: fc.integer({ min: 1, max: 5 }),
       bytes: fc.oneof(fc.integer({ min: 0, max: 300 }), fc.integer({ min: 0, max: 4000 })),
-      up: fc.boolean(),
+      newTerm: fc.boolean(),
     }),
   },
   {
@@ -153,10 +153,10 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 /** Converts a step to an append. Returns undefined if it is invalid in the model's state. */
 const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
   const { hardState } = model;
-  const last = lastOf(model);
+  const last = lastIndexOf(model);
   switch (item.kind) {
     case 'append': {
-      const entryTerm = hardState.term + (item.up ? 1 : 0);
+      const entryTerm = hardState.term + (item.newTerm ? 1 : 0);
       const entries = Array.from({ length: item.count }, (_, at) =>
         entryAt(
           last + 1 + at,
@@ -167,7 +167,7 @@ const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
       );
       return appendOf({
         entries,
-        hardState: item.up ? hardStateOf(entryTerm, hardState.commitIndex) : undefined,
+        hardState: item.newTerm ? hardStateOf(entryTerm, hardState.commitIndex) : undefined,
       });
     }
     case 'truncate': {
@@ -212,29 +212,29 @@ const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
 /** Runs the steps and checks each recovery. Returns the operation count of an uninterrupted run. */
 const run = (steps: readonly Step[]): number => {
   let disk = new SimulatedDisk();
-  let opened = openOn(disk);
+  let opened = openSimulatedLog(disk);
   let model = emptyModel;
   /** An unacknowledged append may also have survived. */
   let attempted: Model | undefined;
 
   const reopen = (next: SimulatedDisk): void => {
     disk = next;
-    opened = openOn(disk);
-    const content = contentOf(opened);
+    opened = openSimulatedLog(disk);
+    const content = readAllEntries(opened);
     if (attempted !== undefined && matches(attempted, opened, content)) model = attempted;
     else
       assert.ok(
         matches(model, opened, content),
-        'the log is the acknowledged one or one append on',
+        'the log contains the acknowledged appends, plus at most one more',
       );
     attempted = undefined;
   };
 
   const perform = (item: Step): void => {
     if (item.kind === 'compact') {
-      const asked = Math.max(model.hardState.commitIndex - item.back, 0);
-      model = { ...model, compactable: Math.max(model.compactable, asked) };
-      opened.log.compact(logIndex(asked));
+      const compactIndex = Math.max(model.hardState.commitIndex - item.back, 0);
+      model = { ...model, compactable: Math.max(model.compactable, compactIndex) };
+      opened.log.compact(logIndex(compactIndex));
       return;
     }
     if (item.kind === 'prepare') {
@@ -243,7 +243,7 @@ const run = (steps: readonly Step[]): number => {
     }
     const append = appendFrom(item, model);
     if (append === undefined) return;
-    attempted = appended(model, append);
+    attempted = applyAppend(model, append);
     opened.append(append);
     model = attempted;
     attempted = undefined;
@@ -298,7 +298,7 @@ test('a power failure at any step of rotation, compaction, reuse or a snapshot l
     kind: 'append',
     count: 2,
     bytes: 300,
-    up: false,
+    newTerm: false,
   }));
   const script: Step[] = [
     ...fill,
@@ -307,7 +307,7 @@ test('a power failure at any step of rotation, compaction, reuse or a snapshot l
     ...fill,
     { kind: 'prepare' },
     { kind: 'truncate', back: 3, count: 2 },
-    { kind: 'append', count: 1, bytes: 5000, up: true },
+    { kind: 'append', count: 1, bytes: 5000, newTerm: true },
     { kind: 'snapshot', ahead: 10 },
     ...fill,
     { kind: 'reopen' },

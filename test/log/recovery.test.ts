@@ -5,17 +5,27 @@ import { CodedError } from '#errors.ts';
 import { seededRandom } from '#io/random.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
-import { encodeSegmentHeader, type SegmentHeader, segmentHeaderFrom } from '#log/segment-header.ts';
+import {
+  decodeSegmentHeader,
+  encodeSegmentHeader,
+  type SegmentHeader,
+} from '#log/segment-header.ts';
 import { logIndex, term } from '#raft/types.ts';
-import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
+import { entriesAt, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, directory, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
+import {
+  directory,
+  logFilesOn,
+  openSimulatedLog,
+  readAllEntries,
+  segmentBytes,
+} from './simulated-log.ts';
 
 const pathOf = (number: number): string => `${directory}/${segmentNameOf(number)}`;
 
-const refuses = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
+const assertOpenFails = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
   assert.throws(
-    () => openOn(disk),
+    () => openSimulatedLog(disk),
     (error) => {
       assert.ok(error instanceof CodedError, String(error));
       assert.equal(error.code, code);
@@ -29,34 +39,37 @@ const refuses = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
 /** Three appends in the first segment, and where the frames of each begin and end. */
 const threeAppends = () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   const ends = [4096];
   for (let index = 1; index <= 3; index++) {
     opened.append({ entries: [entryAt(index)], hardState: hardStateOf(1, index - 1) });
-    ends.push(lengthOf(disk.bytesOf(pathOf(1))));
+    ends.push(usedBytesOf(disk.bytesOf(pathOf(1))));
   }
   return { disk, ends };
 };
 
 /** The offset after the last non-zero byte. */
-const lengthOf = (bytes: Buffer): number => bytes.findLastIndex((byte) => byte !== 0) + 1;
+const usedBytesOf = (bytes: Buffer): number => bytes.findLastIndex((byte) => byte !== 0) + 1;
 
 test('a last frame torn at any byte is dropped and the one before is kept', () => {
   const { disk, ends } = threeAppends();
-  const whole = Buffer.from(disk.bytesOf(pathOf(1)));
+  const intact = Buffer.from(disk.bytesOf(pathOf(1)));
   const [, , start = 0, end = 0] = ends;
   for (let cut = start; cut < end; cut++) {
-    const torn = Buffer.from(whole);
+    const torn = Buffer.from(intact);
     torn.fill(0, cut);
     // A byte that was zero anyway makes no difference.
-    if (torn.equals(whole)) continue;
+    if (torn.equals(intact)) continue;
     disk.replace(pathOf(1), torn);
-    const opened = openOn(disk);
+    const opened = openSimulatedLog(disk);
     assert.equal(opened.log.recovered.lastIndex, 2, `cut at ${cut}`);
     assert.deepEqual(opened.log.recovered.hardState, hardStateOf(1, 1), `cut at ${cut}`);
     opened.append({ entries: [entryAt(3, 2)], hardState: hardStateOf(2, 2) });
-    const again = openOn(disk);
-    assert.deepEqual(plain(contentOf(again)), plain([...entriesAt(1, 2), entryAt(3, 2)]));
+    const reopened = openSimulatedLog(disk);
+    assert.deepEqual(
+      plainEntries(readAllEntries(reopened)),
+      plainEntries([...entriesAt(1, 2), entryAt(3, 2)]),
+    );
   }
 });
 
@@ -64,10 +77,10 @@ test('a truncated last segment prevents startup', () => {
   const { disk, ends } = threeAppends();
   const cut = Buffer.from(disk.bytesOf(pathOf(1)).subarray(0, (ends[1] ?? 0) + 20));
   disk.replace(pathOf(1), cut);
-  refuses(
+  assertOpenFails(
     disk,
     'log_damaged',
-    new RegExp(`${cut.length} bytes, and was made with ${segmentBytes}`),
+    new RegExp(`${cut.length} bytes but was created with ${segmentBytes}`),
   );
 });
 
@@ -75,51 +88,51 @@ test('a last frame with any sector missing is dropped', () => {
   const random = seededRandom(1);
   for (let round = 0; round < 200; round++) {
     const disk = new SimulatedDisk();
-    const opened = openOn(disk, { segmentBytes: 32 * 1024 });
+    const opened = openSimulatedLog(disk, { segmentBytes: 32 * 1024 });
     opened.append({ entries: [entryAt(1)] });
     // The power fails at the sync, so any of the eight sectors may be lost.
     disk.operationsLeft = 1;
     const data = Buffer.alloc(4096, 'x');
     assert.throws(() => opened.append({ entries: [entryAt(2, 1, data)] }), /PowerCut/);
-    const after = openOn(disk.cutPower(random), { segmentBytes: 32 * 1024 });
+    const after = openSimulatedLog(disk.cutPower(random), { segmentBytes: 32 * 1024 });
     const { lastIndex } = after.log.recovered;
     assert.ok(lastIndex === 1 || lastIndex === 2);
     const entries = [entryAt(1), entryAt(2, 1, data)].slice(0, lastIndex);
-    assert.deepEqual(plain(contentOf(after)), plain(entries));
+    assert.deepEqual(plainEntries(readAllEntries(after)), plainEntries(entries));
   }
 });
 
 test('a flipped bit before the last frame prevents startup', () => {
   const { disk, ends } = threeAppends();
-  const whole = Buffer.from(disk.bytesOf(pathOf(1)));
+  const intact = Buffer.from(disk.bytesOf(pathOf(1)));
   const [start = 0, , end = 0] = ends;
   for (let at = start; at < end; at++) {
     // Padding is not checksummed.
-    if (whole[at] === 0 && ends.some((frameEnd) => at >= frameEnd && at < frameEnd + 8)) continue;
-    const broken = Buffer.from(whole);
+    if (intact[at] === 0 && ends.some((frameEnd) => at >= frameEnd && at < frameEnd + 8)) continue;
+    const broken = Buffer.from(intact);
     broken[at] = (broken[at] ?? 0) ^ 0x10;
     disk.replace(pathOf(1), broken);
-    refuses(disk, 'log_damaged', /no frame can be read there, but one follows/);
+    assertOpenFails(disk, 'log_damaged', /the frame is corrupt, but a later frame exists/);
   }
 });
 
 test('a lost write in the middle of the log prevents startup', () => {
   const { disk, ends } = threeAppends();
   disk.bytesOf(pathOf(1)).fill(0, ends[1], ends[2]);
-  refuses(disk, 'log_damaged', /no frame can be read there, but one follows/);
+  assertOpenFails(disk, 'log_damaged', /the frame is corrupt, but a later frame exists/);
 });
 
 test('a flipped bit in the segment header prevents startup', () => {
   const { disk } = threeAppends();
   const page = disk.bytesOf(pathOf(1));
   page[30] = (page[30] ?? 0) ^ 1;
-  refuses(disk, 'log_damaged', /first page/);
+  assertOpenFails(disk, 'log_damaged', /segment header is corrupt/);
 });
 
 test('another format version is refused with a clear error', () => {
   const { disk } = threeAppends();
   disk.bytesOf(pathOf(1)).writeUInt32LE(2, 8);
-  refuses(
+  assertOpenFails(
     disk,
     'data_directory_foreign',
     /version 2 of the log format; this build supports version 1/,
@@ -127,8 +140,8 @@ test('another format version is refused with a clear error', () => {
 });
 
 /** Appends until the log has this many segments. */
-const fill = (disk: SimulatedDisk, segments: number) => {
-  const opened = openOn(disk);
+const fillSegments = (disk: SimulatedDisk, segments: number) => {
+  const opened = openSimulatedLog(disk);
   let index = 1;
   for (; disk.status(pathOf(segments)) === undefined; index++) {
     opened.append({ entries: [entryAt(index)], hardState: hardStateOf(1, index - 1, 'n1') });
@@ -138,25 +151,25 @@ const fill = (disk: SimulatedDisk, segments: number) => {
 
 test('a log over several segments is read back whole', () => {
   const disk = new SimulatedDisk();
-  const { lastIndex } = fill(disk, 4);
-  const opened = openOn(disk);
-  assert.deepEqual(plain(contentOf(opened)), plain(entriesAt(1, lastIndex)));
+  const { lastIndex } = fillSegments(disk, 4);
+  const opened = openSimulatedLog(disk);
+  assert.deepEqual(plainEntries(readAllEntries(opened)), plainEntries(entriesAt(1, lastIndex)));
   assert.deepEqual(opened.log.recovered.hardState, hardStateOf(1, lastIndex - 1, 'n1'));
 });
 
 test('a gap between segments prevents startup', () => {
   const disk = new SimulatedDisk();
-  fill(disk, 3);
+  fillSegments(disk, 3);
   disk.remove(pathOf(2));
-  refuses(disk, 'log_damaged', /0002\.log is missing/);
+  assertOpenFails(disk, 'log_damaged', /0002\.log is missing/);
 });
 
 test('a missing last frame in an older segment prevents startup', () => {
   const disk = new SimulatedDisk();
-  fill(disk, 2);
+  fillSegments(disk, 2);
   const bytes = disk.bytesOf(pathOf(1));
-  bytes.fill(0, lengthOf(bytes) - 8);
-  refuses(disk, 'log_damaged', /the segment before it can be read to frame/);
+  bytes.fill(0, usedBytesOf(bytes) - 8);
+  assertOpenFails(disk, 'log_damaged', /the previous segment ends at frame/);
 });
 
 test('a header that does not match the previous segment prevents startup', () => {
@@ -170,12 +183,12 @@ test('a header that does not match the previous segment prevents startup', () =>
   ];
   for (const change of changes) {
     const disk = new SimulatedDisk();
-    fill(disk, 2);
+    fillSegments(disk, 2);
     const bytes = disk.bytesOf(pathOf(2));
-    const header = segmentHeaderFrom(bytes.subarray(0, 4096), pathOf(2));
+    const header = decodeSegmentHeader(bytes.subarray(0, 4096), pathOf(2));
     assert.ok(header !== undefined);
     encodeSegmentHeader({ ...header, ...change(header) }).copy(bytes);
-    refuses(disk, 'log_damaged', /the segment before it can be read to frame/);
+    assertOpenFails(disk, 'log_damaged', /the previous segment ends at frame/);
   }
 });
 
@@ -190,17 +203,17 @@ test('intact frames with inconsistent records prevent startup', () => {
   ] as const;
   for (const [records, pattern] of cases) {
     const disk = new SimulatedDisk();
-    const opened = openOn(disk);
+    const opened = openSimulatedLog(disk);
     opened.append({ entries: [entryAt(1)], hardState: hardStateOf(2, 1) });
     // Bypass the caller's check, as a bug would.
     assert.throws(() => opened.log.append(encodeBatch(records)), /broken invariant/);
-    refuses(disk, 'log_damaged', pattern);
+    assertOpenFails(disk, 'log_damaged', pattern);
   }
 });
 
 test('an inconsistent append is refused before it is written', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   const { writes } = disk;
   assert.throws(() => opened.append({ entries: [entryAt(2)] }), /entry 2 comes after entry 0/);
   assert.equal(disk.writes, writes);
@@ -208,7 +221,7 @@ test('an inconsistent append is refused before it is written', () => {
 
 test('stale frames in a reused file are ignored', () => {
   const disk = new SimulatedDisk();
-  const { opened, lastIndex } = fill(disk, 3);
+  const { opened, lastIndex } = fillSegments(disk, 3);
   opened.append({ hardState: hardStateOf(1, lastIndex) });
   opened.log.compact(logIndex(lastIndex));
   const reused = disk.list(directory).filter((name) => name.endsWith('.spare'));
@@ -218,40 +231,43 @@ test('stale frames in a reused file are ignored', () => {
   for (; disk.status(pathOf(4)) === undefined; index++) {
     opened.append({ entries: [entryAt(index)], hardState: hardStateOf(1, index - 1, 'n1') });
   }
-  assert.ok(lengthOf(disk.bytesOf(pathOf(4))) > segmentBytes - 256, 'old frames fill the file');
-  const again = openOn(disk);
-  assert.equal(again.log.recovered.lastIndex, index - 1);
-  const { compactedIndex } = again.log.recovered;
-  assert.deepEqual(plain(contentOf(again)), plain(entriesAt(compactedIndex + 1, index - 1)));
+  assert.ok(usedBytesOf(disk.bytesOf(pathOf(4))) > segmentBytes - 256, 'old frames fill the file');
+  const reopened = openSimulatedLog(disk);
+  assert.equal(reopened.log.recovered.lastIndex, index - 1);
+  const { compactedIndex } = reopened.log.recovered;
+  assert.deepEqual(
+    plainEntries(readAllEntries(reopened)),
+    plainEntries(entriesAt(compactedIndex + 1, index - 1)),
+  );
   // They are also ignored after a torn frame.
   disk.bytesOf(pathOf(4)).fill(0xff, 4096 + 20, 4096 + 28);
-  assert.equal(openOn(disk).log.recovered.lastIndex, index - 2);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, index - 2);
 });
 
 test('entry data that imitates a frame is ignored, even inside a torn frame', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk, { segmentBytes: 32 * 1024 });
+  const opened = openSimulatedLog(disk, { segmentBytes: 32 * 1024 });
   opened.append({ entries: [entryAt(1)] });
   const frame = Buffer.from(disk.bytesOf(pathOf(1)).subarray(4096, 4096 + 64));
   // A client knows the layout but not the salt; this frame even had the right salt, once.
   const data = Buffer.concat(Array.from({ length: 64 }, () => frame));
   opened.append({ entries: [entryAt(2, 1, data)] });
-  assert.equal(openOn(disk).log.recovered.lastIndex, 2);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, 2);
   disk.bytesOf(pathOf(1)).fill(0, 4096 + 512, 4096 + 1024);
-  assert.equal(openOn(disk).log.recovered.lastIndex, 1);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, 1);
 });
 
 test('recovery makes a batch durable if it was only in the page cache', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   opened.append({ entries: [entryAt(1)] });
   // The sync fails, and the kernel marks the pages as clean.
   disk.failNextSync = true;
   assert.throws(() => opened.append({ entries: [entryAt(2)] }), /EIO/);
   const restarted = disk.crash();
-  const { lastIndex } = openOn(restarted).log.recovered;
+  const { lastIndex } = openSimulatedLog(restarted).log.recovered;
   assert.equal(lastIndex, 2);
-  const after = openOn(restarted.cutPower(seededRandom(7)));
+  const after = openSimulatedLog(restarted.cutPower(seededRandom(7)));
   assert.equal(
     after.log.recovered.lastIndex,
     2,
@@ -261,16 +277,19 @@ test('recovery makes a batch durable if it was only in the page cache', () => {
 
 test('entries that replace truncated ones survive a crash', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   opened.append({ entries: entriesAt(1, 5), hardState: hardStateOf(1, 2) });
   opened.append({
     truncateFrom: logIndex(4),
     entries: entriesAt(4, 4, 3),
     hardState: hardStateOf(3, 3),
   });
-  const again = openOn(disk.cutPower(seededRandom(1)));
-  assert.deepEqual(plain(contentOf(again)), plain([...entriesAt(1, 3), entryAt(4, 3)]));
-  assert.deepEqual(again.log.recovered.terms, [
+  const reopened = openSimulatedLog(disk.cutPower(seededRandom(1)));
+  assert.deepEqual(
+    plainEntries(readAllEntries(reopened)),
+    plainEntries([...entriesAt(1, 3), entryAt(4, 3)]),
+  );
+  assert.deepEqual(reopened.log.recovered.terms, [
     { from: 1, term: 1 },
     { from: 4, term: 3 },
   ]);
@@ -278,74 +297,83 @@ test('entries that replace truncated ones survive a crash', () => {
 
 test('a truncation after the last entry removes nothing', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   opened.append({ entries: [entryAt(1)] });
   opened.append({ truncateFrom: logIndex(2), entries: [entryAt(2, 2)] });
-  assert.deepEqual(plain(contentOf(openOn(disk))), plain([entryAt(1), entryAt(2, 2)]));
+  assert.deepEqual(
+    plainEntries(readAllEntries(openSimulatedLog(disk))),
+    plainEntries([entryAt(1), entryAt(2, 2)]),
+  );
 });
 
 test('a truncation of a committed entry is refused before it reaches the disk', () => {
-  const opened = openOn(new SimulatedDisk());
+  const opened = openSimulatedLog(new SimulatedDisk());
   opened.append({ entries: entriesAt(1, 3), hardState: hardStateOf(1, 2) });
   assert.throws(() => opened.append({ truncateFrom: logIndex(2) }), /entry 2 was committed/);
 });
 
 test('a truncated configuration entry is no longer reported', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
-  const kept = entryAt(1, 1, 'a', 'configuration');
-  opened.append({ entries: [kept, entryAt(2, 1, 'b', 'configuration')] });
+  const opened = openSimulatedLog(disk);
+  const retainedEntry = entryAt(1, 1, 'a', 'configuration');
+  opened.append({ entries: [retainedEntry, entryAt(2, 1, 'b', 'configuration')] });
   opened.append({ truncateFrom: logIndex(2), entries: [entryAt(2, 2)] });
-  const { configurationEntries } = openOn(disk).log.recovered;
-  assert.deepEqual(plain(configurationEntries), plain([kept]));
+  const { configurationEntries } = openSimulatedLog(disk).log.recovered;
+  assert.deepEqual(plainEntries(configurationEntries), plainEntries([retainedEntry]));
 });
 
 test('a hard state alone is kept, with a vote and without', () => {
   const disk = new SimulatedDisk();
-  openOn(disk).append({ hardState: hardStateOf(7, 0, 'n3') });
-  const second = openOn(disk);
+  openSimulatedLog(disk).append({ hardState: hardStateOf(7, 0, 'n3') });
+  const second = openSimulatedLog(disk);
   assert.deepEqual(second.log.recovered.hardState, hardStateOf(7, 0, 'n3'));
   second.append({ hardState: hardStateOf(8) });
-  assert.deepEqual(openOn(disk).log.recovered.hardState, hardStateOf(8));
+  assert.deepEqual(openSimulatedLog(disk).log.recovered.hardState, hardStateOf(8));
 });
 
 test('a snapshot empties the log, keeps the hard state and removes old segments', () => {
   const disk = new SimulatedDisk();
-  const { opened, lastIndex } = fill(disk, 3);
+  const { opened, lastIndex } = fillSegments(disk, 3);
   opened.append({ snapshot: { index: logIndex(lastIndex + 100), term: term(5) } });
   assert.deepEqual(
     disk.list(directory).filter((name) => name.endsWith('.log')),
     [segmentNameOf(3)],
   );
-  const again = openOn(disk);
-  const { recovered } = again.log;
+  const reopened = openSimulatedLog(disk);
+  const { recovered } = reopened.log;
   assert.equal(recovered.lastIndex, lastIndex + 100);
   assert.equal(recovered.compactedIndex, lastIndex + 100);
   assert.equal(recovered.compactedTerm, 5);
   assert.deepEqual(recovered.terms, []);
   assert.deepEqual(recovered.hardState, hardStateOf(1, lastIndex - 1, 'n1'));
-  assert.deepEqual(contentOf(again), []);
-  again.append({ entries: [entryAt(lastIndex + 101, 5)] });
-  assert.deepEqual(plain(contentOf(openOn(disk))), plain([entryAt(lastIndex + 101, 5)]));
+  assert.deepEqual(readAllEntries(reopened), []);
+  reopened.append({ entries: [entryAt(lastIndex + 101, 5)] });
+  assert.deepEqual(
+    plainEntries(readAllEntries(openSimulatedLog(disk))),
+    plainEntries([entryAt(lastIndex + 101, 5)]),
+  );
 });
 
 test('compaction removes only whole segments up to the index, and records the new start', () => {
   const disk = new SimulatedDisk();
-  const { opened, lastIndex } = fill(disk, 4);
-  const before = contentOf(opened);
-  const asked = lastIndex - 3;
-  opened.log.compact(logIndex(asked));
-  const again = openOn(disk);
-  const { compactedIndex, compactedTerm } = again.log.recovered;
-  assert.ok(compactedIndex > 0 && compactedIndex <= asked, `compacted to ${compactedIndex}`);
+  const { opened, lastIndex } = fillSegments(disk, 4);
+  const before = readAllEntries(opened);
+  const compactIndex = lastIndex - 3;
+  opened.log.compact(logIndex(compactIndex));
+  const reopened = openSimulatedLog(disk);
+  const { compactedIndex, compactedTerm } = reopened.log.recovered;
+  assert.ok(compactedIndex > 0 && compactedIndex <= compactIndex, `compacted to ${compactedIndex}`);
   assert.equal(compactedTerm, 1);
-  assert.deepEqual(plain(contentOf(again)), plain(before.slice(compactedIndex)));
+  assert.deepEqual(
+    plainEntries(readAllEntries(reopened)),
+    plainEntries(before.slice(compactedIndex)),
+  );
   assert.deepEqual(opened.log.read(logIndex(compactedIndex), 100), []);
 });
 
 test('compaction after a truncation leaves the correct first index and term', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   let index = 1;
   for (; disk.status(pathOf(2)) === undefined; index++)
     opened.append({ entries: [entryAt(index)] });
@@ -354,17 +382,24 @@ test('compaction after a truncation leaves the correct first index and term', ()
   opened.append({ truncateFrom: logIndex(from), entries: [entryAt(from, 2)] });
   opened.append({ hardState: hardStateOf(2, from) });
   opened.log.compact(logIndex(from - 2));
-  assert.equal(openOn(disk).log.recovered.compactedIndex, 0, 'entry from - 1 is in the segment');
+  assert.equal(
+    openSimulatedLog(disk).log.recovered.compactedIndex,
+    0,
+    'entry from - 1 is in the segment',
+  );
   opened.log.compact(logIndex(from - 1));
   assert.deepEqual(
     disk.list(directory).filter((name) => name.endsWith('.log')),
     [segmentNameOf(2)],
   );
-  const again = openOn(disk);
-  assert.equal(again.log.recovered.compactedIndex, from - 1);
-  assert.equal(again.log.recovered.compactedTerm, 1);
-  assert.deepEqual(plain(contentOf(again)), plain([entryAt(from, 2)]));
-  assert.deepEqual(plain(opened.log.read(logIndex(from), 1)), plain([entryAt(from, 2)]));
+  const reopened = openSimulatedLog(disk);
+  assert.equal(reopened.log.recovered.compactedIndex, from - 1);
+  assert.equal(reopened.log.recovered.compactedTerm, 1);
+  assert.deepEqual(plainEntries(readAllEntries(reopened)), plainEntries([entryAt(from, 2)]));
+  assert.deepEqual(
+    plainEntries(opened.log.read(logIndex(from), 1)),
+    plainEntries([entryAt(from, 2)]),
+  );
 });
 
 test('a directory with only spare files gets a new log', () => {
@@ -372,18 +407,21 @@ test('a directory with only spare files gets a new log', () => {
   disk.createDirectory(directory);
   disk.replace(`${directory}/00000000000000000001.spare`, Buffer.alloc(segmentBytes, 1));
   disk.replace(`${directory}/00000000000000000002.spare`, Buffer.alloc(100));
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   opened.append({ entries: [entryAt(1)] });
   assert.deepEqual(logFilesOn(disk), [segmentNameOf(1)]);
-  assert.equal(openOn(disk).log.recovered.lastIndex, 1);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, 1);
 });
 
 test('a read near the end of a long segment does not read the segment from its beginning', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk, { segmentBytes: 16 << 20 });
+  const opened = openSimulatedLog(disk, { segmentBytes: 16 << 20 });
   const data = Buffer.alloc(256 * 1024);
   for (let index = 1; index <= 40; index++) opened.append({ entries: [entryAt(index, 1, data)] });
-  for (const { log } of [opened, openOn(disk, { segmentBytes: 16 << 20, recentBytesMax: 0 })]) {
+  for (const { log } of [
+    opened,
+    openSimulatedLog(disk, { segmentBytes: 16 << 20, recentBytesMax: 0 }),
+  ]) {
     const before = disk.bytesRead;
     assert.equal(log.read(logIndex(39), 1 << 30).length, 2);
     assert.ok(disk.bytesRead - before <= 2 << 20, 'a window or two of the ten MiB before it');
@@ -392,10 +430,10 @@ test('a read near the end of a long segment does not read the segment from its b
 
 test('a missing newest segment prevents startup', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   for (let index = 1; disk.status(pathOf(3)) === undefined; index++) {
     opened.append({ entries: [entryAt(index)], hardState: hardStateOf(1, index - 1) });
   }
   disk.remove(pathOf(3));
-  refuses(disk, 'log_damaged', /0003\.log is missing/);
+  assertOpenFails(disk, 'log_damaged', /0003\.log is missing/);
 });

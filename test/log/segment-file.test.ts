@@ -5,49 +5,53 @@ import { test } from 'node:test';
 import { systemFiles } from '#io/file-system.ts';
 import { seededRandom } from '#io/random.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
-import { windowBytes } from '#log/limits.ts';
+import { readWindowBytes } from '#log/limits.ts';
 import { SegmentReader, withOpenFile } from '#log/segment-file.ts';
 import { temporaryDirectory } from './log-fixtures.ts';
 
 const salt = Buffer.from('a salt of a life');
 const seed = crcSeedOf(salt);
-const first = 4096;
-const fileBytes = windowBytes + 3 * 4096;
+const firstFrameOffset = 4096;
+const fileBytes = readWindowBytes + 3 * 4096;
 
 /** Scans a zero-filled file that contains one frame header. */
-const found = (path: string, at: number, scratch?: Buffer): number | undefined => {
+const scanWithFrameAt = (path: string, at: number, scratch?: Buffer): number | undefined => {
   const bytes = Buffer.alloc(fileBytes);
   encodeFrameHeader(9, Buffer.from('payload'), seed).copy(bytes, at);
   writeFileSync(path, bytes);
   return withOpenFile(systemFiles, path, (file) =>
-    new SegmentReader(file, { salt }, scratch).findLaterFrame(first, 5),
+    new SegmentReader(file, { salt }, scratch).findLaterFrame(firstFrameOffset, 5),
   );
 };
 
 test('a later frame is found among zeros, across page and window boundaries and at the end', (t) => {
   const path = temporaryDirectory(t);
-  const scratch = Buffer.alloc(windowBytes);
-  const searchFrom = first + 8;
-  const edges = [searchFrom, searchFrom + 4096, 8192, searchFrom + windowBytes, fileBytes - 24];
+  const scratch = Buffer.alloc(readWindowBytes);
+  const searchFrom = firstFrameOffset + 8;
+  const edges = [searchFrom, searchFrom + 4096, 8192, searchFrom + readWindowBytes, fileBytes - 24];
   for (const edge of edges) {
     for (let at = edge - 32; at <= edge + 32; at += 8) {
       if (at < searchFrom || at + 20 > fileBytes) continue;
-      assert.equal(found(path, at), at);
-      assert.equal(found(path, at, scratch), at);
+      assert.equal(scanWithFrameAt(path, at), at);
+      assert.equal(scanWithFrameAt(path, at, scratch), at);
     }
   }
 });
 
 test('earlier frames and zeros are ignored', (t) => {
   const path = temporaryDirectory(t);
-  assert.equal(found(path, 64), undefined);
+  assert.equal(scanWithFrameAt(path, 64), undefined);
 });
 
 test('a later frame is found among other data, whichever bytes of its number differ', (t) => {
   const path = temporaryDirectory(t);
   const random = seededRandom(1);
   for (const missing of [5, 2 ** 24 - 2, 2 ** 32 - 2, 2 ** 48 - 2]) {
-    for (const edge of [first + 40, first + 8 + windowBytes, fileBytes - 56]) {
+    for (const edge of [
+      firstFrameOffset + 40,
+      firstFrameOffset + 8 + readWindowBytes,
+      fileBytes - 56,
+    ]) {
       for (let at = edge - 32; at <= edge + 32; at += 8) {
         const bytes = Buffer.alloc(fileBytes, 0xff);
         for (let run = 0; run < 4; run++) {
@@ -57,7 +61,7 @@ test('a later frame is found among other data, whichever bytes of its number dif
         encodeFrameHeader(missing + random.below(4), Buffer.from('x'), seed).copy(bytes, at);
         writeFileSync(path, bytes);
         const later = withOpenFile(systemFiles, path, (file) =>
-          new SegmentReader(file, { salt }).findLaterFrame(first, missing),
+          new SegmentReader(file, { salt }).findLaterFrame(firstFrameOffset, missing),
         );
         assert.equal(later, at);
       }

@@ -5,18 +5,24 @@ import { crc32 } from 'node:zlib';
 import { CodedError } from '#errors.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { segmentNameOf, spareNameOf } from '#log/segment-file.ts';
-import { encodeSegmentHeader, segmentHeaderFrom } from '#log/segment-header.ts';
+import { decodeSegmentHeader, encodeSegmentHeader } from '#log/segment-header.ts';
 import { WireWriter } from '#protocol/wire.ts';
 import { logIndex, term } from '#raft/types.ts';
-import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
+import { entriesAt, entryAt, hardStateOf, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, directory, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
+import {
+  directory,
+  logFilesOn,
+  openSimulatedLog,
+  readAllEntries,
+  segmentBytes,
+} from './simulated-log.ts';
 
 const path = `${directory}/${segmentNameOf(1)}`;
 
-const refuses = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
+const assertOpenFails = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
   assert.throws(
-    () => openOn(disk),
+    () => openSimulatedLog(disk),
     (error) => error instanceof CodedError && error.code === code && pattern.test(error.message),
   );
 };
@@ -24,10 +30,10 @@ const refuses = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
 /** A segment with three entries, its bytes, its header, and where the next frame would begin. */
 const threeEntries = () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   for (let index = 1; index <= 3; index++) opened.append({ entries: [entryAt(index)] });
   const bytes = Buffer.from(disk.bytesOf(path));
-  const header = segmentHeaderFrom(bytes.subarray(0, 4096), path);
+  const header = decodeSegmentHeader(bytes.subarray(0, 4096), path);
   assert.ok(header !== undefined);
   const next = Math.ceil((bytes.findLastIndex((byte) => byte !== 0) + 1) / 8) * 8;
   return { disk, bytes, header, next };
@@ -37,7 +43,7 @@ test('unrelated files are left alone', () => {
   const { disk } = threeEntries();
   const unrelated = ['notes.txt', '1.log', `${'9'.repeat(20)}.log`, `${'0'.repeat(19)}1.log.old`];
   for (const name of unrelated) disk.replace(`${directory}/${name}`, Buffer.from('not a segment'));
-  assert.equal(openOn(disk).log.recovered.lastIndex, 3);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, 3);
   for (const name of unrelated) assert.ok(disk.list(directory).includes(name), name);
 });
 
@@ -48,7 +54,7 @@ test('an intact frame with an unknown record kind prevents startup', () => {
   encodeFrameHeader(header.firstFrame + 3, payload, crcSeedOf(header.salt)).copy(bytes, next);
   payload.copy(bytes, next + 20);
   disk.replace(path, bytes);
-  refuses(disk, 'log_damaged', /a record of an unknown kind/);
+  assertOpenFails(disk, 'log_damaged', /a record of an unknown kind/);
 });
 
 test('a frame that extends past the end of the file is treated as torn', () => {
@@ -56,7 +62,7 @@ test('a frame that extends past the end of the file is treated as torn', () => {
   const large = Buffer.alloc(segmentBytes);
   encodeFrameHeader(header.firstFrame + 3, large, crcSeedOf(header.salt)).copy(bytes, next);
   disk.replace(path, bytes);
-  assert.equal(openOn(disk).log.recovered.lastIndex, 3);
+  assert.equal(openSimulatedLog(disk).log.recovered.lastIndex, 3);
 });
 
 test('unknown header fields are skipped, and omitted ones are zero', () => {
@@ -78,69 +84,73 @@ test('unknown header fields are skipped, and omitted ones are zero', () => {
     return bytes;
   };
   const zero = { number: 0, firstFrame: 0, previousIndex: 0, previousTerm: 0, bytes: 0 };
-  assert.deepEqual(segmentHeaderFrom(page(writer.finish()), ''), {
+  assert.deepEqual(decodeSegmentHeader(page(writer.finish()), ''), {
     ...zero,
     salt: new Uint8Array(0),
     hardState: hardStateOf(0),
   });
-  assert.equal(segmentHeaderFrom(page(Buffer.alloc(0), 4096), ''), undefined, 'too long');
-  assert.equal(segmentHeaderFrom(page(Buffer.alloc(0)).subarray(0, 4095), ''), undefined);
-  assert.equal(segmentHeaderFrom(Buffer.alloc(4096), ''), undefined, 'zeros are not a header');
+  assert.equal(decodeSegmentHeader(page(Buffer.alloc(0), 4096), ''), undefined, 'too long');
+  assert.equal(decodeSegmentHeader(page(Buffer.alloc(0)).subarray(0, 4095), ''), undefined);
+  assert.equal(decodeSegmentHeader(Buffer.alloc(4096), ''), undefined, 'zeros are not a header');
 });
 
 test('a file in place of the log directory gives a clear error', () => {
   const disk = new SimulatedDisk();
   disk.replace(directory, Buffer.from('a file'));
-  refuses(disk, 'data_directory_foreign', /is not a directory/);
+  assertOpenFails(disk, 'data_directory_foreign', /is not a directory/);
 });
 
 test('recent entries do not depend on segment boundaries or index positions', () => {
   const disk = new SimulatedDisk();
   const sizes = { segmentBytes: 256 * 1024 };
-  const opened = openOn(disk, sizes);
+  const opened = openSimulatedLog(disk, sizes);
   const data = Buffer.alloc(10_000);
   for (let index = 1; index <= 60; index++) opened.append({ entries: [entryAt(index, 1, data)] });
-  const last = (recentBytesMax: number): number[] =>
-    openOn(disk, { ...sizes, recentBytesMax }).log.recovered.recentEntries.map(
+  const recentIndexes = (recentBytesMax: number): number[] =>
+    openSimulatedLog(disk, { ...sizes, recentBytesMax }).log.recovered.recentEntries.map(
       ({ index }) => index,
     );
   const newest = (count: number) => Array.from({ length: count }, (_, at) => 61 - count + at);
-  assert.deepEqual(last(0), []);
-  assert.deepEqual(last(10_031), []);
-  assert.deepEqual(last(10_032), newest(1));
-  assert.deepEqual(last(30 * 10_032 + 5), newest(30));
-  assert.deepEqual(last(1 << 20), newest(60));
+  assert.deepEqual(recentIndexes(0), []);
+  assert.deepEqual(recentIndexes(10_031), []);
+  assert.deepEqual(recentIndexes(10_032), newest(1));
+  assert.deepEqual(recentIndexes(30 * 10_032 + 5), newest(30));
+  assert.deepEqual(recentIndexes(1 << 20), newest(60));
 });
 
 test('small recent entries retain memory in proportion to their size', () => {
   const disk = new SimulatedDisk();
   const sizes = { segmentBytes: 3 * 1024 * 1024 };
-  const opened = openOn(disk, sizes);
+  const opened = openSimulatedLog(disk, sizes);
   const data = Buffer.alloc(1000);
   for (let index = 1; index <= 5000; index += 50) {
     const entries = Array.from({ length: 50 }, (_, at) => entryAt(index + at, 1, data));
     opened.append({ entries });
   }
-  const { recentEntries } = openOn(disk, { ...sizes, recentBytesMax: 1 << 30 }).log.recovered;
+  const { recentEntries } = openSimulatedLog(disk, { ...sizes, recentBytesMax: 1 << 30 }).log
+    .recovered;
   assert.equal(recentEntries.length, 5000);
   const buffers = new Set(recentEntries.map((entry) => entry.data.buffer));
-  const kept = [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
+  const retainedBytes = [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
   // Retaining a 1 MiB window per 64 KiB of entries would use 16 times as much.
-  assert.ok(kept < 3 * 5000 * data.length, `${kept} bytes in ${buffers.size} windows`);
+  assert.ok(
+    retainedBytes < 3 * 5000 * data.length,
+    `${retainedBytes} bytes in ${buffers.size} windows`,
+  );
 });
 
 test('recent entries start after the snapshot', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   opened.append({ entries: entriesAt(1, 3) });
   opened.append({ snapshot: { index: logIndex(9), term: term(1) }, entries: entriesAt(10, 11) });
-  const { recentEntries } = openOn(disk).log.recovered;
-  assert.deepEqual(plain(recentEntries), plain(entriesAt(10, 11)));
+  const { recentEntries } = openSimulatedLog(disk).log.recovered;
+  assert.deepEqual(plainEntries(recentEntries), plainEntries(entriesAt(10, 11)));
 });
 
 test('a read from a damaged segment fails instead of skipping to the next', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk);
+  const opened = openSimulatedLog(disk);
   for (let index = 1; index <= 9; index++) {
     opened.append({ entries: [entryAt(index, 1, Buffer.alloc(700, index))] });
   }
@@ -155,28 +165,28 @@ test('a read from a damaged segment fails instead of skipping to the next', () =
 
 test('a closed or failed log stops preallocating', () => {
   const disk = new SimulatedDisk();
-  const opened = openOn(disk, { segmentBytes: 3 << 20 });
+  const opened = openSimulatedLog(disk, { segmentBytes: 3 << 20 });
   opened.append({ entries: [entryAt(1, 1, Buffer.alloc(2 << 20))] });
-  assert.equal(opened.log.prepare(), true, 'a slice is done, more are wanted');
+  assert.equal(opened.log.prepare(), true, 'more slices remain');
   opened.log.close();
   const { writes } = disk;
   assert.equal(opened.log.prepare(), false);
   assert.equal(disk.writes, writes);
-  const again = openOn(disk, { segmentBytes: 3 << 20 });
-  assert.deepEqual(logFilesOn(disk), [segmentNameOf(1)], 'the half-made spare is removed');
-  assert.equal(again.log.recovered.lastIndex, 1);
+  const reopened = openSimulatedLog(disk, { segmentBytes: 3 << 20 });
+  assert.deepEqual(logFilesOn(disk), [segmentNameOf(1)], 'the partial spare is removed');
+  assert.equal(reopened.log.recovered.lastIndex, 1);
 });
 
 test('a segment can be reused while another spare is being prepared', () => {
   const disk = new SimulatedDisk();
   const sizes = { segmentBytes: 3 << 20 };
-  const opened = openOn(disk, sizes);
+  const opened = openSimulatedLog(disk, sizes);
   const data = Buffer.alloc(2 << 20);
   opened.append({ entries: [entryAt(1, 1, data)] });
   opened.append({ entries: [entryAt(2, 1, data)] });
-  assert.equal(opened.log.prepare(), true, 'half made');
+  assert.equal(opened.log.prepare(), true, 'the spare is partly prepared');
   opened.log.compact(logIndex(1));
   assert.deepEqual(logFilesOn(disk), [spareNameOf(1), segmentNameOf(2), spareNameOf(2)].sort());
   opened.append({ entries: [entryAt(3, 1, data)] });
-  assert.deepEqual(plain(contentOf(openOn(disk, sizes))).length, 2);
+  assert.deepEqual(plainEntries(readAllEntries(openSimulatedLog(disk, sizes))).length, 2);
 });

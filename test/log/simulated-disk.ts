@@ -13,22 +13,22 @@ export class PowerCut extends Error {
 
 const systemError = (code: string): Error => Object.assign(new Error(code), { code });
 
-interface Content {
+interface FileContent {
   current: Buffer;
   durable: Buffer;
   readonly dirty: Set<number>;
 }
 
-type Names = Map<string, Content>;
+type FileTable = Map<string, FileContent>;
 
-const grown = (bytes: Buffer, length: number): Buffer =>
+const padTo = (bytes: Buffer, length: number): Buffer =>
   length <= bytes.length ? bytes : Buffer.concat([bytes, Buffer.alloc(length - bytes.length)]);
 
 /** `crash` and `cutPower` return the disk as it is after a restart. */
 export class SimulatedDisk implements FileSystem {
-  readonly #names: Names = new Map();
-  readonly #durableNames: Names = new Map();
-  #nameChanges: ((names: Names) => void)[] = [];
+  readonly #names: FileTable = new Map();
+  readonly #durableNames: FileTable = new Map();
+  #nameChanges: ((names: FileTable) => void)[] = [];
   readonly #directories = new Set<string>();
   /** Write operations left before the power fails; undefined for never. */
   operationsLeft: number | undefined;
@@ -54,10 +54,10 @@ export class SimulatedDisk implements FileSystem {
   cutPower(random: Random): SimulatedDisk {
     const next = this.#successor();
     const names = new Map(this.#durableNames);
-    const kept = random.below(this.#nameChanges.length + 1);
-    for (const change of this.#nameChanges.slice(0, kept)) change(names);
+    const survivingChanges = random.below(this.#nameChanges.length + 1);
+    for (const change of this.#nameChanges.slice(0, survivingChanges)) change(names);
     for (const [path, content] of names) {
-      const bytes = survivorOf(content, random);
+      const bytes = bytesAfterPowerCut(content, random);
       const fresh = { current: bytes, durable: Buffer.from(bytes), dirty: new Set<number>() };
       next.#names.set(path, fresh);
       next.#durableNames.set(path, fresh);
@@ -93,7 +93,7 @@ export class SimulatedDisk implements FileSystem {
 
   create(path: string): OpenFile {
     if (this.#names.has(path)) throw systemError('EEXIST');
-    this.#operation();
+    this.#countOperation();
     const content = {
       current: Buffer.alloc(0),
       durable: Buffer.alloc(0),
@@ -124,7 +124,7 @@ export class SimulatedDisk implements FileSystem {
 
   rename(from: string, to: string): void {
     const content = this.#content(from);
-    this.#operation();
+    this.#countOperation();
     this.#changeNames((names) => {
       names.delete(from);
       names.set(to, content);
@@ -134,23 +134,23 @@ export class SimulatedDisk implements FileSystem {
   link(from: string, to: string): void {
     const content = this.#content(from);
     if (this.#names.has(to)) throw systemError('EEXIST');
-    this.#operation();
+    this.#countOperation();
     this.#changeNames((names) => names.set(to, content));
   }
 
   remove(path: string): void {
     this.#content(path);
-    this.#operation();
+    this.#countOperation();
     this.#changeNames((names) => names.delete(path));
   }
 
   removeDirectory(path: string): void {
-    this.#operation();
+    this.#countOperation();
     this.#directories.delete(path);
   }
 
   syncDirectory(): void {
-    this.#operation();
+    this.#countOperation();
     for (const change of this.#nameChanges) change(this.#durableNames);
     this.#nameChanges = [];
   }
@@ -165,29 +165,29 @@ export class SimulatedDisk implements FileSystem {
     return next;
   }
 
-  #content(path: string): Content {
+  #content(path: string): FileContent {
     const content = this.#names.get(path);
     if (content === undefined) throw systemError('ENOENT');
     return content;
   }
 
-  #changeNames(change: (names: Names) => void): void {
+  #changeNames(change: (names: FileTable) => void): void {
     change(this.#names);
     this.#nameChanges.push(change);
   }
 
   /** Counts an operation, and cuts the power if none are left. */
-  #operation(): void {
+  #countOperation(): void {
     this.operations += 1;
     if (this.operationsLeft === undefined) return;
     if (this.operationsLeft === 0) throw new PowerCut();
     this.operationsLeft -= 1;
   }
 
-  #openFile(content: Content, writable: boolean): OpenFile {
+  #openFile(content: FileContent, writable: boolean): OpenFile {
     const write = (bytes: Buffer, position: number): void => {
       if (!writable) throw systemError('EBADF');
-      this.#operation();
+      this.#countOperation();
       this.writes += 1;
       this.#write(content, bytes, position);
     };
@@ -210,25 +210,25 @@ export class SimulatedDisk implements FileSystem {
         throw systemError('ENOSYS');
       },
       syncData: () => {
-        this.#operation();
+        this.#countOperation();
         this.dataSyncs += 1;
         if (this.failNextSync) {
           this.failNextSync = false;
           content.dirty.clear();
           throw systemError('EIO');
         }
-        settle(content);
+        flushDirtySectors(content);
       },
       close: () => undefined,
     };
   }
 
-  #write(content: Content, bytes: Buffer, position: number): void {
+  #write(content: FileContent, bytes: Buffer, position: number): void {
     const written = bytes.subarray(0, Math.min(bytes.length, this.availableBytes));
     this.availableBytes -= written.length;
     // After `bytesOf`, both share one buffer.
     if (content.current === content.durable) content.current = Buffer.from(content.current);
-    content.current = grown(content.current, position + written.length);
+    content.current = padTo(content.current, position + written.length);
     written.copy(content.current, position);
     const last = Math.ceil((position + written.length) / sectorBytes);
     for (let sector = Math.floor(position / sectorBytes); sector < last; sector++) {
@@ -239,16 +239,16 @@ export class SimulatedDisk implements FileSystem {
 }
 
 /** Makes dirty sectors durable. */
-const settle = (content: Content): void => {
-  content.durable = grown(content.durable, content.current.length);
+const flushDirtySectors = (content: FileContent): void => {
+  content.durable = padTo(content.durable, content.current.length);
   for (const sector of content.dirty) copySector(content.current, content.durable, sector);
   content.dirty.clear();
 };
 
-const survivorOf = (content: Content, random: Random): Buffer => {
+const bytesAfterPowerCut = (content: FileContent, random: Random): Buffer => {
   const isLarger = content.current.length > content.durable.length && random.below(2) === 1;
   const length = isLarger ? content.current.length : content.durable.length;
-  const bytes = Buffer.from(grown(content.durable, length));
+  const bytes = Buffer.from(padTo(content.durable, length));
   // Usually some sectors survive, and occasionally none or all.
   const keepsAll = random.below(4) === 0;
   for (const sector of content.dirty) {

@@ -25,7 +25,7 @@ export interface SimulatedLog {
 let seed = 0;
 
 /** Opens the log on a disk. */
-export const openOn = (
+export const openSimulatedLog = (
   disk: SimulatedDisk,
   options: { segmentBytes?: number; recentBytesMax?: number } = {},
 ): SimulatedLog => {
@@ -46,7 +46,7 @@ export const openOn = (
 };
 
 /** Reads all entries of a log. */
-export const contentOf = ({ log, state }: SimulatedLog) =>
+export const readAllEntries = ({ log, state }: SimulatedLog) =>
   log.read(logIndex(state.terms.compactedIndex + 1), Number.POSITIVE_INFINITY);
 
 /** Names of its segments and spares. */

@@ -3,15 +3,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   appliedBy,
+  bootstrapContents,
   command,
   createCluster,
   createClusterWithLeader,
-  createdContents,
 } from './cluster.ts';
 
 test('a single voter elects itself, commits and applies what is proposed', () => {
   const cluster = createCluster();
-  const a = cluster.add('a', createdContents(['a']));
+  const a = cluster.add('a', bootstrapContents(['a']));
   cluster.tick('a', 20);
   assert.equal(a.node.raft.softState.role, 'leader');
   assert.equal(a.node.raft.propose(command('x')).kind, 'accepted');

@@ -40,22 +40,22 @@ export interface Cluster {
   deliverOne(matches?: (message: Message) => boolean): boolean;
   /** Delivers messages until none are in flight. */
   deliverAll(): void;
-  /** Cuts or restores a link in one direction. */
+  /** Cuts a link in one direction. */
   cut(from: string, to: string): void;
   heal(): void;
   isolate(name: string): void;
   /** Restarts a node, discarding unsynced writes. */
-  restart(name: string, kept?: number): void;
+  restart(name: string, survivingBatches?: number): void;
   /** Syncs the node's oldest pending write. */
   sync(name: string): void;
-  /** Campaigns and delivers until the node leads. */
+  /** Campaigns and delivers until the node is the leader. */
   elect(name: string): void;
   /** Delivers the requested snapshot to the follower. */
   sendSnapshot(request: SnapshotRequest): void;
 }
 
 /** The disk of the bootstrap node: entry 1 holds the initial configuration. */
-export const createdContents = (
+export const bootstrapContents = (
   voters: readonly string[],
   learners: readonly string[] = [],
 ): DiskContents => {
@@ -80,7 +80,7 @@ export const createCluster = (
   const random = createRandom(1);
   const members = new Map<string, Member>();
   const wire: Message[] = [];
-  const cuts = new Set<string>();
+  const cutLinks = new Set<string>();
 
   const member = (name: string): Member => {
     const found = members.get(name);
@@ -97,7 +97,7 @@ export const createCluster = (
       random: random.below,
       hooks: {
         send: (message) => {
-          if (!cuts.has(`${message.from}>${message.to}`)) wire.push(message);
+          if (!cutLinks.has(`${message.from}>${message.to}`)) wire.push(message);
         },
         onReady: (ready) => observer.onReady?.(id, ready),
         onReadState: (readState) => member(id).readStates.push(readState),
@@ -117,7 +117,7 @@ export const createCluster = (
     const [message] = position < 0 ? [] : wire.splice(position, 1);
     if (message === undefined) return false;
     const target = members.get(message.to);
-    if (target !== undefined && !cuts.has(`${message.from}>${message.to}`)) {
+    if (target !== undefined && !cutLinks.has(`${message.from}>${message.to}`)) {
       observer.onDeliver?.(message);
       target.node.raft.step(message);
       settle(message.to);
@@ -127,7 +127,7 @@ export const createCluster = (
 
   const deliverAll = (): void => {
     for (let count = 0; deliverOne(); count += 1) {
-      invariant(count < 100_000, 'a cluster comes to rest');
+      invariant(count < 100_000, 'message delivery terminates');
     }
   };
 
@@ -146,10 +146,10 @@ export const createCluster = (
     },
     add(name, contents = emptyContents(), database = emptyDatabase) {
       const id = nodeId(name);
-      const seen = { readStates: [], alarms: [], snapshotRequests: [] };
+      const output = { readStates: [], alarms: [], snapshotRequests: [] };
       const disk = createMemoryDisk(contents);
       const node = start(id, disk, database);
-      const added: Member = { id, node, disk, autoSync: true, ...seen };
+      const added: Member = { id, node, disk, autoSync: true, ...output };
       members.set(name, added);
       settle(name);
       return added;
@@ -159,20 +159,20 @@ export const createCluster = (
     deliverOne,
     deliverAll,
     cut(from, to) {
-      cuts.add(`${from}>${to}`);
+      cutLinks.add(`${from}>${to}`);
     },
     heal() {
-      cuts.clear();
+      cutLinks.clear();
     },
     isolate(name) {
       for (const other of members.keys()) {
-        cuts.add(`${name}>${other}`);
-        cuts.add(`${other}>${name}`);
+        cutLinks.add(`${name}>${other}`);
+        cutLinks.add(`${other}>${name}`);
       }
     },
-    restart(name, kept = 0) {
+    restart(name, survivingBatches = 0) {
       const found = member(name);
-      found.disk.crash(kept);
+      found.disk.crash(survivingBatches);
       found.node = start(found.id, found.disk, found.node.database);
       settle(name);
     },
@@ -184,12 +184,12 @@ export const createCluster = (
       member(name).node.raft.campaign();
       settle(name);
       deliverAll();
-      invariant(member(name).node.raft.softState.role === 'leader', `${name} leads`);
+      invariant(member(name).node.raft.softState.role === 'leader', `${name} is the leader`);
     },
     sendSnapshot({ to, message }) {
       const database = member(message.from).node.takeSnapshot();
       const { appliedIndex: index, membership } = database;
-      invariant(index === message.index, 'the snapshot holds what was asked for');
+      invariant(index === message.index, 'the snapshot has the requested index');
       member(to).node.receiveSnapshot(database);
       member(to).node.raft.step({ ...message, membership });
       settle(to);
@@ -208,7 +208,7 @@ export const createClusterWithLeader = (
   const cluster = createCluster(options);
   const [first = 'a', ...rest] = names;
   for (const name of [...rest, ...learners]) cluster.add(name);
-  cluster.add(first, createdContents(names, learners));
+  cluster.add(first, bootstrapContents(names, learners));
   cluster.elect(first);
   return cluster;
 };

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { command, createClusterWithLeader } from './cluster.ts';
-import { a, b, contentsWith, createLoneNode, voteRequestTo } from './lone-node.ts';
+import { a, b, contentsWith, createLoneNode, voteRequestMessage } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 
 test('a joint configuration shows both halves and pending learners', () => {
@@ -22,10 +22,10 @@ test('a joint configuration shows both halves and pending learners', () => {
 
 test('rejected votes and PreVotes are marked', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
-  const [refused] = node.receive(voteRequestTo({ term: 3, last: [1, 1] }));
+  const [refused] = node.receive(voteRequestMessage({ term: 3, last: [1, 1] }));
   assert.ok(refused !== undefined);
   assert.equal(describeMessage(refused), 'a->b vote-reply term=3 refused');
-  const [preVoteReply] = node.receive(voteRequestTo({ term: 4, last: [1, 1], preVote: true }));
+  const [preVoteReply] = node.receive(voteRequestMessage({ term: 4, last: [1, 1], preVote: true }));
   assert.ok(preVoteReply !== undefined);
   assert.equal(describeMessage(preVoteReply), 'a->b vote-reply term=3 refused pre');
 });

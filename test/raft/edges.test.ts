@@ -9,23 +9,23 @@ import { command } from './cluster.ts';
 import {
   a,
   acceptedBy,
-  appendTo,
+  appendMessage,
   b,
   c,
   contentsWith,
   createLoneNode,
   entriesOf,
-  heartbeatTo,
+  heartbeatMessage,
   type LoneNode,
-  voteRequestTo,
+  voteRequestMessage,
 } from './lone-node.ts';
 
 const d = nodeId('d');
 const e = nodeId('e');
 
-const leaderOf = (voters: readonly string[], learners: readonly string[] = []): LoneNode => {
+const createLeader = (voters: readonly string[], learners: readonly string[] = []): LoneNode => {
   const node = createLoneNode(contentsWith(voters, [], learners));
-  node.lead();
+  node.becomeLeader();
   for (const from of [b, c]) for (const match of [1, 2]) node.receive(acceptedBy(from, 2, match));
   node.sent();
   return node;
@@ -47,19 +47,19 @@ const heartbeatReply = (from: typeof b, readContext: number, inTerm = 2): Messag
 
 test('the maximum term works for votes and appends, and is never exceeded', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  const asked = { term: messageNumberMax, last: [1, 1] as const };
-  const [vote] = node.receive(voteRequestTo(asked));
+  const request = { term: messageNumberMax, last: [1, 1] as const };
+  const [vote] = node.receive(voteRequestMessage(request));
   assert.ok(vote?.kind === 'vote-reply' && vote.granted && vote.term === messageNumberMax);
   const entries = entriesOf(2, messageNumberMax);
-  const [reply] = node.receive(appendTo({ term: messageNumberMax, prev: [1, 1], entries }));
+  const [reply] = node.receive(appendMessage({ term: messageNumberMax, prev: [1, 1], entries }));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted);
   node.cluster.restart('a');
   assert.equal(node.raft.softState.term, messageNumberMax);
   node.cluster.tick('a', 100);
-  assert.deepEqual([node.raft.softState.role, node.sent()], ['follower', []], 'no term follows');
+  assert.deepEqual([node.raft.softState.role, node.sent()], ['follower', []], 'no campaign starts');
   for (const beyond of [messageNumberMax + 1, Number.MAX_SAFE_INTEGER]) {
-    assert.deepEqual(node.receive(heartbeatTo(beyond)), []);
-    assert.deepEqual(node.receive(voteRequestTo({ ...asked, term: beyond })), []);
+    assert.deepEqual(node.receive(heartbeatMessage(beyond)), []);
+    assert.deepEqual(node.receive(voteRequestMessage({ ...request, term: beyond })), []);
   }
   assert.equal(node.raft.softState.term, messageNumberMax);
 });
@@ -68,15 +68,15 @@ test('terms that differ by 2^32 are distinct', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const epoch = 2 ** 32;
   const entries = entriesOf(2, 1, epoch, 3 * epoch, 3 * epoch + 1);
-  node.receive(appendTo({ term: 3 * epoch + 1, prev: [1, 1], entries }));
+  node.receive(appendMessage({ term: 3 * epoch + 1, prev: [1, 1], entries }));
   node.cluster.restart('a');
-  const [hint] = node.receive(appendTo({ term: 9 * epoch, prev: [5, 2 * epoch] }));
+  const [hint] = node.receive(appendMessage({ term: 9 * epoch, prev: [5, 2 * epoch] }));
   assert.ok(hint?.kind === 'append-reply' && !hint.accepted);
   assert.deepEqual([hint.hintIndex, hint.hintTerm], [3, epoch]);
 });
 
 test('4.2.1, 5 a learner promoted during a snapshot transfer counts once it has caught up', () => {
-  const node = leaderOf(['a', 'b'], ['d']);
+  const node = createLeader(['a', 'b'], ['d']);
   node.raft.propose(command('x'));
   node.cluster.settle('a');
   node.receive(acceptedBy(b, 2, 3));
@@ -114,37 +114,37 @@ test('4.2.1, 5 a learner promoted during a snapshot transfer counts once it has 
 });
 
 test('4.3, 3.10 a joint configuration ends during a transfer, and the target receives that entry first', () => {
-  const node = leaderOf(['a', 'b', 'c']);
+  const node = createLeader(['a', 'b', 'c']);
   change(node, ...[d, e].map((name) => ({ kind: 'add-voter', node: name }) as const), {
     kind: 'remove',
     node: c,
   });
   assert.equal(node.raft.transferLeadership(b), undefined);
   const sent = [d, e, b].flatMap((from) => node.receive(acceptedBy(from, 2, 3)));
-  assert.deepEqual(node.raft.membership.votersOutgoing, [], 'it was left');
+  assert.deepEqual(node.raft.membership.votersOutgoing, [], 'the joint configuration has ended');
   assert.ok(sent.every(({ kind }) => kind !== 'timeout-now'));
   assert.ok(node.receive(acceptedBy(b, 2, 4)).some(({ kind }) => kind === 'timeout-now'));
 });
 
 test('4.2.2, 3.10 a leader removed during a transfer sends TimeoutNow only to its target', () => {
-  const asked = (...acknowledge: readonly (typeof b)[]): readonly string[] => {
-    const node = leaderOf(['a', 'b', 'c']);
+  const timeoutNowTargets = (...acknowledge: readonly (typeof b)[]): readonly string[] => {
+    const node = createLeader(['a', 'b', 'c']);
     change(node, { kind: 'remove', node: a });
     assert.equal(node.raft.transferLeadership(c), undefined);
     const sent = acknowledge.flatMap((from) => node.receive(acceptedBy(from, 2, 3)));
     assert.equal(node.raft.softState.role, 'follower');
     return sent.flatMap(({ kind, to }) => (kind === 'timeout-now' ? [to] : []));
   };
-  assert.deepEqual(asked(c, b), ['c'], 'sent before the removal was committed');
-  assert.deepEqual(asked(b, c), ['c'], 'sent when the removal is committed');
+  assert.deepEqual(timeoutNowTargets(c, b), ['c'], 'sent before the removal was committed');
+  assert.deepEqual(timeoutNowTargets(b, c), ['c'], 'sent when the removal is committed');
 });
 
 test('6.4 a response from an earlier term does not confirm a read round', () => {
-  const node = leaderOf(['a', 'b', 'c']);
+  const node = createLeader(['a', 'b', 'c']);
   node.raft.readIndex(1);
   node.cluster.settle('a');
-  node.receive(heartbeatTo(3, 0, c));
-  node.lead();
+  node.receive(heartbeatMessage(3, 0, c));
+  node.becomeLeader();
   node.receive(acceptedBy(b, 4, node.raft.lastIndex));
   assert.equal(node.raft.readIndex(2), undefined);
   node.cluster.settle('a');

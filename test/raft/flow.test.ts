@@ -12,20 +12,20 @@ import {
   b,
   c,
   contentsWith,
+  createLeaderOfThree,
   createLoneNode,
   entriesOf,
-  heartbeatTo,
-  leaderOfThree,
+  heartbeatMessage,
   propose,
 } from './lone-node.ts';
 
 test('commits are announced at once, and after a burst of them with the next tick', () => {
-  const node = leaderOfThree();
-  const announced = (messages: readonly Message[]): readonly number[] =>
+  const node = createLeaderOfThree();
+  const commitIndexesSent = (messages: readonly Message[]): readonly number[] =>
     appendsTo('b', messages).map(({ commitIndex }) => commitIndex);
   const commitOne = (): readonly number[] => {
     propose(node, 'x');
-    return announced(node.receive(acceptedBy(b, 2, node.raft.lastIndex)));
+    return commitIndexesSent(node.receive(acceptedBy(b, 2, node.raft.lastIndex)));
   };
   assert.deepEqual([commitOne(), commitOne()], [[3], [4]]);
   for (let count = 0; count < announcementBurst; count++) commitOne();
@@ -33,23 +33,23 @@ test('commits are announced at once, and after a burst of them with the next tic
   assert.equal(node.raft.commitIndex, node.raft.lastIndex);
   node.raft.tick();
   node.cluster.settle('a');
-  assert.deepEqual(announced(node.sent()), [node.raft.lastIndex]);
+  assert.deepEqual(commitIndexesSent(node.sent()), [node.raft.lastIndex]);
 });
 
 test('appends to an unresponsive follower are limited by count', () => {
-  const node = leaderOfThree({ inFlightMessagesMax: 3, appendBytesMax: 1 });
+  const node = createLeaderOfThree({ inFlightMessagesMax: 3, appendBytesMax: 1 });
   const texts = ['1', '2', '3', '4', '5'];
   assert.equal(appendsTo('b', propose(node, ...texts)).length, 3);
   assert.equal(appendsTo('b', node.receive(acceptedBy(b, 2, 4))).length, 2);
 });
 
 test('appends to an unresponsive follower are limited by bytes', () => {
-  const node = leaderOfThree({ inFlightBytesMax: 300, appendBytesMax: 1 });
+  const node = createLeaderOfThree({ inFlightBytesMax: 300, appendBytesMax: 1 });
   assert.equal(appendsTo('b', propose(node, ...'1234567'.split(''))).length, 5, '5 * 65 >= 300');
 });
 
 test('an append is filled up to its size limit and has at least one entry', () => {
-  const node = leaderOfThree({ appendBytesMax: 200 });
+  const node = createLeaderOfThree({ appendBytesMax: 200 });
   const sent = appendsTo('b', propose(node, 'x'.repeat(500), '1', '2', '3', '4'));
   assert.deepEqual(
     sent.map(({ entries }) => entries.length),
@@ -59,7 +59,7 @@ test('an append is filled up to its size limit and has at least one entry', () =
 
 test('a follower with an unknown match point is probed one message at a time', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.lead();
+  node.becomeLeader();
   node.sent();
   assert.equal(appendsTo('b', propose(node, 'x', 'y')).length, 0, 'the first probe is unanswered');
   node.receive({ kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 });
@@ -69,17 +69,27 @@ test('a follower with an unknown match point is probed one message at a time', (
 });
 
 test('lost appends are resent after a heartbeat response', () => {
-  const node = leaderOfThree();
+  const node = createLeaderOfThree();
   propose(node, 'x');
-  const alive = { kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 } as const;
-  node.receive(alive);
-  const [question] = appendsTo('b', node.receive(alive));
-  assert.deepEqual([question?.prevIndex, question?.entries.length], [3, 0], 'is entry 3 there?');
+  const heartbeatReply = {
+    kind: 'heartbeat-reply',
+    from: b,
+    to: a,
+    term: term(2),
+    readContext: 0,
+  } as const;
+  node.receive(heartbeatReply);
+  const [emptyAppend] = appendsTo('b', node.receive(heartbeatReply));
+  assert.deepEqual(
+    [emptyAppend?.prevIndex, emptyAppend?.entries.length],
+    [3, 0],
+    'it checks for entry 3',
+  );
   const missing = { rejectedIndex: 3, hintIndex: 2, hintTerm: 2, lastIndex: 2 };
-  const [again] = appendsTo(
+  const [resent] = appendsTo(
     'b',
     node.receive({
-      ...alive,
+      ...heartbeatReply,
       kind: 'append-reply',
       accepted: false,
       rejectedIndex: logIndex(missing.rejectedIndex),
@@ -88,11 +98,11 @@ test('lost appends are resent after a heartbeat response', () => {
       lastIndex: logIndex(missing.lastIndex),
     }),
   );
-  assert.deepEqual([again?.prevIndex, again?.entries.length], [2, 1]);
+  assert.deepEqual([resent?.prevIndex, resent?.entries.length], [2, 1]);
 });
 
 test('after a rejection the window opens one message at a time', () => {
-  const node = leaderOfThree({ appendBytesMax: 1 });
+  const node = createLeaderOfThree({ appendBytesMax: 1 });
   propose(node, '1', '2', '3', '4', '5', '6');
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const at2 = { hintIndex: logIndex(2), hintTerm: term(2), lastIndex: logIndex(2) };
@@ -104,7 +114,7 @@ test('after a rejection the window opens one message at a time', () => {
 });
 
 test('a lost connection stops pipelining', () => {
-  const node = leaderOfThree({ appendBytesMax: 1 });
+  const node = createLeaderOfThree({ appendBytesMax: 1 });
   propose(node, '1', '2', '3');
   node.raft.reportUnreachable(b);
   node.cluster.settle('a');
@@ -116,7 +126,7 @@ test('a lost connection stops pipelining', () => {
 });
 
 test('uncommitted bytes are limited, but one proposal is always accepted', () => {
-  const node = leaderOfThree({ uncommittedBytesMax: 500 });
+  const node = createLeaderOfThree({ uncommittedBytesMax: 500 });
   assert.equal(node.raft.propose(new Uint8Array(2000)).kind, 'accepted');
   const refused = node.raft.propose(command('x'));
   assert.deepEqual(refused, { kind: 'refused', refusal: { kind: 'too-much-uncommitted' } });
@@ -127,11 +137,11 @@ test('uncommitted bytes are limited, but one proposal is always accepted', () =>
 
 test('a non-leader refuses proposals without queueing them', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  const nobody = { kind: 'not-leader', leader: undefined };
-  assert.deepEqual(node.raft.propose(command('x')), { kind: 'refused', refusal: nobody });
-  assert.deepEqual(node.raft.readIndex(1), nobody);
-  assert.deepEqual(node.raft.transferLeadership(b), nobody);
-  node.receive(heartbeatTo(2, 0, c));
+  const notLeader = { kind: 'not-leader', leader: undefined };
+  assert.deepEqual(node.raft.propose(command('x')), { kind: 'refused', refusal: notLeader });
+  assert.deepEqual(node.raft.readIndex(1), notLeader);
+  assert.deepEqual(node.raft.transferLeadership(b), notLeader);
+  node.receive(heartbeatMessage(2, 0, c));
   const change = node.raft.proposeConfiguration([], new Uint8Array(0));
   assert.deepEqual(change, { kind: 'refused', refusal: { kind: 'not-leader', leader: c } });
   assert.equal(node.raft.lastIndex, 1);
@@ -159,9 +169,9 @@ test('entries that are no longer in memory are loaded for a slow follower', () =
 test('loaded entries of a log that was replaced meanwhile are not sent', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]), { cachedBytesMax: 0 });
   node.cluster.restart('a');
-  node.lead();
+  node.becomeLeader();
   node.sent();
-  // The follower has nothing: entry 1 is wanted, and not in memory.
+  // The follower is far behind: the entries it needs are not in memory.
   node.raft.step({
     kind: 'append-reply',
     from: b,
@@ -190,7 +200,7 @@ test('loaded entries of a log that was replaced meanwhile are not sent', () => {
 });
 
 test('a rejection never backs off below the match index', () => {
-  const node = leaderOfThree();
+  const node = createLeaderOfThree();
   node.raft.reportUnreachable(b);
   node.cluster.settle('a');
   node.sent();
@@ -207,7 +217,7 @@ test('a rejection never backs off below the match index', () => {
 });
 
 test('a stale response does not end a probe', () => {
-  const node = leaderOfThree({ appendBytesMax: 1 });
+  const node = createLeaderOfThree({ appendBytesMax: 1 });
   propose(node, '1', '2', '3', '4', '5', '6');
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const at2 = { hintIndex: logIndex(2), hintTerm: term(2), lastIndex: logIndex(2) };

@@ -11,41 +11,41 @@ import { createRandom, type Random } from './random.ts';
 
 const roles = ['follower', 'candidate', 'leader'] as const;
 
-const nodeIn = (role: (typeof roles)[number]): LoneNode => {
+const createNodeInRole = (role: (typeof roles)[number]): LoneNode => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 3, 3], ['d']));
-  if (role === 'leader') node.lead();
+  if (role === 'leader') node.becomeLeader();
   if (role === 'candidate') node.raft.campaign();
   node.cluster.settle('a');
   return node;
 };
 
-const draw = (random: Random): number =>
+const randomNumber = (random: Random): number =>
   random.pick([0, 1, 2, 3, 4, 5, 6, 7, 50, 2 ** 31, 2 ** 52, 2 ** 52 + 1, Number.MAX_SAFE_INTEGER]);
 
-const drawEntries = (random: Random): Entry[] =>
+const randomEntries = (random: Random): Entry[] =>
   Array.from({ length: random.below(4) }, (_, position) => ({
-    index: logIndex(random.chance(0.8) ? 3 + position : draw(random)),
-    term: term(random.chance(0.8) ? 3 : draw(random)),
+    index: logIndex(random.chance(0.8) ? 3 + position : randomNumber(random)),
+    term: term(random.chance(0.8) ? 3 : randomNumber(random)),
     kind: random.pick(['command', 'barrier', 'configuration'] as const),
     data: new Uint8Array(random.below(3)),
   }));
 
-const drawMessage = (random: Random): Message => {
+const randomMessage = (random: Random): Message => {
   const from: NodeId = nodeId(random.pick(['a', 'b', 'c', 'd', 'x']));
   const envelope = {
     from,
     to: random.chance(0.95) ? a : b,
-    term: term(random.chance(0.7) ? random.pick([3, 4, 5]) : draw(random)),
+    term: term(random.chance(0.7) ? random.pick([3, 4, 5]) : randomNumber(random)),
   };
-  const index = () => logIndex(draw(random));
-  const aTerm = () => term(draw(random));
+  const index = () => logIndex(randomNumber(random));
+  const randomTerm = () => term(randomNumber(random));
   const bodies: (() => Message)[] = [
     () => ({
       kind: 'append',
       ...envelope,
-      prevIndex: logIndex(random.chance(0.7) ? random.below(6) : draw(random)),
-      prevTerm: term(random.chance(0.7) ? random.below(4) : draw(random)),
-      entries: drawEntries(random),
+      prevIndex: logIndex(random.chance(0.7) ? random.below(6) : randomNumber(random)),
+      prevTerm: term(random.chance(0.7) ? random.below(4) : randomNumber(random)),
+      entries: randomEntries(random),
       commitIndex: index(),
     }),
     () => ({ kind: 'append-reply', ...envelope, accepted: true, matchIndex: index() }),
@@ -55,7 +55,7 @@ const drawMessage = (random: Random): Message => {
       accepted: false,
       rejectedIndex: index(),
       hintIndex: index(),
-      hintTerm: aTerm(),
+      hintTerm: randomTerm(),
       lastIndex: index(),
     }),
     () => ({
@@ -64,7 +64,7 @@ const drawMessage = (random: Random): Message => {
       preVote: random.chance(0.5),
       transfer: random.chance(0.3),
       lastIndex: index(),
-      lastTerm: aTerm(),
+      lastTerm: randomTerm(),
     }),
     () => ({
       kind: 'vote-reply',
@@ -72,8 +72,13 @@ const drawMessage = (random: Random): Message => {
       preVote: random.chance(0.5),
       granted: random.chance(0.5),
     }),
-    () => ({ kind: 'heartbeat', ...envelope, commitIndex: index(), readContext: draw(random) }),
-    () => ({ kind: 'heartbeat-reply', ...envelope, readContext: draw(random) }),
+    () => ({
+      kind: 'heartbeat',
+      ...envelope,
+      commitIndex: index(),
+      readContext: randomNumber(random),
+    }),
+    () => ({ kind: 'heartbeat-reply', ...envelope, readContext: randomNumber(random) }),
     () => ({ kind: 'timeout-now', ...envelope }),
   ];
   return random.pick(bodies)();
@@ -83,9 +88,9 @@ for (const role of roles) {
   test(`a ${role} survives messages of any content`, () => {
     for (let seed = 1; seed <= 400; seed += 1) {
       const random = createRandom(seed);
-      const node = nodeIn(role);
+      const node = createNodeInRole(role);
       for (let count = 0; count < 40; count += 1) {
-        node.receive(drawMessage(random));
+        node.receive(randomMessage(random));
         if (random.chance(0.2)) node.cluster.tick('a');
         if (random.chance(0.05)) node.raft.propose(new Uint8Array(1));
         if (random.chance(0.02)) node.cluster.restart('a');
@@ -155,15 +160,15 @@ test('alarms of one turn are bounded', () => {
 });
 
 test('a driver that breaks its contract stops the node', () => {
-  const stops = (action: (node: LoneNode) => void): void => {
+  const assertBreaksInvariant = (action: (node: LoneNode) => void): void => {
     const node = createLoneNode(contentsWith(['a', 'b', 'c']));
     assert.throws(() => action(node), InvariantError);
   };
-  stops(({ raft }) => raft.durable(99));
-  stops(({ raft }) => raft.applied(logIndex(99)));
-  stops(({ raft }) => raft.compacted(logIndex(1)));
-  stops(() => createLoneNode(contentsWith(['a']), { electionTicks: 1 }));
-  stops(() => {
+  assertBreaksInvariant(({ raft }) => raft.durable(99));
+  assertBreaksInvariant(({ raft }) => raft.applied(logIndex(99)));
+  assertBreaksInvariant(({ raft }) => raft.compacted(logIndex(1)));
+  assertBreaksInvariant(() => createLoneNode(contentsWith(['a']), { electionTicks: 1 }));
+  assertBreaksInvariant(() => {
     const contents = contentsWith(['a']);
     createLoneNode({ ...contents, hardState: { ...contents.hardState, commitIndex: logIndex(9) } });
   });
@@ -173,5 +178,5 @@ test('after a torn write loses the hard state, a node starts in the term of its 
   const contents = contentsWith(['a', 'b', 'c'], [5]);
   const node = createLoneNode({ ...contents, hardState: { ...contents.hardState, term: term(4) } });
   assert.equal(node.raft.softState.term, 5);
-  assert.equal(node.member.node.disk.durable.hardState.term, 5, 'and writes it');
+  assert.equal(node.member.node.disk.durable.hardState.term, 5, 'the term is persisted');
 });

@@ -14,7 +14,7 @@ interface Model {
   entries: Entry[];
 }
 
-const empty = (cachedBytesMax: number): LogView =>
+const createEmptyView = (cachedBytesMax: number): LogView =>
   createLogView({
     compactedIndex: logIndex(0),
     compactedTerm: term(0),
@@ -24,15 +24,15 @@ const empty = (cachedBytesMax: number): LogView =>
     cachedBytesMax,
   });
 
-const lastOf = ({ compactedIndex, entries }: Model): number => compactedIndex + entries.length;
+const lastIndexOf = ({ compactedIndex, entries }: Model): number => compactedIndex + entries.length;
 
 const termIn = (model: Model, index: number): number | undefined =>
   index === model.compactedIndex
     ? model.compactedTerm
     : model.entries[index - model.compactedIndex - 1]?.term;
 
-const compare = (view: LogView, model: Model): void => {
-  const last = lastOf(model);
+const assertMatchesModel = (view: LogView, model: Model): void => {
+  const last = lastIndexOf(model);
   assert.equal(view.lastIndex, last);
   assert.equal(view.lastTerm, termIn(model, last));
   for (let index = Math.max(0, model.compactedIndex - 2); index <= last + 2; index += 1) {
@@ -56,11 +56,11 @@ const compare = (view: LogView, model: Model): void => {
 test('terms and cached entries match the model after any sequence of operations', () => {
   for (let seed = 1; seed <= 150; seed += 1) {
     const random = createRandom(seed);
-    const view = empty(random.pick([0, 200, 1000]));
+    const view = createEmptyView(random.pick([0, 200, 1000]));
     const model: Model = { compactedIndex: 0, compactedTerm: 0, entries: [] };
     let inTerm = 1;
     for (let count = 0; count < 40; count += 1) {
-      const last = lastOf(model);
+      const last = lastIndexOf(model);
       const action = random.below(10);
       if (action < 6) {
         inTerm += random.chance(0.3) ? 1 : 0;
@@ -68,9 +68,9 @@ test('terms and cached entries match the model after any sequence of operations'
         view.append(entries);
         model.entries.push(...entries);
       } else if (action === 6 && model.entries.length > 0) {
-        const kept = random.below(model.entries.length);
-        view.truncateFrom(logIndex(model.compactedIndex + kept + 1));
-        model.entries.length = kept;
+        const retainedCount = random.below(model.entries.length);
+        view.truncateFrom(logIndex(model.compactedIndex + retainedCount + 1));
+        model.entries.length = retainedCount;
       } else if (action === 7) {
         const index = model.compactedIndex + random.below(model.entries.length + 1);
         const compactedTerm = termIn(model, index) ?? 0;
@@ -83,26 +83,29 @@ test('terms and cached entries match the model after any sequence of operations'
         view.resetToSnapshot(logIndex(last + 5), term(inTerm));
         Object.assign(model, { compactedIndex: last + 5, compactedTerm: inTerm, entries: [] });
       }
-      compare(view, model);
+      assertMatchesModel(view, model);
     }
   }
 });
 
 test('eviction respects the size limit and keeps the newest and the protected entries', () => {
-  const view = empty(200);
+  const view = createEmptyView(200);
   const entries = entriesOf(1, ...new Array<number>(10).fill(1));
   view.append(entries);
   view.evict(logIndex(4));
   assert.equal(view.slice(logIndex(4), logIndex(10), 1), undefined);
   assert.equal(view.slice(logIndex(5), logIndex(10), 10_000)?.length, 6);
   view.evict(logIndex(10));
-  const kept = Math.floor(200 / entryBytes(entries[0] ?? assert.fail()));
-  assert.equal(view.slice(logIndex(11 - kept), logIndex(10), 10_000)?.length, kept);
-  assert.equal(view.slice(logIndex(10 - kept), logIndex(10), 10_000), undefined);
+  const retainedCount = Math.floor(200 / entryBytes(entries[0] ?? assert.fail()));
+  assert.equal(
+    view.slice(logIndex(11 - retainedCount), logIndex(10), 10_000)?.length,
+    retainedCount,
+  );
+  assert.equal(view.slice(logIndex(10 - retainedCount), logIndex(10), 10_000), undefined);
 });
 
 test('small entries are evicted by count', () => {
-  const view = empty(2 ** 30);
+  const view = createEmptyView(2 ** 30);
   const last = logIndex(cachedEntriesMax + 5);
   view.append(entriesOf(1, ...new Array<number>(last).fill(1)));
   view.evict(last);
@@ -111,7 +114,7 @@ test('small entries are evicted by count', () => {
 });
 
 test('a long log is held as a few ranges and a bounded window', () => {
-  const view = empty(2000);
+  const view = createEmptyView(2000);
   for (let index = 1; index <= 20_000; index += 1) {
     view.append(entriesOf(index, 1 + Math.floor(index / 5000)));
     view.evict(logIndex(index));
@@ -130,7 +133,7 @@ test('gaps, decreasing terms and out-of-range truncations break an invariant', (
     (view: LogView) => view.truncateFrom(logIndex(0)),
     (view: LogView) => view.compactThrough(logIndex(2)),
   ]) {
-    const view = empty(1000);
+    const view = createEmptyView(1000);
     view.append(entriesOf(1, 2));
     assert.throws(() => action(view), InvariantError);
   }

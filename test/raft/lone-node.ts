@@ -5,7 +5,7 @@ import type { Append, Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { RaftOptions } from '#raft/raft-state.ts';
 import { type Entry, type EntryKind, logIndex, nodeId, type Term, term } from '#raft/types.ts';
-import { type Cluster, command, createCluster, createdContents, type Member } from './cluster.ts';
+import { bootstrapContents, type Cluster, command, createCluster, type Member } from './cluster.ts';
 import { jsonCodec, membershipOf } from './membership-codec.ts';
 import { type DiskContents, emptyContents } from './memory-disk.ts';
 
@@ -19,7 +19,7 @@ export interface LoneNode {
   /** Returns and clears the messages sent. */
   sent(): readonly Message[];
   /** Makes `a` leader of its next term with the votes of all others. */
-  lead(): void;
+  becomeLeader(): void;
 }
 
 export const a = nodeId('a');
@@ -46,13 +46,13 @@ export const configurationAt = (index: number, inTerm: number, membership: Membe
     jsonCodec.encode({ membership, context: new Uint8Array(0) }),
   );
 
-/** The creator's disk: entry 1 in term 1, then entries of these terms. */
+/** The bootstrap node's disk: entry 1 in term 1, then entries of these terms. */
 export const contentsWith = (
   voters: readonly string[],
   terms: readonly number[] = [],
   learners: readonly string[] = [],
 ): DiskContents => {
-  const created = createdContents(voters, learners);
+  const created = bootstrapContents(voters, learners);
   const entries = [...created.entries, ...entriesOf(2, ...terms)];
   const last = entries.at(-1)?.term ?? term(1);
   return { ...created, entries, hardState: { ...created.hardState, term: last } };
@@ -79,7 +79,7 @@ export const createLoneNode = (
     },
     receive,
     sent,
-    lead() {
+    becomeLeader() {
       member.node.raft.campaign();
       cluster.settle('a');
       // First the PreVote, then the election.
@@ -116,7 +116,7 @@ interface AppendParts {
   readonly commit?: number;
 }
 
-export const appendTo = (parts: AppendParts): Message => ({
+export const appendMessage = (parts: AppendParts): Message => ({
   kind: 'append',
   from: parts.from ?? b,
   to: a,
@@ -136,7 +136,12 @@ export const acceptedBy = (from: typeof b, inTerm: Term | number, match: number)
   matchIndex: logIndex(match),
 });
 
-export const heartbeatTo = (inTerm: number, commit = 0, from = b, readContext = 0): Message => ({
+export const heartbeatMessage = (
+  inTerm: number,
+  commit = 0,
+  from = b,
+  readContext = 0,
+): Message => ({
   kind: 'heartbeat',
   from,
   to: a,
@@ -153,7 +158,7 @@ interface VoteParts {
   readonly transfer?: boolean;
 }
 
-export const voteRequestTo = (parts: VoteParts): Message => ({
+export const voteRequestMessage = (parts: VoteParts): Message => ({
   kind: 'vote-request',
   from: parts.from ?? b,
   to: a,
@@ -164,7 +169,7 @@ export const voteRequestTo = (parts: VoteParts): Message => ({
   lastTerm: term(parts.last[1]),
 });
 
-export const snapshotTo = (
+export const snapshotMessage = (
   inTerm: number,
   index: number,
   indexTerm: number,
@@ -183,9 +188,9 @@ export const appendsTo = (to: string, messages: readonly Message[]): Append[] =>
   messages.filter((message) => message.kind === 'append').filter((append) => append.to === to);
 
 /** A leader of three whose log is `1 2(barrier)` and whose followers have all of it. */
-export const leaderOfThree = (options = {}): LoneNode => {
+export const createLeaderOfThree = (options = {}): LoneNode => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']), options);
-  node.lead();
+  node.becomeLeader();
   for (const follower of [b, c]) {
     node.receive(acceptedBy(follower, 2, 1));
     node.receive(acceptedBy(follower, 2, 2));

@@ -5,20 +5,20 @@ import { enterJoint, membershipProblem } from '#raft/configuration.ts';
 import { describeMembership } from '#raft/describe.ts';
 import { announcementBurst } from '#raft/limits.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
-import type { Proposed } from '#raft/ready.ts';
+import type { ProposeResult } from '#raft/ready.ts';
 import { nodeId, term } from '#raft/types.ts';
 import { type Cluster, command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
-  appendTo,
+  appendMessage,
   b,
   c,
   configurationAt,
   contentsWith,
   createLoneNode,
   entriesOf,
-  heartbeatTo,
+  heartbeatMessage,
   type LoneNode,
 } from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
@@ -30,18 +30,18 @@ const change = (kind: MembershipChange['kind'], name: string): MembershipChange 
   node: nodeId(name),
 });
 
-const proposeIn = (cluster: Cluster, ...changes: readonly MembershipChange[]): Proposed => {
+const proposeIn = (cluster: Cluster, ...changes: readonly MembershipChange[]): ProposeResult => {
   const proposed = cluster.member('a').node.raft.proposeConfiguration(changes, noContext);
   cluster.settle('a');
   return proposed;
 };
 
-const inForce = (cluster: Cluster, name: string): string =>
+const membershipText = (cluster: Cluster, name: string): string =>
   describeMembership(cluster.member(name).node.raft.membership);
 
-const leaderOf = (voters: readonly string[], learners: readonly string[] = []): LoneNode => {
+const createLeader = (voters: readonly string[], learners: readonly string[] = []): LoneNode => {
   const node = createLoneNode(contentsWith(voters, [], learners));
-  node.lead();
+  node.becomeLeader();
   for (const name of voters) {
     if (name !== 'a') for (const match of [1, 2]) node.receive(acceptedBy(nodeId(name), 2, match));
   }
@@ -49,7 +49,7 @@ const leaderOf = (voters: readonly string[], learners: readonly string[] = []): 
   return node;
 };
 
-const proposeOn = (node: LoneNode, ...changes: readonly MembershipChange[]): Proposed => {
+const proposeOn = (node: LoneNode, ...changes: readonly MembershipChange[]): ProposeResult => {
   const proposed = node.raft.proposeConfiguration(changes, noContext);
   node.cluster.settle('a');
   return proposed;
@@ -58,15 +58,15 @@ const proposeOn = (node: LoneNode, ...changes: readonly MembershipChange[]): Pro
 test('4.1 a configuration takes effect when it is appended', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const entries = [configurationAt(2, 2, membershipOf(['a', 'b']))];
-  node.receive(appendTo({ term: 2, prev: [1, 1], entries }));
+  node.receive(appendMessage({ term: 2, prev: [1, 1], entries }));
   assert.equal(describeMembership(node.raft.membership), 'voters=(a b)');
 });
 
 test('4.1 a truncated configuration is reverted', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   const entries = [configurationAt(2, 2, membershipOf(['a', 'b']))];
-  node.receive(appendTo({ term: 2, prev: [1, 1], entries }));
-  node.receive(appendTo({ term: 3, prev: [1, 1], entries: entriesOf(2, 3), from: c }));
+  node.receive(appendMessage({ term: 2, prev: [1, 1], entries }));
+  node.receive(appendMessage({ term: 3, prev: [1, 1], entries: entriesOf(2, 3), from: c }));
   assert.equal(describeMembership(node.raft.membership), 'voters=(a b c)');
 });
 
@@ -75,15 +75,15 @@ test('4.1 the configuration survives a restart, applied or not', () => {
   proposeIn(cluster, change('add-learner', 'd'));
   cluster.deliverOne();
   cluster.restart('b');
-  assert.equal(inForce(cluster, 'b'), 'voters=(a b c) learners=(d)');
+  assert.equal(membershipText(cluster, 'b'), 'voters=(a b c) learners=(d)');
   cluster.deliverAll();
   cluster.restart('a');
-  assert.equal(inForce(cluster, 'a'), 'voters=(a b c) learners=(d)');
+  assert.equal(membershipText(cluster, 'a'), 'voters=(a b c) learners=(d)');
 });
 
 test('4.1 a change needs a commit in the current term and no other pending change', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.lead();
+  node.becomeLeader();
   const refusal = (kind: string) => ({ kind: 'refused', refusal: { kind } });
   const add = change('add-learner', 'd');
   assert.deepEqual(proposeOn(node, add), refusal('no-entry-of-own-term-committed'));
@@ -95,7 +95,7 @@ test('4.1 a change needs a commit in the current term and no other pending chang
 });
 
 test('a change that leaves no voter is refused with its reason', () => {
-  const node = leaderOf(['a']);
+  const node = createLeader(['a']);
   assert.deepEqual(proposeOn(node, change('remove', 'a')), {
     kind: 'refused',
     refusal: { kind: 'invalid', reason: 'no-voters-left' },
@@ -103,7 +103,7 @@ test('a change that leaves no voter is refused with its reason', () => {
 });
 
 test('a learner receives the log but does not count toward a quorum', () => {
-  const node = leaderOf(['a', 'b'], ['d']);
+  const node = createLeader(['a', 'b'], ['d']);
   const d = nodeId('d');
   node.receive(acceptedBy(d, 2, 2));
   node.raft.propose(command('x'));
@@ -121,11 +121,11 @@ test('4.2.1 a learner is promoted when it is caught up, and counts from then on'
   assert.equal(cluster.member('a').node.raft.commitIndex, 2, 'it needs b now');
   cluster.deliverAll();
   assert.equal(cluster.member('a').node.raft.commitIndex, 3);
-  assert.equal(inForce(cluster, 'b'), 'voters=(a b)');
+  assert.equal(membershipText(cluster, 'b'), 'voters=(a b)');
 });
 
 test('4.2.2 a leader that removes itself leads until the commit, without counting itself', () => {
-  const node = leaderOf(['a', 'b', 'c']);
+  const node = createLeader(['a', 'b', 'c']);
   proposeOn(node, change('remove', 'a'));
   node.receive(acceptedBy(b, 2, 3));
   assert.equal(node.raft.softState.role, 'leader');
@@ -141,7 +141,7 @@ test('4.2.2 a leader that removes itself leads until the commit, without countin
 });
 
 test('4.2.2 a leader that becomes a learner steps down too', () => {
-  const node = leaderOf(['a', 'b', 'c']);
+  const node = createLeader(['a', 'b', 'c']);
   proposeOn(node, change('add-learner', 'a'));
   node.receive(acceptedBy(b, 2, 3));
   node.receive(acceptedBy(c, 2, 3));
@@ -152,7 +152,7 @@ test('a removed follower receives the commit of its removal before it is dropped
   const cluster = createClusterWithLeader(['a', 'b', 'c']);
   proposeIn(cluster, change('remove', 'c'));
   cluster.deliverAll();
-  assert.equal(inForce(cluster, 'c'), 'voters=(a b)');
+  assert.equal(membershipText(cluster, 'c'), 'voters=(a b)');
   assert.equal(cluster.member('c').node.raft.commitIndex, 3);
   cluster.tick('c', 100);
   assert.equal(cluster.member('c').node.raft.softState.role, 'follower', 'it does not campaign');
@@ -179,16 +179,16 @@ test('4.3 changing two voters uses a joint configuration that ends automatically
   for (const name of ['d', 'e']) cluster.add(name);
   const changes = ['d', 'e'].map((name) => change('add-voter', name));
   proposeIn(cluster, ...changes, change('remove', 'b'));
-  assert.equal(inForce(cluster, 'a'), 'voters=(a c d e)&&(a b c) auto-leave');
+  assert.equal(membershipText(cluster, 'a'), 'voters=(a c d e)&&(a b c) auto-leave');
   cluster.deliverAll();
   for (const name of ['a', 'c', 'd', 'e']) {
-    assert.equal(inForce(cluster, name), 'voters=(a c d e)', name);
+    assert.equal(membershipText(cluster, name), 'voters=(a c d e)', name);
     assert.equal(cluster.member(name).node.raft.commitIndex, 4);
   }
 });
 
 test('4.3 a joint configuration commits with both majorities and with neither alone', () => {
-  const node = leaderOf(['a', 'b', 'c']);
+  const node = createLeader(['a', 'b', 'c']);
   proposeOn(node, change('add-voter', 'd'), change('add-voter', 'e'), change('remove', 'b'));
   const [d, e] = ['d', 'e'].map(nodeId);
   for (const from of [b, c]) node.receive(acceptedBy(from, 2, 3));
@@ -226,7 +226,7 @@ test('4.3 a new leader leaves a joint configuration that its predecessor entered
   cluster.wire.length = 0;
   for (const name of ['c', 'd', 'e']) cluster.tick(name, 10);
   cluster.elect('b');
-  assert.equal(inForce(cluster, 'b'), 'voters=(a b c d e)');
+  assert.equal(membershipText(cluster, 'b'), 'voters=(a b c d e)');
 });
 
 test('a joint configuration without autoLeave ends only on request', () => {
@@ -234,7 +234,7 @@ test('a joint configuration without autoLeave ends only on request', () => {
   const joint = { ...membershipOf(['a']), votersOutgoing: [a], autoLeave: false };
   contents.entries.push(configurationAt(2, 1, joint));
   const node = createLoneNode(contents);
-  node.lead();
+  node.becomeLeader();
   assert.equal(describeMembership(node.raft.membership), 'voters=(a)&&(a)');
   assert.deepEqual(proposeOn(node, change('add-learner', 'd')), {
     kind: 'refused',
@@ -245,7 +245,7 @@ test('a joint configuration without autoLeave ends only on request', () => {
 });
 
 test('an update changes no membership but carries its context', () => {
-  const node = leaderOf(['a']);
+  const node = createLeader(['a']);
   const proposed = node.raft.proposeConfiguration([change('update', 'a')], new Uint8Array([7, 7]));
   node.cluster.settle('a');
   assert.equal(proposed.kind, 'accepted');
@@ -260,11 +260,11 @@ test('a malformed or invalid configuration is dropped with an alarm', () => {
   const impossible = configurationAt(2, 2, { ...membershipOf(['a']), learners: [a] });
   const empty = configurationAt(2, 2, membershipOf([]));
   for (const entry of [unreadable, impossible, empty]) {
-    assert.deepEqual(node.receive(appendTo({ term: 2, prev: [1, 1], entries: [entry] })), []);
+    assert.deepEqual(node.receive(appendMessage({ term: 2, prev: [1, 1], entries: [entry] })), []);
   }
   assert.equal(node.member.alarms.length, 3);
   assert.equal(node.raft.lastIndex, 1);
-  assert.deepEqual(node.receive(heartbeatTo(2)).length, 1, 'the node keeps running');
+  assert.deepEqual(node.receive(heartbeatMessage(2)).length, 1, 'the node keeps running');
 });
 
 test('6.2 a new voter has one election timeout to respond', () => {
@@ -307,7 +307,7 @@ test('an invalid membership is reported with the reason', () => {
 });
 
 test('only a leader reports follower progress', () => {
-  const node = leaderOf(['a', 'b', 'c']);
+  const node = createLeader(['a', 'b', 'c']);
   const follower = { needsSnapshot: false, isActive: true, isStalled: false };
   assert.deepEqual(node.raft.followers, [
     { node: b, match: 2, ...follower },
@@ -315,7 +315,7 @@ test('only a leader reports follower progress', () => {
   ]);
   assert.equal(node.raft.matchOf(b), 2);
   assert.equal(node.raft.matchOf(nodeId('x')), undefined);
-  node.receive(heartbeatTo(9));
+  node.receive(heartbeatMessage(9));
   assert.deepEqual(node.raft.followers, []);
   assert.equal(node.raft.matchOf(b), undefined);
 });

@@ -95,8 +95,8 @@ export interface NodeDisk {
 
 /** A disk that can crash. */
 export interface MemoryDisk extends NodeDisk {
-  /** Discards unsynced batches, except for the oldest `kept`. */
-  crash(kept: number): void;
+  /** Discards unsynced batches, except for the oldest `survivingBatches`. */
+  crash(survivingBatches: number): void;
 }
 
 /** A disk that holds `contents`. */
@@ -136,8 +136,8 @@ export const createMemoryDisk = (contents: DiskContents): MemoryDisk => {
       compactContents(durable, index);
       compactContents(written, index);
     },
-    crash(kept) {
-      syncNext(kept);
+    crash(survivingBatches) {
+      syncNext(survivingBatches);
       unsynced = [];
       written = copyOf(durable);
     },

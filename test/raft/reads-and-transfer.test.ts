@@ -12,11 +12,11 @@ import {
   c,
   contentsWith,
   createLoneNode,
-  heartbeatTo,
+  heartbeatMessage,
   type LoneNode,
 } from './lone-node.ts';
 
-const response = (from: typeof b, readContext: number, inTerm = 2): Message => ({
+const heartbeatReply = (from: typeof b, readContext: number, inTerm = 2): Message => ({
   kind: 'heartbeat-reply',
   from,
   to: a,
@@ -24,9 +24,12 @@ const response = (from: typeof b, readContext: number, inTerm = 2): Message => (
   readContext,
 });
 
-const leader = (voters: readonly string[] = ['a', 'b', 'c'], learners: string[] = []): LoneNode => {
+const createLeader = (
+  voters: readonly string[] = ['a', 'b', 'c'],
+  learners: string[] = [],
+): LoneNode => {
   const node = createLoneNode(contentsWith(voters, [], learners));
-  node.lead();
+  node.becomeLeader();
   for (const from of [b, c]) for (const match of [1, 2]) node.receive(acceptedBy(from, 2, match));
   node.sent();
   return node;
@@ -38,135 +41,136 @@ const read = (node: LoneNode, ...contexts: readonly number[]): readonly Message[
   return node.sent();
 };
 
-const confirmed = (node: LoneNode): number[] =>
+/** The contexts of completed reads. Those of refused reads are negated. */
+const readResults = (node: LoneNode): number[] =>
   node.member.readStates.map(({ context, refused }) => (refused ? -context : context));
 
 test('6.4 reads require a commit in the current term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.lead();
+  node.becomeLeader();
   assert.deepEqual(node.raft.readIndex(1), { kind: 'no-entry-of-own-term-committed' });
   node.receive(acceptedBy(b, 2, 2));
   assert.equal(node.raft.readIndex(1), undefined);
 });
 
 test('6.4 the reads of one turn share a round, sent only to voters', () => {
-  const node = leader(['a', 'b', 'c'], ['d']);
+  const node = createLeader(['a', 'b', 'c'], ['d']);
   const sent = read(node, 1, 2, 3);
   assert.deepEqual(sent.map(({ kind, to }) => `${kind} ${to}`).sort(), [
     'heartbeat b',
     'heartbeat c',
   ]);
-  node.receive(response(c, 1));
-  assert.deepEqual(confirmed(node), [1, 2, 3]);
+  node.receive(heartbeatReply(c, 1));
+  assert.deepEqual(readResults(node), [1, 2, 3]);
 });
 
 test('6.4 only responses to the same or a later round confirm a read', () => {
-  const node = leader();
+  const node = createLeader();
   node.cluster.tick('a', 2);
   read(node, 1);
-  node.receive(response(b, 0));
-  assert.deepEqual(confirmed(node), [], 'a heartbeat from before the read');
+  node.receive(heartbeatReply(b, 0));
+  assert.deepEqual(readResults(node), [], 'a heartbeat from before the read');
   read(node, 2);
-  node.receive(response(b, 1));
-  assert.deepEqual(confirmed(node), [1]);
-  node.receive(response(c, 2));
-  assert.deepEqual(confirmed(node), [1, 2]);
+  node.receive(heartbeatReply(b, 1));
+  assert.deepEqual(readResults(node), [1]);
+  node.receive(heartbeatReply(c, 2));
+  assert.deepEqual(readResults(node), [1, 2]);
 });
 
 test('6.4 confirming a round also confirms earlier ones', () => {
-  const node = leader();
+  const node = createLeader();
   read(node, 1);
   read(node, 2);
-  node.receive(response(b, 2));
-  assert.deepEqual(confirmed(node), [1, 2]);
+  node.receive(heartbeatReply(b, 2));
+  assert.deepEqual(readResults(node), [1, 2]);
 });
 
 test('6.4 responses from learners or for unknown rounds confirm nothing', () => {
-  const node = leader(['a', 'b', 'c'], ['d']);
+  const node = createLeader(['a', 'b', 'c'], ['d']);
   read(node, 1);
-  node.receive(response(b, 99));
-  node.receive(response(nodeId('d'), 1));
-  node.receive(response(nodeId('x'), 1));
-  assert.deepEqual(confirmed(node), []);
+  node.receive(heartbeatReply(b, 99));
+  node.receive(heartbeatReply(nodeId('d'), 1));
+  node.receive(heartbeatReply(nodeId('x'), 1));
+  assert.deepEqual(readResults(node), []);
 });
 
 test('6.4 the index of a read is the commit index when its round begins', () => {
-  const node = leader();
+  const node = createLeader();
   node.raft.propose(command('x'));
   read(node, 1);
   node.receive(acceptedBy(b, 2, 3));
-  node.receive(response(b, 1));
+  node.receive(heartbeatReply(b, 1));
   assert.deepEqual(node.member.readStates, [{ context: 1, index: 2, refused: false }]);
 });
 
 test('6.4 a round completes when a membership change makes its responses a quorum', () => {
   const voters = ['a', 'b', 'c', 'd'];
   const node = createLoneNode(contentsWith(voters));
-  node.lead();
+  node.becomeLeader();
   for (const from of [b, c]) node.receive(acceptedBy(from, 2, 2));
   read(node, 1);
-  node.receive(response(b, 1));
-  assert.deepEqual(confirmed(node), [], 'two of four');
+  node.receive(heartbeatReply(b, 1));
+  assert.deepEqual(readResults(node), [], 'two of four');
   node.raft.proposeConfiguration([{ kind: 'remove', node: nodeId('d') }], new Uint8Array(0));
   node.cluster.settle('a');
-  assert.deepEqual(confirmed(node), [1], 'two of three');
+  assert.deepEqual(readResults(node), [1], 'two of three');
 });
 
 test('6.4 a leader that becomes the only voter confirms its pending reads', () => {
   const node = createLoneNode(contentsWith(['a', 'b']));
-  node.lead();
+  node.becomeLeader();
   node.receive(acceptedBy(b, 2, 2));
   read(node, 1);
   node.raft.proposeConfiguration([{ kind: 'remove', node: b }], new Uint8Array(0));
   node.cluster.settle('a');
-  assert.deepEqual(confirmed(node), [1]);
+  assert.deepEqual(readResults(node), [1]);
 });
 
 test('6.4 a lost round is retried with the next heartbeat', () => {
-  const node = leader();
+  const node = createLeader();
   read(node, 1);
   node.cluster.tick('a', 2);
-  const [again] = node.sent().filter(({ kind }) => kind === 'heartbeat');
-  assert.ok(again?.kind === 'heartbeat' && again.readContext === 1);
+  const [retry] = node.sent().filter(({ kind }) => kind === 'heartbeat');
+  assert.ok(retry?.kind === 'heartbeat' && retry.readContext === 1);
 });
 
 test('6.4 pending reads are refused when leadership ends', () => {
-  const node = leader();
+  const node = createLeader();
   read(node, 1);
   node.raft.readIndex(2);
-  node.receive(heartbeatTo(9, 0, c));
-  assert.deepEqual(confirmed(node), [-1, -2]);
-  node.receive(response(b, 1));
-  assert.deepEqual(confirmed(node), [-1, -2]);
+  node.receive(heartbeatMessage(9, 0, c));
+  assert.deepEqual(readResults(node), [-1, -2]);
+  node.receive(heartbeatReply(b, 1));
+  assert.deepEqual(readResults(node), [-1, -2]);
 });
 
 test('6.4 a single voter confirms its reads itself', () => {
   const node = createLoneNode(contentsWith(['a']));
-  node.lead();
+  node.becomeLeader();
   read(node, 1);
-  assert.deepEqual(confirmed(node), [1]);
+  assert.deepEqual(readResults(node), [1]);
 });
 
 test('rounds in flight are limited, and further reads join the next round', () => {
-  const node = leader();
+  const node = createLeader();
   for (let context = 1; context <= 9; context += 1) read(node, context);
   assert.deepEqual(read(node, 10), []);
-  const sent = node.receive(response(b, 8));
-  assert.equal(confirmed(node).length, 8);
+  const sent = node.receive(heartbeatReply(b, 8));
+  assert.equal(readResults(node).length, 8);
   assert.ok(sent.some((message) => message.kind === 'heartbeat' && message.readContext === 9));
-  node.receive(response(b, 9));
-  assert.equal(confirmed(node).length, 10);
+  node.receive(heartbeatReply(b, 9));
+  assert.equal(readResults(node).length, 10);
 });
 
 test('3.10 TimeoutNow is sent as soon as the target has the whole log', () => {
-  const node = leader();
+  const node = createLeader();
   assert.equal(node.raft.transferLeadership(b), undefined);
   node.cluster.settle('a');
   assert.deepEqual(
     node.sent().map(({ kind, to }) => `${kind} ${to}`),
     ['timeout-now b'],
   );
-  const other = leader();
+  const other = createLeader();
   other.raft.propose(command('x'));
   other.raft.transferLeadership(b);
   other.cluster.settle('a');
@@ -178,7 +182,7 @@ test('3.10 TimeoutNow is sent as soon as the target has the whole log', () => {
 });
 
 test('3.10 proposals are refused during a transfer, until it times out', () => {
-  const node = leader();
+  const node = createLeader();
   node.raft.transferLeadership(b);
   const refusal = { kind: 'transfer-in-progress' };
   const refused = { kind: 'refused', refusal };
@@ -188,14 +192,14 @@ test('3.10 proposals are refused during a transfer, until it times out', () => {
   assert.deepEqual(node.raft.transferLeadership(c), refusal);
   for (let count = 0; count < 9; count += 1) node.cluster.tick('a');
   assert.deepEqual(node.raft.propose(command('x')), refused);
-  node.receive(response(b, 0));
+  node.receive(heartbeatReply(b, 0));
   node.cluster.tick('a');
   assert.equal(node.raft.propose(command('x')).kind, 'accepted');
 });
 
 test('3.10 a stalled voter is not sent TimeoutNow, even if it stalls during the transfer', () => {
-  const node = leader();
-  const asked = (): readonly string[] => {
+  const node = createLeader();
+  const timeoutNowTargets = (): readonly string[] => {
     node.cluster.settle('a');
     return node.sent().flatMap(({ kind, to }) => (kind === 'timeout-now' ? [to] : []));
   };
@@ -209,14 +213,14 @@ test('3.10 a stalled voter is not sent TimeoutNow, even if it stalls during the 
   assert.equal(node.raft.transferLeadership(c), undefined);
   node.raft.reportStalled(c, true);
   node.receive(acceptedBy(c, 2, 3));
-  assert.deepEqual(asked(), [], 'its log is complete, but it is stalled');
+  assert.deepEqual(timeoutNowTargets(), [], 'its log is complete, but it is stalled');
   node.raft.reportStalled(c, false);
-  assert.deepEqual(asked(), ['c']);
+  assert.deepEqual(timeoutNowTargets(), ['c']);
 });
 
 test('4.2.2 a removed leader transfers leadership only to a voter that is not stalled', () => {
   const remove = (stalled: readonly (typeof b)[]): readonly string[] => {
-    const node = leader();
+    const node = createLeader();
     for (const name of stalled) node.raft.reportStalled(name, true);
     node.raft.proposeConfiguration([{ kind: 'remove', node: a }], new Uint8Array(0));
     node.cluster.settle('a');
@@ -233,14 +237,14 @@ test('4.2.2 a removed leader transfers leadership only to a voter that is not st
 test('stall reports apply only to followers in the current term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.reportStalled(b, true);
-  node.lead();
+  node.becomeLeader();
   for (const from of [b, c]) node.receive(acceptedBy(from, 2, 2));
   node.raft.reportStalled(nodeId('x'), true);
   assert.ok(node.raft.followers.every(({ isStalled }) => !isStalled));
 });
 
 test('3.10 only another voter can be the target', () => {
-  const node = leader(['a', 'b', 'c'], ['d']);
+  const node = createLeader(['a', 'b', 'c'], ['d']);
   for (const name of ['a', 'd', 'x']) {
     assert.equal(node.raft.transferLeadership(nodeId(name))?.kind, 'invalid', name);
   }
@@ -260,14 +264,14 @@ test('3.10 the target is elected in one round trip although the old leader is al
 });
 
 test('pending reads are limited, including those in rounds in flight', () => {
-  const node = leader();
+  const node = createLeader();
   for (let context = 1; context <= readsWaitingMax; context += 1) {
     assert.equal(node.raft.readIndex(context), undefined);
     if (context === 10) node.cluster.settle('a');
   }
   const refusal = { kind: 'invalid', reason: 'too many reads are waiting for a quorum' };
   assert.deepEqual(node.raft.readIndex(0), refusal);
-  node.receive(response(b, 1));
-  assert.equal(confirmed(node).length, 10);
+  node.receive(heartbeatReply(b, 1));
+  assert.equal(readResults(node).length, 10);
   assert.equal(node.raft.readIndex(0), undefined, 'ten completed reads free capacity');
 });

@@ -7,15 +7,15 @@ import { appliedBy, command, createClusterWithLeader } from './cluster.ts';
 import {
   a,
   acceptedBy,
+  appendMessage,
   appendsTo,
-  appendTo,
   b,
   c,
   contentsWith,
+  createLeaderOfThree,
   createLoneNode,
   entriesOf,
   type LoneNode,
-  leaderOfThree,
   propose,
 } from './lone-node.ts';
 
@@ -25,9 +25,11 @@ const termsOf = (node: LoneNode): number[] =>
 test('3.5 an append is rejected if its previous entry is missing or differs', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
   const entries = entriesOf(6, 4);
-  const [missing] = node.receive(appendTo({ term: 4, prev: [5, 4], entries }));
+  const [missing] = node.receive(appendMessage({ term: 4, prev: [5, 4], entries }));
   assert.ok(missing?.kind === 'append-reply' && !missing.accepted);
-  const [another] = node.receive(appendTo({ term: 4, prev: [3, 3], entries: entriesOf(4, 4) }));
+  const [another] = node.receive(
+    appendMessage({ term: 4, prev: [3, 3], entries: entriesOf(4, 4) }),
+  );
   assert.ok(another?.kind === 'append-reply' && !another.accepted);
   assert.deepEqual(termsOf(node), [1, 2, 2]);
 });
@@ -49,7 +51,7 @@ for (const [name, terms] of [
     for (;;) {
       const prevTerm = prev === 1 ? 1 : (leaderTerms[prev - 2] ?? 0);
       const entries = entriesOf(prev + 1, ...leaderTerms.slice(prev - 1));
-      const [reply] = node.receive(appendTo({ term: 8, prev: [prev, prevTerm], entries }));
+      const [reply] = node.receive(appendMessage({ term: 8, prev: [prev, prevTerm], entries }));
       responses += 1;
       assert.ok(reply?.kind === 'append-reply');
       if (reply.accepted) break;
@@ -66,9 +68,9 @@ for (const [name, terms] of [
 
 test('3.5 a repeated or delayed append changes nothing', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2, 2) }));
+  node.receive(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2, 2) }));
   const sequence = node.member.node.disk.unsynced.length;
-  const [reply] = node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
+  const [reply] = node.receive(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 2);
   assert.deepEqual(termsOf(node), [1, 2, 2, 2]);
   assert.equal(node.member.node.disk.unsynced.length, sequence);
@@ -76,13 +78,13 @@ test('3.5 a repeated or delayed append changes nothing', () => {
 
 test('3.5 a follower commits no further than the entries that it shares with the leader', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
-  node.receive(appendTo({ term: 3, prev: [2, 2], commit: 4 }));
+  node.receive(appendMessage({ term: 3, prev: [2, 2], commit: 4 }));
   assert.equal(node.raft.commitIndex, 2);
 });
 
 test('the commit index in a heartbeat is capped at the match index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.lead();
+  node.becomeLeader();
   node.receive(acceptedBy(b, 2, 2));
   node.sent();
   node.cluster.tick('a', 2);
@@ -98,7 +100,7 @@ test('the commit index in a heartbeat is capped at the match index', () => {
 
 test('3.6.2, figure 3.7 an entry of an earlier term is not committed by counting', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2]));
-  node.lead();
+  node.becomeLeader();
   assert.equal(node.raft.softState.term, 3);
   node.receive(acceptedBy(b, 3, 2));
   assert.equal(node.raft.commitIndex, 0, 'entry 2 of term 2 is on two of three disks');
@@ -107,7 +109,7 @@ test('3.6.2, figure 3.7 an entry of an earlier term is not committed by counting
 });
 
 test('10.2.1 the leader sends entries before its own sync, and counts itself only after it', () => {
-  const node = leaderOfThree();
+  const node = createLeaderOfThree();
   node.member.autoSync = false;
   assert.equal(appendsTo('b', propose(node, 'x')).length, 1);
   node.receive(acceptedBy(b, 2, 3));
@@ -117,7 +119,7 @@ test('10.2.1 the leader sends entries before its own sync, and counts itself onl
 });
 
 test('10.2.1 followers alone can commit, but the leader applies when its own disk has the entry', () => {
-  const node = leaderOfThree();
+  const node = createLeaderOfThree();
   node.member.autoSync = false;
   propose(node, 'x');
   node.receive(acceptedBy(b, 2, 3));
@@ -137,10 +139,14 @@ test('syncing a batch does not make the entries that replaced it durable', () =>
     const ready = raft.ready();
     return ready.sequence;
   };
-  const first = turn(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2) }));
-  const second = turn(appendTo({ term: 3, prev: [1, 1], entries: entriesOf(2, 3, 3), from: c }));
+  const first = turn(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2) }));
+  const second = turn(
+    appendMessage({ term: 3, prev: [1, 1], entries: entriesOf(2, 3, 3), from: c }),
+  );
   // The same entries as at first, once more: on disk only with the third batch.
-  const third = turn(appendTo({ term: 4, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
+  const third = turn(
+    appendMessage({ term: 4, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }),
+  );
   assert.deepEqual([first, second, third], [1, 2, 3]);
   raft.durable(first);
   assert.equal(raft.ready().commitIndex, 1, 'only the first entry is known to be on disk');
@@ -152,8 +158,8 @@ test('syncing a batch does not make the entries that replaced it durable', () =>
 
 test('entries truncated before they are written are never acknowledged', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.raft.step(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2) }));
-  node.raft.step(appendTo({ term: 3, prev: [1, 1], entries: entriesOf(2, 3), from: c }));
+  node.raft.step(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2) }));
+  node.raft.step(appendMessage({ term: 3, prev: [1, 1], entries: entriesOf(2, 3), from: c }));
   node.cluster.settle('a');
   const accepted = node
     .sent()
@@ -167,7 +173,7 @@ test('entries truncated before they are written are never acknowledged', () => {
 test('messages that depend on a pending batch wait for its sync', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
-  const append = appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) });
+  const append = appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) });
   node.receive(append);
   assert.deepEqual(node.receive(append), [], 'the repeated append is acknowledged later too');
   assert.deepEqual(node.raft.ready().messagesAfterSync, [], 'even after an empty Ready');
@@ -177,15 +183,15 @@ test('messages that depend on a pending batch wait for its sync', () => {
 
 test('a new commit index alone is not persisted, so a write costs one sync', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
+  node.receive(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2) }));
   node.member.autoSync = false;
-  node.receive(appendTo({ term: 2, prev: [2, 2], commit: 2 }));
+  node.receive(appendMessage({ term: 2, prev: [2, 2], commit: 2 }));
   assert.equal(node.member.node.disk.unsynced.length, 0);
   assert.equal(node.member.node.database.appliedIndex, 2);
 });
 
 test('a rejection never lowers the match index', () => {
-  const node = leaderOfThree();
+  const node = createLeaderOfThree();
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const none = { hintIndex: logIndex(0), hintTerm: term(0), lastIndex: logIndex(0) };
   node.receive({ ...reply, rejectedIndex: logIndex(2), ...none });
@@ -195,7 +201,7 @@ test('a rejection never lowers the match index', () => {
 });
 
 test("an acknowledgement beyond the leader's log is dropped with an alarm", () => {
-  const node = leaderOfThree();
+  const node = createLeaderOfThree();
   node.receive(acceptedBy(b, 2, 99));
   assert.equal(node.member.alarms[0]?.kind, 'malformed-message');
   assert.equal(node.raft.commitIndex, 2);
@@ -221,17 +227,20 @@ test('both sides detect a rolled-back disk, and it no longer counts', () => {
 
 test('entries that contradict committed ones are refused with an alarm', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
+  node.receive(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
   for (const prev of [1, 2] as const) {
     const message = { from: c, term: 9, prev: [prev, prev] as const };
-    assert.deepEqual(node.receive(appendTo({ ...message, entries: entriesOf(prev + 1, 9) })), []);
+    assert.deepEqual(
+      node.receive(appendMessage({ ...message, entries: entriesOf(prev + 1, 9) })),
+      [],
+    );
   }
   assert.deepEqual(termsOf(node), [1, 2, 2]);
   assert.equal(node.member.alarms[0]?.kind, 'committed-entry-contradicted');
 });
 
 test('an idle node has no Ready', () => {
-  const node = leaderOfThree();
+  const node = createLeaderOfThree();
   assert.equal(node.raft.hasReady(), false);
   const { softState } = node.raft;
   node.cluster.tick('a', 2);
@@ -242,8 +251,8 @@ test('an idle node has no Ready', () => {
 
 test('two truncations in one turn use the lower index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
-  node.raft.step(appendTo({ term: 3, prev: [3, 2], entries: entriesOf(4, 3) }));
-  node.raft.step(appendTo({ term: 4, prev: [1, 1], entries: entriesOf(2, 4), from: c }));
+  node.raft.step(appendMessage({ term: 3, prev: [3, 2], entries: entriesOf(4, 3) }));
+  node.raft.step(appendMessage({ term: 4, prev: [1, 1], entries: entriesOf(2, 4), from: c }));
   const ready = node.raft.ready();
   assert.equal(ready.truncateFrom, 2);
   assert.deepEqual(ready.entries, entriesOf(2, 4));
@@ -252,9 +261,9 @@ test('two truncations in one turn use the lower index', () => {
 test('FRM-08 messages replayed in any order change neither the log nor the commit index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [1, 1]));
   const captured = [
-    appendTo({ term: 2, prev: [2, 1], entries: entriesOf(3, 2) }),
-    appendTo({ term: 3, prev: [3, 2], entries: entriesOf(4, 3), commit: 3 }),
-    appendTo({ term: 3, prev: [4, 3], entries: entriesOf(5, 3), commit: 5 }),
+    appendMessage({ term: 2, prev: [2, 1], entries: entriesOf(3, 2) }),
+    appendMessage({ term: 3, prev: [3, 2], entries: entriesOf(4, 3), commit: 3 }),
+    appendMessage({ term: 3, prev: [4, 3], entries: entriesOf(5, 3), commit: 5 }),
   ];
   for (const message of captured) node.receive(message);
   const state = () => [termsOf(node), node.raft.commitIndex, node.raft.softState];

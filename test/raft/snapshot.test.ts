@@ -5,7 +5,14 @@ import { describeMembership } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
 import { type Cluster, command, createClusterWithLeader } from './cluster.ts';
-import { appendTo, c, contentsWith, createLoneNode, entriesOf, snapshotTo } from './lone-node.ts';
+import {
+  appendMessage,
+  c,
+  contentsWith,
+  createLoneNode,
+  entriesOf,
+  snapshotMessage,
+} from './lone-node.ts';
 import { membershipOf } from './membership-codec.ts';
 
 /** Leader `a` has compacted entries that `c` missed during a partition, which has healed. */
@@ -91,7 +98,7 @@ const snapshot = (index: number) => ({
 test('5 a snapshot replaces a log that ends before it; term and vote are kept', () => {
   const node = createLoneNode(contentsWith(['a', 'b'], [2]));
   node.member.node.receiveSnapshot(snapshot(9));
-  const [reply] = node.receive(snapshotTo(3, 9, 3));
+  const [reply] = node.receive(snapshotMessage(3, 9, 3));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 9);
   const { durable } = node.member.node.disk;
   assert.deepEqual([durable.compactedIndex, durable.compactedTerm, durable.entries], [9, 3, []]);
@@ -104,7 +111,7 @@ test('5 an acknowledgement of a snapshot waits for the disk', () => {
   const node = createLoneNode(contentsWith(['a', 'b'], [2]));
   node.member.autoSync = false;
   node.member.node.receiveSnapshot(snapshot(9));
-  assert.deepEqual(node.receive(snapshotTo(3, 9, 3)), []);
+  assert.deepEqual(node.receive(snapshotMessage(3, 9, 3)), []);
   assert.equal(node.member.node.database.appliedIndex, 0);
   node.cluster.sync('a');
   assert.equal(node.sent().length, 1);
@@ -113,7 +120,7 @@ test('5 an acknowledgement of a snapshot waits for the disk', () => {
 
 test('5 a snapshot already covered by the log only advances the commit index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
-  const [reply] = node.receive(snapshotTo(2, 3, 2));
+  const [reply] = node.receive(snapshotMessage(2, 3, 2));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 3);
   assert.equal(node.raft.lastIndex, 4, 'nothing is dropped');
   assert.equal(node.member.node.database.appliedIndex, 3);
@@ -122,24 +129,24 @@ test('5 a snapshot already covered by the log only advances the commit index', (
 test('5 a snapshot of an entry that contradicts the log replaces the log', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 2]));
   node.member.node.receiveSnapshot(snapshot(3));
-  node.receive(snapshotTo(5, 3, 4));
+  node.receive(snapshotMessage(5, 3, 4));
   assert.equal(node.raft.lastIndex, 3);
   assert.equal(node.member.node.disk.durable.compactedTerm, 4);
 });
 
 test('5 the response to an old snapshot carries the commit index', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.receive(appendTo({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
-  const [reply] = node.receive(snapshotTo(2, 2, 2));
+  node.receive(appendMessage({ term: 2, prev: [1, 1], entries: entriesOf(2, 2, 2), commit: 3 }));
+  const [reply] = node.receive(snapshotMessage(2, 2, 2));
   assert.ok(reply?.kind === 'append-reply' && reply.accepted && reply.matchIndex === 3);
   assert.equal(node.raft.lastIndex, 3);
 });
 
 test('5 a snapshot from a deposed leader is installed, and the response carries the new term', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.receive(appendTo({ from: c, term: 7, prev: [20, 6] }));
+  node.receive(appendMessage({ from: c, term: 7, prev: [20, 6] }));
   node.member.node.receiveSnapshot(snapshot(9));
-  const [reply] = node.receive(snapshotTo(3, 9, 3));
+  const [reply] = node.receive(snapshotMessage(3, 9, 3));
   assert.equal(reply?.term, 7);
   assert.equal(node.raft.lastIndex, 9);
   assert.equal(node.raft.softState.leader, c, 'the leader is unchanged');
@@ -169,26 +176,26 @@ test('a stale compaction after installing a snapshot is ignored', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.autoSync = false;
   node.member.node.receiveSnapshot(snapshot(9));
-  node.receive(snapshotTo(3, 9, 3));
+  node.receive(snapshotMessage(3, 9, 3));
   node.raft.compacted(logIndex(1));
   assert.equal(node.raft.lastIndex, 9);
 });
 
 test('5 a snapshot of a second leader of the term is not installed', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.receive(appendTo({ from: c, term: 3, prev: [1, 1] }));
+  node.receive(appendMessage({ from: c, term: 3, prev: [1, 1] }));
   node.member.node.receiveSnapshot(snapshot(9));
-  assert.deepEqual(node.receive(snapshotTo(3, 9, 3)), []);
+  assert.deepEqual(node.receive(snapshotMessage(3, 9, 3)), []);
   assert.equal(node.raft.lastIndex, 1);
   assert.equal(node.member.alarms[0]?.kind, 'second-leader');
 });
 
 test('5 leaders and candidates install no snapshot from an earlier term', () => {
   const leader = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
-  leader.lead();
+  leader.becomeLeader();
   leader.sent();
   leader.member.node.receiveSnapshot(snapshot(9));
-  assert.deepEqual(leader.receive(snapshotTo(2, 9, 2)), []);
+  assert.deepEqual(leader.receive(snapshotMessage(2, 9, 2)), []);
   assert.equal(leader.raft.softState.role, 'leader');
   assert.equal(leader.raft.lastIndex, 4);
 });
@@ -196,7 +203,7 @@ test('5 leaders and candidates install no snapshot from an earlier term', () => 
 test('a database that is being replaced may report what it applied before', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.member.node.receiveSnapshot(snapshot(9));
-  node.receive(snapshotTo(3, 9, 3));
+  node.receive(snapshotMessage(3, 9, 3));
   node.raft.applied(logIndex(1));
   assert.match(node.raft.describe(), / applied=9 /);
 });
@@ -204,24 +211,24 @@ test('a database that is being replaced may report what it applied before', () =
 test('a conflicting history is detected even in the compacted part of the log', () => {
   const responsesTo = (message: Message) => {
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 3, 3, 3]));
-    node.receive(appendTo({ term: 3, prev: [6, 3], commit: 6 }));
+    node.receive(appendMessage({ term: 3, prev: [6, 3], commit: 6 }));
     node.member.node.compact(logIndex(5));
     const responses = node.receive(message).length;
     return [responses, ...node.member.alarms.map(({ kind }) => kind)];
   };
   for (const other of [
-    appendTo({ term: 9, prev: [2, 2], entries: entriesOf(3, 9) }),
-    appendTo({ term: 9, prev: [3, 9] }),
-    appendTo({ term: 9, prev: [6, 9] }),
-    snapshotTo(9, 3, 9),
-    snapshotTo(9, 6, 2),
+    appendMessage({ term: 9, prev: [2, 2], entries: entriesOf(3, 9) }),
+    appendMessage({ term: 9, prev: [3, 9] }),
+    appendMessage({ term: 9, prev: [6, 9] }),
+    snapshotMessage(9, 3, 9),
+    snapshotMessage(9, 6, 2),
   ]) {
     assert.deepEqual(responsesTo(other), [0, 'committed-entry-contradicted']);
   }
   for (const same of [
-    appendTo({ term: 9, prev: [0, 0], entries: entriesOf(1, 1, 2, 2, 3) }),
-    appendTo({ term: 9, prev: [6, 3], entries: entriesOf(7, 9) }),
-    snapshotTo(9, 3, 2),
+    appendMessage({ term: 9, prev: [0, 0], entries: entriesOf(1, 1, 2, 2, 3) }),
+    appendMessage({ term: 9, prev: [6, 3], entries: entriesOf(7, 9) }),
+    snapshotMessage(9, 3, 2),
   ]) {
     assert.deepEqual(responsesTo(same), [1]);
   }

@@ -1,7 +1,7 @@
 // An in-memory node: the core, a disk, a database and a driver that follows the contract in
 // ready.ts. Used by unit tests, transcripts and the simulator.
 import { invariant } from '#invariant.ts';
-import { noMembership } from '#raft/configuration.ts';
+import { emptyMembership } from '#raft/configuration.ts';
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
 import { createRaft, type Raft } from '#raft/raft.ts';
@@ -20,7 +20,7 @@ export interface Database {
 
 export const emptyDatabase: Database = {
   appliedIndex: logIndex(0),
-  membership: noMembership,
+  membership: emptyMembership,
   applied: [],
 };
 
@@ -92,14 +92,14 @@ const mutableCopy = (database: Database): MutableDatabase => ({
   applied: [...database.applied],
 });
 
-interface Held {
+interface PendingSync {
   readonly sequence: number;
   readonly messages: readonly Message[];
   readonly snapshot: Database | undefined;
 }
 
 /** The newest entries that fit in the cache, as recovery returns them. */
-const recentOf = (contents: DiskContents, bytesMax: number): Entry[] => {
+const recentEntriesOf = (contents: DiskContents, bytesMax: number): Entry[] => {
   let bytes = 0;
   const from = contents.entries.findLastIndex((entry) => {
     bytes += entry.data.length + 64;
@@ -128,7 +128,7 @@ const raftStartOf = ({ disk, database }: TestNodeStart, cachedBytesMax: number):
     compactedTerm: contents.compactedTerm,
     terms: termsOf(contents),
     lastIndex: lastIndexOf(contents),
-    recentEntries: recentOf(contents, cachedBytesMax),
+    recentEntries: recentEntriesOf(contents, cachedBytesMax),
     appliedIndex: database.appliedIndex,
     membership: database.membership,
     configurationEntries: contents.entries.filter(
@@ -145,7 +145,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
   const snapshots = new Map<LogIndex, Database>();
   // Grows in place: a copy is made only when a snapshot is taken.
   let database = mutableCopy(start.database);
-  let held: Held[] = [];
+  let pendingSyncs: PendingSync[] = [];
 
   const applyThrough = (commitIndex: LogIndex): void => {
     while (database.appliedIndex < commitIndex) {
@@ -153,7 +153,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
       const entries =
         raft.cachedEntries(from, commitIndex, 1000) ??
         disk.read(from, 1000).filter((entry) => entry.index <= commitIndex);
-      invariant(entries.length > 0, 'what may be applied can be read');
+      invariant(entries.length > 0, 'committed entries are readable');
       for (const entry of entries) {
         invariant(entry.index === database.appliedIndex + 1, 'entries are applied in order');
         database.appliedIndex = entry.index;
@@ -170,7 +170,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
   const snapshotOf = (ready: Ready): Database | undefined => {
     if (ready.snapshot === undefined) return undefined;
     const snapshot = snapshots.get(ready.snapshot.index);
-    invariant(snapshot !== undefined, 'a snapshot is on disk before the core hears of it');
+    invariant(snapshot !== undefined, 'a snapshot is on disk before its message is delivered');
     return snapshot;
   };
 
@@ -181,7 +181,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     }
     const { sequence } = ready;
     disk.write(ready);
-    held.push({ sequence, messages: ready.messagesAfterSync, snapshot: snapshotOf(ready) });
+    pendingSyncs.push({ sequence, messages: ready.messagesAfterSync, snapshot: snapshotOf(ready) });
   };
 
   return {
@@ -210,13 +210,13 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     syncNext(count = 1) {
       const sequence = disk.syncNext(count);
       if (sequence === undefined) return false;
-      for (const { snapshot } of held.filter((one) => one.sequence <= sequence)) {
+      for (const { snapshot } of pendingSyncs.filter((pending) => pending.sequence <= sequence)) {
         if (snapshot === undefined) continue;
         database = mutableCopy(snapshot);
         hooks.onSnapshotInstalled?.(snapshot);
       }
-      const released = held.filter((one) => one.sequence <= sequence);
-      held = held.filter((one) => one.sequence > sequence);
+      const released = pendingSyncs.filter((pending) => pending.sequence <= sequence);
+      pendingSyncs = pendingSyncs.filter((pending) => pending.sequence > sequence);
       raft.durable(sequence);
       for (const { messages } of released) for (const message of messages) hooks.send(message);
       return true;

@@ -22,9 +22,9 @@ import { invariant } from '#invariant.ts';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
 import type { MembershipChange } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';
-import type { Proposed, Ready, Refusal } from '#raft/ready.ts';
+import type { ProposeResult, Ready, Refusal } from '#raft/ready.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
-import { type Cluster, command, createCluster, createdContents } from './cluster.ts';
+import { bootstrapContents, type Cluster, command, createCluster } from './cluster.ts';
 
 /** A scenario. Each call runs one command line and returns its output. */
 export interface Transcript {
@@ -34,26 +34,26 @@ export interface Transcript {
 const describeRefusal = (refusal: Refusal): string =>
   `refused: ${refusal.kind}${'reason' in refusal ? ` (${refusal.reason})` : ''}`;
 
-const describeProposed = (proposed: Proposed): string =>
+const describeProposeResult = (proposed: ProposeResult): string =>
   proposed.kind === 'accepted'
     ? `accepted at ${proposed.index}/${proposed.term}`
     : describeRefusal(proposed.refusal);
 
-const changesFrom = (words: readonly string[]): MembershipChange[] =>
-  words.map((word) => {
-    const [kind, node = ''] = word.split(':');
+const parseChanges = (args: readonly string[]): MembershipChange[] =>
+  args.map((arg) => {
+    const [kind, node = ''] = arg.split(':');
     invariant(
       kind === 'add-voter' || kind === 'add-learner' || kind === 'remove' || kind === 'update',
-      `${word} is a change`,
+      `${arg} is a change`,
     );
     return { kind, node: nodeId(node) };
   });
 
-/** Whether a message matches `word`, which is `A->B` or a message kind. */
+/** Whether a message matches `arg`, which is `A->B` or a message kind. */
 const matcher =
-  (word: string | undefined) =>
+  (arg: string | undefined) =>
   (message: Message): boolean =>
-    word === undefined || word === message.kind || word === `${message.from}->${message.to}`;
+    arg === undefined || arg === message.kind || arg === `${message.from}->${message.to}`;
 
 /** A scenario without nodes. */
 export const createTranscript = (): Transcript => {
@@ -69,96 +69,100 @@ export const createTranscript = (): Transcript => {
     onDeliver: (message: Message) => lines.push(`> ${describeMessage(message)}`),
   };
 
-  const nodes = (): Cluster => {
+  const getCluster = (): Cluster => {
     cluster ??= createCluster(options, observer);
     return cluster;
   };
 
-  const raftOf = (name: string) => nodes().member(name).node.raft;
+  const raftOf = (name: string) => getCluster().member(name).node.raft;
 
-  const create = (words: readonly string[]): void => {
-    const learners = words
-      .filter((word) => word.startsWith('learner:'))
-      .map((word) => word.slice(8));
-    const voters = words.filter((word) => !word.startsWith('learner:'));
-    for (const name of [...voters.slice(1), ...learners]) nodes().add(name);
-    nodes().add(voters[0] ?? '', createdContents(voters, learners));
+  const create = (args: readonly string[]): void => {
+    const learners = args.filter((arg) => arg.startsWith('learner:')).map((arg) => arg.slice(8));
+    const voters = args.filter((arg) => !arg.startsWith('learner:'));
+    for (const name of [...voters.slice(1), ...learners]) getCluster().add(name);
+    getCluster().add(voters[0] ?? '', bootstrapContents(voters, learners));
   };
 
-  const led = (words: readonly string[]): void => {
-    create(words);
-    nodes().elect(words[0] ?? '');
+  const createWithLeader = (args: readonly string[]): void => {
+    create(args);
+    getCluster().elect(args[0] ?? '');
     lines = [];
     status();
   };
 
   const status = (): void => {
-    for (const { node } of nodes().members) lines.push(node.raft.describe());
+    for (const { node } of getCluster().members) lines.push(node.raft.describe());
   };
 
   const snapshot = (name: string): void => {
-    const request = nodes().member(name).snapshotRequests.pop();
-    invariant(request !== undefined, `a snapshot was asked of ${name}`);
+    const request = getCluster().member(name).snapshotRequests.pop();
+    invariant(request !== undefined, `${name} has requested a snapshot`);
     lines.push(`> snapshot for ${request.to}: ${describeMembership(request.message.membership)}`);
-    nodes().sendSnapshot(request);
+    getCluster().sendSnapshot(request);
   };
 
   /** Commands that make one call to a node's core and then process its Readys. */
-  const onCore: Record<string, (name: string, words: readonly string[]) => string | undefined> = {
+  const coreCommands: Record<
+    string,
+    (name: string, args: readonly string[]) => string | undefined
+  > = {
     campaign: (name) => {
       raftOf(name).campaign();
       return undefined;
     },
-    propose: (name, [text = '']) => describeProposed(raftOf(name).propose(command(text))),
-    barrier: (name) => describeProposed(raftOf(name).proposeBarrier()),
+    propose: (name, [text = '']) => describeProposeResult(raftOf(name).propose(command(text))),
+    barrier: (name) => describeProposeResult(raftOf(name).proposeBarrier()),
     read: (name, [context]) => refusalOf(raftOf(name).readIndex(Number(context))),
     transfer: (name, [to = '']) => refusalOf(raftOf(name).transferLeadership(nodeId(to))),
-    change: (name, words) =>
-      describeProposed(raftOf(name).proposeConfiguration(changesFrom(words), new Uint8Array(0))),
+    change: (name, args) =>
+      describeProposeResult(
+        raftOf(name).proposeConfiguration(parseChanges(args), new Uint8Array(0)),
+      ),
   };
 
   const refusalOf = (refusal: Refusal | undefined): string | undefined =>
     refusal === undefined ? undefined : describeRefusal(refusal);
 
-  const onCluster: Record<string, (words: readonly string[]) => void> = {
+  const clusterCommands: Record<string, (args: readonly string[]) => void> = {
     create,
-    led,
+    led: createWithLeader,
     status,
-    add: ([name = '']) => void nodes().add(name),
-    tick: ([name = '', times = '1']) => nodes().tick(name, Number(times)),
-    deliver: (words) => {
-      const times = Number(words.find((word) => /^\d+$/.test(word)) ?? 1);
-      const matches = matcher(words.find((word) => !/^\d+$/.test(word)));
+    add: ([name = '']) => void getCluster().add(name),
+    tick: ([name = '', times = '1']) => getCluster().tick(name, Number(times)),
+    deliver: (args) => {
+      const times = Number(args.find((arg) => /^\d+$/.test(arg)) ?? 1);
+      const matches = matcher(args.find((arg) => !/^\d+$/.test(arg)));
       for (let count = 0; count < times; count += 1) {
-        if (!nodes().deliverOne(matches)) lines.push('nothing to deliver');
+        if (!getCluster().deliverOne(matches)) lines.push('nothing to deliver');
       }
     },
-    drop: ([word]) => {
-      const { wire } = nodes();
-      const lost = wire.filter(matcher(word));
+    drop: ([arg]) => {
+      const { wire } = getCluster();
+      const lost = wire.filter(matcher(arg));
       for (const message of lost) {
         wire.splice(wire.indexOf(message), 1);
         lines.push(`lost: ${describeMessage(message)}`);
       }
     },
-    stabilize: () => nodes().deliverAll(),
-    cut: ([from = '', to = '']) => nodes().cut(from, to),
-    isolate: ([name = '']) => nodes().isolate(name),
-    heal: () => nodes().heal(),
+    stabilize: () => getCluster().deliverAll(),
+    cut: ([from = '', to = '']) => getCluster().cut(from, to),
+    isolate: ([name = '']) => getCluster().isolate(name),
+    heal: () => getCluster().heal(),
     disk: ([name = '', speed]) => {
-      nodes().member(name).autoSync = speed === 'fast';
-      nodes().settle(name);
+      getCluster().member(name).autoSync = speed === 'fast';
+      getCluster().settle(name);
     },
-    sync: ([name = '']) => nodes().sync(name),
-    restart: ([name = '', kept = '0']) => nodes().restart(name, Number(kept)),
+    sync: ([name = '']) => getCluster().sync(name),
+    restart: ([name = '', survivingBatches = '0']) =>
+      getCluster().restart(name, Number(survivingBatches)),
     compact: ([name = '', index]) =>
-      nodes()
+      getCluster()
         .member(name)
         .node.compact(logIndex(Number(index))),
     snapshot: ([name = '']) => snapshot(name),
-    options: (words) => {
+    options: (args) => {
       options = Object.fromEntries(
-        words.map((word) => word.split('=')).map(([key = '', value]) => [key, Number(value)]),
+        args.map((arg) => arg.split('=')).map(([key = '', value]) => [key, Number(value)]),
       );
     },
   };
@@ -166,17 +170,17 @@ export const createTranscript = (): Transcript => {
   return {
     run(line) {
       lines = [];
-      const [verb = '', ...words] = line.split(' ');
-      const { [verb]: core } = onCore;
-      const { [verb]: whole } = onCluster;
-      if (core !== undefined) {
-        const [name = '', ...rest] = words;
-        const response = core(name, rest);
+      const [verb = '', ...args] = line.split(' ');
+      const { [verb]: coreCommand } = coreCommands;
+      const { [verb]: clusterCommand } = clusterCommands;
+      if (coreCommand !== undefined) {
+        const [name = '', ...rest] = args;
+        const response = coreCommand(name, rest);
         if (response !== undefined) lines.push(response);
-        nodes().settle(name);
+        getCluster().settle(name);
       } else {
-        invariant(whole !== undefined, `${verb} is a command`);
-        whole(words);
+        invariant(clusterCommand !== undefined, `${verb} is a command`);
+        clusterCommand(args);
       }
       return lines;
     },

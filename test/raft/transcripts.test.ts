@@ -18,8 +18,8 @@ const rerun = (text: string): string => {
       const head = end < 0 ? lines : lines.slice(0, end);
       const commands = head.filter((line) => !line.startsWith('#'));
       if (commands.length === 0) return block;
-      const outcome = commands.flatMap((command) => transcript.run(command));
-      return [...head, '----', ...(outcome.length === 0 ? ['nothing'] : outcome)].join('\n');
+      const output = commands.flatMap((command) => transcript.run(command));
+      return [...head, '----', ...(output.length === 0 ? ['nothing'] : output)].join('\n');
     })
     .join('\n\n')}\n`;
 };
@@ -27,9 +27,9 @@ const rerun = (text: string): string => {
 for (const name of readdirSync(directory)) {
   test(`transcript ${name} matches`, () => {
     const file = new URL(name, directory);
-    const written = readFileSync(file, 'utf8');
-    const outcome = rerun(written);
-    if (update === '1') writeFileSync(file, outcome);
-    else assert.equal(outcome, written);
+    const expected = readFileSync(file, 'utf8');
+    const output = rerun(expected);
+    if (update === '1') writeFileSync(file, output);
+    else assert.equal(output, expected);
   });
 }

@@ -4,12 +4,12 @@ import { test } from 'node:test';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { logIndex } from '#raft/types.ts';
 import { Sequencer } from '#replication/sequencer.ts';
-import { createCluster, createdContents } from '#test/raft/cluster.ts';
+import { bootstrapContents, createCluster } from '#test/raft/cluster.ts';
 
 /** A single-node leader, whose clock and writer advance only when the test says so. */
 const openLeader = () => {
   const cluster = createCluster();
-  const { raft } = cluster.add('a', createdContents(['a'])).node;
+  const { raft } = cluster.add('a', bootstrapContents(['a'])).node;
   cluster.elect('a');
   const replies: string[] = [];
   let nowMs = 0;

@@ -1,6 +1,6 @@
 // Simulated clients. Each runs sequential operations on registers and lists through the presumed
 // leader. Every operation not known to have failed is recorded in the history.
-import type { Proposed } from '#raft/ready.ts';
+import type { ProposeResult } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { SimulationFailure } from './checks.ts';
 import { isLinearizable, type Operation } from './linearizability.ts';
@@ -96,7 +96,7 @@ export const createSimClients = (): Workload => {
       one.readContext = numbers;
       return node.raft.readIndex(numbers) === undefined;
     }
-    const proposed: Proposed =
+    const proposed: ProposeResult =
       one.input.kind === 'read'
         ? node.raft.proposeBarrier()
         : node.raft.propose(

@@ -3,7 +3,7 @@
 import { InvariantError } from '#invariant.ts';
 import type { Random as Bytes } from '#io/random.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
-import { appendRecords, pendingEntries } from '#log/log-client.ts';
+import { appendRecords, findPendingEntries } from '#log/log-client.ts';
 import { encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { LogState } from '#log/log-state.ts';
 import { SegmentedLog } from '#log/segmented-log.ts';
@@ -146,7 +146,7 @@ export class SimDisk implements NodeDisk {
 
   read(from: LogIndex, bytesMax: number): readonly Entry[] {
     const appends = this.#pending.map(({ batch }) => batch);
-    const found = pendingEntries(appends, from, bytesMax);
+    const found = findPendingEntries(appends, from, bytesMax);
     const entries =
       found.kind === 'entries'
         ? found.entries

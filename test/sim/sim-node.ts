@@ -8,8 +8,8 @@ import type { Message } from '#raft/message.ts';
 import type { Alarm, LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
 import {
   type Entry,
-  earlierOf,
   type HardState,
+  minIndex,
   type NodeId,
   nodeId,
   term,
@@ -387,7 +387,7 @@ export const crash = (world: World, sim: SimNode, reason: string): void => {
 export const compact = (world: World, sim: SimNode): void => {
   const { incarnation } = sim;
   if (incarnation === undefined) return;
-  const index = earlierOf(sim.checkpoint.appliedIndex, incarnation.node.database.appliedIndex);
+  const index = minIndex(sim.checkpoint.appliedIndex, incarnation.node.database.appliedIndex);
   if (index <= incarnation.node.disk.durable.compactedIndex) return;
   world.counts.compacts += 1;
   runIn(world, sim, ({ node }) => node.compact(index), incarnation);

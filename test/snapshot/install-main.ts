@@ -16,13 +16,13 @@ import { encodeBatch } from '#log/log-record.ts';
 import { LogState } from '#log/log-state.ts';
 import { SegmentedLog } from '#log/segmented-log.ts';
 import { logIndex, term } from '#raft/types.ts';
-import { killingFiles } from '#test/crashing-file-system.ts';
+import { createCrashingFileSystem } from '#test/crashing-file-system.ts';
 import { cluster } from '#test/db/snapshot/support.ts';
 
 const [directory = '', snapshotPath = '', offerText = '', killBefore = ''] = process.argv.slice(2);
 const offer = JSON.parse(offerText) as SnapshotOffer;
 
-const killing = killingFiles(systemFiles, Number(killBefore));
+const killing = createCrashingFileSystem(systemFiles, Number(killBefore));
 killing.arm();
 const { files } = killing;
 

@@ -2,9 +2,9 @@
 import { invariant } from '#invariant.ts';
 import { maybeCommit } from '#raft/commit.ts';
 import type { AppendReply } from '#raft/message.ts';
-import { raise } from '#raft/outbox.ts';
-import { acknowledge, becomeReplicate, type Progress, retreat } from '#raft/progress.ts';
-import type { Leading, RaftState } from '#raft/raft-state.ts';
+import { raiseAlarm } from '#raft/outbox.ts';
+import { acknowledge, backOff, becomeReplicate, type Progress } from '#raft/progress.ts';
+import type { LeaderState, RaftState } from '#raft/raft-state.ts';
 import { maybeSendTimeoutNow } from '#raft/transfer.ts';
 import { indexZero } from '#raft/types.ts';
 
@@ -22,7 +22,7 @@ export const receiveAppendReply = (state: RaftState, message: AppendReply): void
 
 const handleAcceptance = (
   state: RaftState,
-  role: Leading,
+  role: LeaderState,
   progress: Progress,
   message: AppendReply & { readonly accepted: true },
 ): void => {
@@ -30,7 +30,7 @@ const handleAcceptance = (
   if (matchIndex > state.log.lastIndex) {
     // A leader's log only grows during its term, so this acknowledgement is impossible.
     const reason = 'it acknowledges entries that the leader does not have';
-    raise(state.outbox, { kind: 'malformed-message', node: from, reason });
+    raiseAlarm(state.outbox, { kind: 'malformed-message', node: from, reason });
     return;
   }
   const matchAdvanced = acknowledge(progress, matchIndex);
@@ -57,7 +57,7 @@ const handleRejection = (
   const { log } = state;
   // Move the follower's hint back to the last entry of this log that could match (3.5).
   const matchHint = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
-  retreat(progress, message.rejectedIndex, matchHint);
+  backOff(progress, message.rejectedIndex, matchHint);
 };
 
 /**
@@ -72,5 +72,10 @@ const handleLostLog = (
   if (rejectedIndex <= lastIndex || rejectedIndex > progress.match || progress.hasLostLog) return;
   progress.hasLostLog = true;
   const acknowledged = rejectedIndex;
-  raise(state.outbox, { kind: 'acknowledged-entries-lost', node: from, acknowledged, lastIndex });
+  raiseAlarm(state.outbox, {
+    kind: 'acknowledged-entries-lost',
+    node: from,
+    acknowledged,
+    lastIndex,
+  });
 };

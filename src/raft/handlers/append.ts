@@ -7,10 +7,10 @@ import { retractAcknowledgements } from '#raft/outbox.ts';
 import { type RaftState, send } from '#raft/raft-state.ts';
 import {
   type Entry,
-  earlierOf,
   indexAfter,
   type LogIndex,
-  laterOf,
+  maxIndex,
+  minIndex,
   termZero,
 } from '#raft/types.ts';
 import { detectCommitConflict, followLeader } from './leader-checks.ts';
@@ -57,7 +57,7 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
   if (first.index <= state.log.lastIndex) {
     invariant(first.index > state.commitIndex, 'a committed entry is never truncated');
     state.log.truncateFrom(first.index);
-    state.persistence.truncatedFrom(first.index);
+    state.persistence.recordTruncation(first.index);
     retractAcknowledgements(state.outbox, first.index);
     // Truncating a configuration entry reverts that configuration (4.1).
     state.history.truncateFrom(first.index);
@@ -69,7 +69,7 @@ const appendFromLeader = (state: RaftState, entries: readonly Entry[]): void => 
 const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): void => {
   invariant(matchIndex <= state.log.lastIndex, 'only entries of the log are acknowledged');
   // Entries after `matchIndex` may come from another leader and must not be committed.
-  const committed = earlierOf(message.commitIndex, matchIndex);
+  const committed = minIndex(message.commitIndex, matchIndex);
   if (committed > state.commitIndex) advanceCommit(state, committed);
   send(state, {
     kind: 'append-reply',
@@ -89,7 +89,7 @@ const acceptUpTo = (state: RaftState, message: Append, matchIndex: LogIndex): vo
 export const rejectAppend = (state: RaftState, message: Append): void => {
   const { log } = state;
   const possibleMatch = log.lastAtMost(message.prevIndex, message.prevTerm);
-  const hintIndex = laterOf(possibleMatch ?? state.commitIndex, state.commitIndex);
+  const hintIndex = maxIndex(possibleMatch ?? state.commitIndex, state.commitIndex);
   send(state, {
     kind: 'append-reply',
     from: state.self,

@@ -1,7 +1,7 @@
 // Handles a heartbeat on a follower.
 import { advanceCommit } from '#raft/commit.ts';
 import type { Heartbeat } from '#raft/message.ts';
-import { raise } from '#raft/outbox.ts';
+import { raiseAlarm } from '#raft/outbox.ts';
 import { type RaftState, send } from '#raft/raft-state.ts';
 import { termZero } from '#raft/types.ts';
 import { followLeader } from './leader-checks.ts';
@@ -31,7 +31,7 @@ const reportLostLog = (state: RaftState, message: Heartbeat): void => {
   if (state.lostLogTerm !== state.term) {
     state.lostLogTerm = state.term;
     const lost = { node: state.self, acknowledged: commitIndex, lastIndex };
-    raise(state.outbox, { kind: 'acknowledged-entries-lost', ...lost });
+    raiseAlarm(state.outbox, { kind: 'acknowledged-entries-lost', ...lost });
   }
   send(state, {
     kind: 'append-reply',

@@ -1,10 +1,10 @@
 // Checks shared by the append, heartbeat and snapshot handlers.
 import { invariant } from '#invariant.ts';
 import type { Append, Heartbeat, Snapshot } from '#raft/message.ts';
-import { raise } from '#raft/outbox.ts';
+import { raiseAlarm } from '#raft/outbox.ts';
 import { leaderOf, type RaftState } from '#raft/raft-state.ts';
 import { becomeFollower } from '#raft/role.ts';
-import { type LogIndex, laterOf, type NodeId, type Term } from '#raft/types.ts';
+import { type LogIndex, maxIndex, type NodeId, type Term } from '#raft/types.ts';
 
 /**
  * Accepts the sender as leader of the current term (dissertation 3.4).
@@ -19,7 +19,7 @@ export const followLeader = (state: RaftState, message: Append | Heartbeat | Sna
     return true;
   }
   if (leader !== undefined) {
-    raise(state.outbox, { kind: 'second-leader', node: message.from, term: message.term });
+    raiseAlarm(state.outbox, { kind: 'second-leader', node: message.from, term: message.term });
     return false;
   }
   becomeFollower(state, state.term, message.from);
@@ -39,10 +39,10 @@ export const detectCommitConflict = (
   const { log } = state;
   if (index > state.commitIndex) return false;
   // Terms never decrease, so the compacted term is an upper bound for compacted entries.
-  const localTerm = log.termAt(laterOf(index, log.compactedIndex));
+  const localTerm = log.termAt(maxIndex(index, log.compactedIndex));
   invariant(localTerm !== undefined, 'the commit index is within the log');
   const isConsistent = index < log.compactedIndex ? term <= localTerm : term === localTerm;
   if (!isConsistent)
-    raise(state.outbox, { kind: 'committed-entry-contradicted', node: leader, index });
+    raiseAlarm(state.outbox, { kind: 'committed-entry-contradicted', node: leader, index });
   return !isConsistent;
 };

@@ -38,7 +38,7 @@ const installSnapshot = (state: RaftState, message: Snapshot): void => {
   }
   // Entries after a conflict with a committed entry are uncommitted and safe to discard.
   state.log.resetToSnapshot(index, indexTerm);
-  state.persistence.pendingSnapshotReset(index, indexTerm);
+  state.persistence.recordSnapshot(index, indexTerm);
   retractAcknowledgements(state.outbox, indexAfter(index));
   state.history.restart({ index, membership });
   state.commitIndex = index;

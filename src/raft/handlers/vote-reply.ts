@@ -1,6 +1,6 @@
 // Handles a RequestVote or PreVote response (dissertation 3.4, 9.6).
 import { invariant } from '#invariant.ts';
-import { tally } from '#raft/election.ts';
+import { tallyVotes } from '#raft/election.ts';
 import type { VoteReply } from '#raft/message.ts';
 import type { RaftState } from '#raft/raft-state.ts';
 
@@ -13,5 +13,5 @@ export const receiveVoteReply = (state: RaftState, message: VoteReply): void => 
   invariant(message.from !== state.self, 'a vote reply comes from another node');
   if (role.votes.has(message.from)) return;
   role.votes.set(message.from, message.granted);
-  tally(state);
+  tallyVotes(state);
 };

@@ -3,16 +3,16 @@ import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import {
-  type Changed,
-  changeSimply,
+  applySimpleChange,
+  type ChangeResult,
+  emptyMembership,
   enterJoint,
   leaveJoint,
   membersOf,
-  noMembership,
 } from '#raft/configuration.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
 import { type Progress, reconcileProgress } from '#raft/progress.ts';
-import { majorityReached, majorityVote, quorumReached, quorumVote } from '#raft/quorum.ts';
+import { majorityValue, majorityVote, quorumValue, quorumVote } from '#raft/quorum.ts';
 import { logIndex, type NodeId, nodeId } from '#raft/types.ts';
 import { type GoldenCase, goldenCases } from './golden-file.ts';
 
@@ -41,9 +41,9 @@ const committedIn = (golden: GoldenCase): string => {
   const reachedBy = (node: NodeId): number => Number(values.get(node)?.replace('_', '0') ?? 0);
   const voters = votersFrom(golden, 'cfg');
   const votersOutgoing = votersFrom(golden, 'cfgj');
-  const joint = quorumReached({ voters, votersOutgoing }, reachedBy);
-  assert.equal(quorumReached({ voters: votersOutgoing, votersOutgoing: voters }, reachedBy), joint);
-  if (!golden.parameters.has('cfgj')) assert.equal(majorityReached(voters, reachedBy), joint);
+  const joint = quorumValue({ voters, votersOutgoing }, reachedBy);
+  assert.equal(quorumValue({ voters: votersOutgoing, votersOutgoing: voters }, reachedBy), joint);
+  if (!golden.parameters.has('cfgj')) assert.equal(majorityValue(voters, reachedBy), joint);
   return joint === Number.POSITIVE_INFINITY ? '∞' : String(joint);
 };
 
@@ -98,16 +98,16 @@ const sentences = {
   'needs-joint': 'more than one voter changed without entering joint config',
 } as const;
 
-const sentenceOf = (golden: GoldenCase, { fault }: Changed & { kind: 'refused' }): string =>
+const sentenceOf = (golden: GoldenCase, { fault }: ChangeResult & { kind: 'refused' }): string =>
   golden.directive === 'simple' && fault === 'already-joint'
     ? "can't apply simple config change in joint config"
     : sentences[fault];
 
-const changedBy = (golden: GoldenCase, membership: Membership): Changed => {
+const changedBy = (golden: GoldenCase, membership: Membership): ChangeResult => {
   const changes = changesFrom(golden);
   switch (golden.directive) {
     case 'simple':
-      return changeSimply(membership, changes);
+      return applySimpleChange(membership, changes);
     case 'enter-joint':
       return enterJoint(membership, changes, golden.parameters.get('autoleave')?.[0] === 'true');
     default:
@@ -138,7 +138,7 @@ const render = (membership: Membership, progress: Map<NodeId, Progress>): readon
 
 for (const file of filesIn('confchange')) {
   test(`configuration changes match the golden data of ${file}`, () => {
-    let membership = noMembership;
+    let membership = emptyMembership;
     const progress = new Map<NodeId, Progress>();
     const cases = goldenCases(new URL(`confchange/${file}`, import.meta.url));
     assert.ok(cases.length > 0);

@@ -7,7 +7,7 @@ import type { CommittedEntry } from '#db/writer/writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { killingFiles } from '#test/crashing-file-system.ts';
+import { createCrashingFileSystem } from '#test/crashing-file-system.ts';
 
 const [directory = '', entryPath = '', killBefore = ''] = process.argv.slice(2);
 const { data, ...entry } = JSON.parse(readFileSync(entryPath, 'utf8')) as Omit<
@@ -15,7 +15,7 @@ const { data, ...entry } = JSON.parse(readFileSync(entryPath, 'utf8')) as Omit<
   'data'
 > & { readonly data: string };
 
-const killing = killingFiles(systemFiles, Number(killBefore));
+const killing = createCrashingFileSystem(systemFiles, Number(killBefore));
 const effects = { files: killing.files, random: cryptoRandom, clock: systemClock };
 const writer = openWriter({ dataDirectory: directory, ...effects });
 killing.arm();

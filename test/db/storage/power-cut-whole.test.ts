@@ -18,7 +18,7 @@ import {
   inspectDatabase,
 } from '#test/db/writer/counted-log.ts';
 import { SimulatedDisk } from '#test/log/simulated-disk.ts';
-import { contentOf, openOn } from '#test/log/simulated-log.ts';
+import { openSimulatedLog, readAllEntries } from '#test/log/simulated-log.ts';
 import {
   directoryWith,
   drawer,
@@ -54,7 +54,7 @@ interface Cut {
 
 /** Recovers as a node does. Returns how many entries the database had lost. */
 const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }: Cut): number => {
-  const log = openOn(disk.cutPower(seededRandom(seed)), { segmentBytes });
+  const log = openSimulatedLog(disk.cutPower(seededRandom(seed)), { segmentBytes });
   const { compactedIndex, lastIndex } = log.log.recovered;
   assert.ok(
     lastIndex >= acknowledged,
@@ -71,7 +71,7 @@ const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }
     appliedIndex <= lastIndex,
     `applied ${appliedIndex} is not in a log that ends at ${lastIndex}`,
   );
-  const missing = contentOf(log).filter(({ index }) => index > appliedIndex);
+  const missing = readAllEntries(log).filter(({ index }) => index > appliedIndex);
   assert.deepEqual(
     missing.map(({ index }) => Number(index)),
     Array.from({ length: lastIndex - appliedIndex }, (_, at) => appliedIndex + 1 + at),
@@ -115,7 +115,7 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
   const other = temporaryDirectory(t);
   const undisturbed = writerIn(t, other);
   const disk = new SimulatedDisk();
-  const log = openOn(disk, { segmentBytes });
+  const log = openSimulatedLog(disk, { segmentBytes });
   let acknowledged = 0;
   let durable = 0;
   let compactions = 0;

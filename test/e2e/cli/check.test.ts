@@ -208,7 +208,7 @@ test('check and run reject a damaged log or database', async (t) => {
   assert.match((await check()).stdout, /^ok +stored data +a whole log to entry \d+; a database/m);
   const segment = readdirSync(at('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';
   for (const [path, reason] of [
-    [at('data', 'raft', segment), /first page cannot be read/],
+    [at('data', 'raft', segment), /segment header is corrupt/],
     [at('data', 'db', '00000001', 'state.sqlite'), /is not a database/],
     [at('data', 'db', 'CURRENT'), /names no generation/],
   ] as const) {

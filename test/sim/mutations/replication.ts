@@ -82,8 +82,8 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a follower commits beyond the entries that match the leader',
     file: 'raft/handlers/append.ts',
-    find: 'earlierOf(message.commitIndex, matchIndex);',
-    replace: 'earlierOf(message.commitIndex, state.log.lastIndex);',
+    find: 'minIndex(message.commitIndex, matchIndex);',
+    replace: 'minIndex(message.commitIndex, state.log.lastIndex);',
   },
   {
     name: 'the entry before those of an append is not compared',

@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { notifySystemd, watchdogCheck, watchdogEveryMs } from '#cli/systemd.ts';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 const command = '/usr/bin/systemd-notify';
 const python = '/usr/bin/python3';
@@ -114,7 +114,7 @@ test('a node sends READY=1, then WATCHDOG=1 while it runs, and STOPPING=1 at shu
   const config = join(nodes.directoryOf(0), 'node.yaml');
   const args = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
   const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '600000' };
-  const run = new Running(args, { environment });
+  const run = new RunningCommand(args, { environment });
   t.after(() => run.stop());
   await run.waitForOutput(/"msg":"serving"/);
   await eventually('READY=1 is received', () => Promise.resolve(received().includes('READY=1')));

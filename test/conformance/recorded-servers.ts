@@ -8,7 +8,7 @@ import { hashPassword } from '#auth/hash-password.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { type HttpResponse, type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 export interface RecordedServer {
   readonly nodes: number;
@@ -134,7 +134,7 @@ const startAlone = async (): Promise<RecordedServer> => {
   const { config } = cluster.file.nodes[0] ?? { config: '' };
   const ca = readFileSync(cluster.file.ca);
   await cluster.stop();
-  const alone = new Running(['run', '--config', config]);
+  const alone = new RunningCommand(['run', '--config', config]);
   const agent = new Agent({ ca, keepAlive: true });
   const user = { name: 'admin', password: cluster.password };
   await eventually('the node is serving', async () => {

@@ -31,7 +31,7 @@ before(async () => {
   await Promise.all([install(clients), install(example)]);
   cluster = await Cluster.startSteady();
   const urls = cluster.file.nodes.map(({ url }) => url);
-  const follower = ((await cluster.leading()).at + 1) % urls.length;
+  const follower = ((await cluster.waitForLeader()).at + 1) % urls.length;
   env = {
     ...process.env,
     NODE_EXTRA_CA_CERTS: cluster.file.ca,
@@ -103,9 +103,9 @@ test('bank transfers through Drizzle keep their total and happen once while lead
   };
   for (let round = 0; round < 3; round++) {
     await progress();
-    const { at, term } = await cluster.leading();
+    const { at, term } = await cluster.waitForLeader();
     process.kill(cluster.file.nodes[at]?.pid ?? assert.fail(), 'SIGKILL');
-    await cluster.leading(at, term);
+    await cluster.waitForLeader(at, term);
   }
   await progress();
   child.stdin?.end();

@@ -10,7 +10,7 @@ import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { joinCluster } from '#cluster/join/join-client.ts';
 import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
 import { nodeNameFrom } from '#identity/names.ts';
-import { claimOf } from '#test/e2e/support/hostile-joining-node.ts';
+import { createClaim } from '#test/e2e/support/hostile-joining-node.ts';
 import { cluster } from '#test/tls/hostile-certificates.ts';
 import { openNode, peerCa, until } from '#test/transport/nodes.ts';
 import { keyPinOf } from '#tls/certificate.ts';
@@ -85,7 +85,7 @@ const dialing: readonly Dialling[] = [
         expiresMs: Date.now() + 60_000,
         addresses: [`127.0.0.1:${port}`],
       };
-      const claim = claimOf(token, key, '127.0.0.1:1');
+      const claim = createClaim(token, key, '127.0.0.1:1');
       return joinCluster({ token, claim, certificate, key }).then(
         () => 'joined',
         (error: unknown) => (error instanceof Error ? error.message : ''),

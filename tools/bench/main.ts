@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { program } from 'commander';
 import { removeDirectory } from '#test/e2e/support/cluster.ts';
-import { ended } from '#test/e2e/support/run-node.ts';
+import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { bundlePrograms } from '../bundle.mjs';
 import { root } from '../find-node.mjs';
 import { type Bar, chartOf } from './chart.ts';
@@ -151,6 +151,6 @@ program
 try {
   await program.parseAsync();
 } finally {
-  await Promise.all(servers.map((server) => ended(server, 'SIGTERM')));
+  await Promise.all(servers.map((server) => killAndWait(server, 'SIGTERM')));
   removeDirectory(directory);
 }

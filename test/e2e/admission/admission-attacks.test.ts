@@ -6,7 +6,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { leafName, signed as signedDer } from '#certs-tool/x509/certificate.ts';
+import { leafName, signClaim as signedDer } from '#certs-tool/x509/certificate.ts';
 import {
   type DerValue,
   encodePem,
@@ -27,10 +27,10 @@ import { logIndex, nodeId, term } from '#raft/types.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, type FormedStatus } from '#test/e2e/support/formed-cluster.ts';
 import {
-  claimOf,
-  hostileConnection,
-  hostileKey,
-  signed,
+  createClaim,
+  createHostileKey,
+  openHostileConnection,
+  signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
@@ -59,10 +59,10 @@ const leadership = ({ store }: FormedStatus) => [store.raft.term, store.leader.n
  * Asserts that an attack changes neither leader nor term. It retries, because an overloaded machine
  * causes occasional elections, whereas a real defect causes one every time.
  */
-const undisturbedBy = async (attempts: () => Promise<void>): Promise<void> => {
+const assertLeadershipUnchanged = async (attack: () => Promise<void>): Promise<void> => {
   for (let tries = 1; ; tries++) {
     const before = leadership(await cluster.status(0));
-    await attempts();
+    await attack();
     const after = leadership(await cluster.status(0));
     if (tries < 10 && JSON.stringify(after) !== JSON.stringify(before)) continue;
     assert.deepEqual(after, before);
@@ -73,10 +73,10 @@ const undisturbedBy = async (attempts: () => Promise<void>): Promise<void> => {
 let tries = 0;
 
 /** Runs `join` with its own directory and ports. */
-const tryToJoin = async (line: string, more: readonly string[] = []) => {
+const tryToJoin = async (line: string, extraArgs: readonly string[] = []) => {
   tries += 1;
-  const run = cluster.join(4, line, more, join(cluster.directory, `try${tries}`));
-  const code = await run.ended();
+  const run = cluster.join(4, line, extraArgs, join(cluster.directory, `try${tries}`));
+  const code = await run.waitForExit();
   return { code, stderr: run.stderr };
 };
 
@@ -89,7 +89,7 @@ const assertUsed = (line: string): Promise<unknown> =>
   });
 
 /** An attacker's join listener, which records everything it receives. */
-const impostor = async (material: PeerMaterial) => {
+const startImpostor = async (material: PeerMaterial) => {
   const received: unknown[] = [];
   const listener = await openJoinListener({
     host: '127.0.0.1',
@@ -119,7 +119,7 @@ const forgedMaterial = (): PeerMaterial => {
 };
 
 test('TLS-06 an impostor whose CA has the same subject fails the pin check and is sent nothing', async () => {
-  const { line, received, close } = await impostor(forgedMaterial());
+  const { line, received, close } = await startImpostor(forgedMaterial());
   const { code, stderr } = await tryToJoin(line);
   close();
   assert.equal(code, 78);
@@ -128,7 +128,7 @@ test('TLS-06 an impostor whose CA has the same subject fails the pin check and i
 });
 
 test('TLS-05 an impostor that presents the real CA without a certificate from it is sent nothing', async () => {
-  const { line, received, close } = await impostor({ ...forgedMaterial(), ca });
+  const { line, received, close } = await startImpostor({ ...forgedMaterial(), ca });
   const { code, stderr } = await tryToJoin(line);
   close();
   assert.equal(code, 4);
@@ -137,11 +137,11 @@ test('TLS-05 an impostor that presents the real CA without a certificate from it
 });
 
 test('a proof relayed to another connection is rejected', async () => {
-  const key = hostileKey(token);
-  const claim = claimOf(token, key.key, '127.0.0.1:1');
-  const first = await hostileConnection(token, key, ca);
-  const second = await hostileConnection(token, key, ca);
-  const request = signed(token, claim, key.keyPin, first.binding);
+  const key = createHostileKey(token);
+  const claim = createClaim(token, key.key, '127.0.0.1:1');
+  const first = await openHostileConnection(token, key, ca);
+  const second = await openHostileConnection(token, key, ca);
+  const request = signClaim(token, claim, key.keyPin, first.binding);
   assert.equal(
     await second.send(request),
     'the request is not signed with a token of this cluster',
@@ -151,12 +151,12 @@ test('a proof relayed to another connection is rejected', async () => {
 });
 
 test("a proof made with a different key than the handshake's is refused", async () => {
-  const key = hostileKey(token);
-  const other = hostileKey(token);
-  const connection = await hostileConnection(token, key, ca);
-  const claim = claimOf(token, other.key, '127.0.0.1:1');
+  const key = createHostileKey(token);
+  const other = createHostileKey(token);
+  const connection = await openHostileConnection(token, key, ca);
+  const claim = createClaim(token, other.key, '127.0.0.1:1');
   assert.match(
-    await connection.send(signed(token, claim, other.keyPin, connection.binding)),
+    await connection.send(signClaim(token, claim, other.keyPin, connection.binding)),
     /not signed with a token of this cluster/,
   );
 });
@@ -178,7 +178,7 @@ test('a node that is unreachable at its advertised address gets an error and is 
   assert.deepEqual(await membersAt(0), ['n1']);
 });
 
-/** A listener that serves the probe of `claimOf`. */
+/** A listener that serves the probe of `createClaim`. */
 const probeListenerAt = (port: number) =>
   serveProbe(
     { host: '127.0.0.1', port, what: 'peer port', option: '--peer-port' },
@@ -186,7 +186,7 @@ const probeListenerAt = (port: number) =>
   );
 
 /** A validly signed CSR with attacker-chosen content. */
-const forge = (key: string, commonName: string, extensions: readonly DerValue[]): string => {
+const forgeCsr = (key: string, commonName: string, extensions: readonly DerValue[]): string => {
   const privateKey = createPrivateKey(key);
   const info = sequence(
     smallInteger(0),
@@ -198,22 +198,22 @@ const forge = (key: string, commonName: string, extensions: readonly DerValue[])
 };
 
 test('hostile signing requests are refused by the signer, with nothing committed', async (t) => {
-  const key = hostileKey(token);
+  const key = createHostileKey(token);
   const uri = (name: string): string => `spiffe://${token.cluster}/node/${name}`;
   const port = cluster.portBase + 59;
   const probe = await probeListenerAt(port);
   t.after(() => probe.close());
   const hostile: readonly (readonly [RegExp, string])[] = [
-    [/requests CA rights/, forge(key.key, 'n2', [authorityConstraints()])],
-    [/identity of another holder/, forge(key.key, 'n2', [subjectAltName(uri('n1'), [])])],
-    [/common name is .*expected n2/, forge(key.key, 'n1', [subjectAltName(uri('n2'), [])])],
-    [/another key than the one that was proved/, forge(hostileKey(token).key, 'n2', [])],
+    [/requests CA rights/, forgeCsr(key.key, 'n2', [authorityConstraints()])],
+    [/identity of another holder/, forgeCsr(key.key, 'n2', [subjectAltName(uri('n1'), [])])],
+    [/common name is .*expected n2/, forgeCsr(key.key, 'n1', [subjectAltName(uri('n2'), [])])],
+    [/another key than the one that was proved/, forgeCsr(createHostileKey(token).key, 'n2', [])],
     [/exactly one PEM/, 'nothing that is a request'],
   ];
   for (const [reason, peerRequest] of hostile) {
-    const connection = await hostileConnection(token, key, ca);
-    const claim = { ...claimOf(token, key.key, `127.0.0.1:${port}`), peerRequest };
-    const output = await connection.send(signed(token, claim, key.keyPin, connection.binding));
+    const connection = await openHostileConnection(token, key, ca);
+    const claim = { ...createClaim(token, key.key, `127.0.0.1:${port}`), peerRequest };
+    const output = await connection.send(signClaim(token, claim, key.keyPin, connection.binding));
     assert.match(output, reason);
   }
   assert.deepEqual(await membersAt(0), ['n1']);
@@ -238,7 +238,7 @@ test('ID-05 a used token is refused, also after a restart of the node and on ano
   // The supervisor restarts the killed node, and the waiting `admit` reconnects.
   const { processes } = await cluster.status(0);
   process.kill(processes.node, 'SIGKILL');
-  await eventually('n2 leads', async () => {
+  await eventually('n2 knows a leader', async () => {
     const status = await cluster.status(1).catch(() => undefined);
     return status?.store.leader.node_id === 'n1' || status?.store.leader.node_id === 'n2';
   });
@@ -266,7 +266,7 @@ test('two concurrent admit commands on one node both print their tokens', async 
 test('ID-05 the cluster rejects an expired token even if its expiry field is altered', async () => {
   const short = await cluster.admit(0, ['n5'], ['--ttl', '1s']);
   const expired = tokenFrom(short.tokens[0] ?? '');
-  assert.equal(await short.run.ended(), 4);
+  assert.equal(await short.run.waitForExit(), 4);
   assert.match(short.run.stderr, /n5 did not join in time/);
   const honest = await tryToJoin(tokenText(expired));
   assert.equal(honest.code, 3);
@@ -282,28 +282,33 @@ test('ID-05 the cluster rejects an expired token even if its expiry field is alt
 });
 
 test('--confirm shows the key fingerprint on both sides and admits only after a yes', async () => {
-  const careful = await cluster.admit(0, ['n3'], ['--confirm'], 'no\n');
-  const refused = await tryToJoin(careful.tokens[0] ?? '');
+  const confirming = await cluster.admit(0, ['n3'], ['--confirm'], 'no\n');
+  const refused = await tryToJoin(confirming.tokens[0] ?? '');
   assert.equal(refused.code, 3);
   assert.match(refused.stderr, /the fingerprint of n3 was not confirmed/);
-  const words = /key fingerprint of this node: ((?:[a-z]{5} ?){6})$/m.exec(refused.stderr)?.[1];
-  assert.ok(words !== undefined && careful.run.stderr.includes(words), careful.run.stderr);
-  await careful.run.stop();
+  const fingerprint = /key fingerprint of this node: ((?:[a-z]{5} ?){6})$/m.exec(
+    refused.stderr,
+  )?.[1];
+  assert.ok(
+    fingerprint !== undefined && confirming.run.stderr.includes(fingerprint),
+    confirming.run.stderr,
+  );
+  await confirming.run.stop();
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
 });
 
 test('if admit dies before the join, a new token for the same name works', async () => {
   const first = await cluster.admit(0, ['n3']);
   first.run.kill('SIGKILL');
-  await first.run.ended();
-  const dead = await tryToJoin(first.tokens[0] ?? '');
-  assert.equal(dead.code, 4);
+  await first.run.waitForExit();
+  const withoutListener = await tryToJoin(first.tokens[0] ?? '');
+  assert.equal(withoutListener.code, 4);
   const second = await cluster.admit(0, ['n3'], ['--read-replica']);
-  const void_ = await tryToJoin(first.tokens[0] ?? '');
-  assert.match(void_.stderr, /the request is not signed with a token of this cluster/);
+  const superseded = await tryToJoin(first.tokens[0] ?? '');
+  assert.match(superseded.stderr, /the request is not signed with a token of this cluster/);
   const joining = cluster.join(2, second.tokens[0] ?? '');
   await joining.waitForOutput(/^n3 is a member: .*n3 \(read-replica\)/m);
-  assert.equal(await second.run.ended(), 0);
+  assert.equal(await second.run.waitForExit(), 0);
   const { nodes } = (await cluster.status(0)).store;
   assert.deepEqual(
     nodes.map(({ id, suffrage }) => `${id} ${suffrage}`),
@@ -316,7 +321,7 @@ test('AMNESIA a member that comes back with another disk is refused, leader and 
   const path = join(cluster.data(2), 'data', 'identity.json');
   const identity = readFileSync(path, 'utf8');
   writeFileSync(path, identity.replace(/"store": "[0-9a-f]+"/, `"store": "${'e'.repeat(32)}"`));
-  await undisturbedBy(async () => {
+  await assertLeadershipUnchanged(async () => {
     const wipedNode = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
     await wipedNode.waitForOutput(
       /n3 has a different store ID than in the cluster record; remove it and join again/,
@@ -348,7 +353,7 @@ test("a stolen CA key does not grant membership: another key under a member's na
   writeFileSync(join(certs, 'peer.key'), key);
   // The attacker knows the store ID, but has no private key of the member.
   rmSync(join(cluster.data(2), 'data', 'key-history.json'));
-  await undisturbedBy(async () => {
+  await assertLeadershipUnchanged(async () => {
     const intruder = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
     await intruder.waitForOutput(/the key of n3 is not the one the cluster has on record/);
     await intruder.stop();
@@ -356,7 +361,7 @@ test("a stolen CA key does not grant membership: another key under a member's na
 });
 
 test('ID-04 a valid certificate of a non-member cannot lead, depose the leader or get a response', async (t) => {
-  const responded: unknown[] = [];
+  const responses: unknown[] = [];
   const material = stolenMaterial('n7');
   const n1 = nodeNameFrom('n1');
   const n2 = nodeNameFrom('n2');
@@ -372,7 +377,7 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
     denied: () => undefined,
     admit: () => ({ kind: 'admitted' }),
     policy: allowEverything,
-    onMessages: (_from, messages) => responded.push(...messages),
+    onMessages: (_from, messages) => responses.push(...messages),
     onCall: () => undefined,
     onSnapshot: () => undefined,
     onLink: () => undefined,
@@ -392,7 +397,7 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
     Promise.resolve(intruder.isUp(n1) && intruder.isUp(n2)),
   );
   const from = nodeId('n7');
-  await undisturbedBy(async () => {
+  await assertLeadershipUnchanged(async () => {
     for (const to of [nodeId('n1'), nodeId('n2')]) {
       const envelope = { from, to, term: term(1_000_000) };
       const last = { lastIndex: logIndex(1_000_000), lastTerm: term(999_999) };
@@ -415,33 +420,33 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
     assert.deepEqual(replies, ['failed', 'failed', 'failed']);
     assert.doesNotMatch(await cluster.execute(1, 'CREATE TABLE IF NOT EXISTS still (a)'), /error/);
   });
-  assert.deepEqual(responded, []);
+  assert.deepEqual(responses, []);
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
 });
 
 test('a join whose response was lost can be repeated, but only with the same key and not after removal', async (t) => {
   const { tokens, run } = await cluster.admit(0, ['n5']);
-  const fifth = tokenFrom(tokens[0] ?? '');
+  const n5Token = tokenFrom(tokens[0] ?? '');
   const port = cluster.portBase + 59;
   const probe = await probeListenerAt(port);
   t.after(() => probe.close());
-  const key = hostileKey(fifth);
-  const claim = claimOf(fifth, key.key, `127.0.0.1:${port}`);
-  const ask = async (by = key, what = claim): Promise<string> => {
-    const connection = await hostileConnection(fifth, by, ca);
-    return connection.send(signed(fifth, what, by.keyPin, connection.binding));
+  const key = createHostileKey(n5Token);
+  const claim = createClaim(n5Token, key.key, `127.0.0.1:${port}`);
+  const sendJoin = async (signingKey = key, joinClaim = claim): Promise<string> => {
+    const connection = await openHostileConnection(n5Token, signingKey, ca);
+    return connection.send(signClaim(n5Token, joinClaim, signingKey.keyPin, connection.binding));
   };
-  assert.equal(await ask(), 'let in');
-  assert.equal(await ask(), 'let in');
+  assert.equal(await sendJoin(), 'admitted');
+  assert.equal(await sendJoin(), 'admitted');
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3', 'n5']);
-  const other = hostileKey(fifth);
+  const other = createHostileKey(n5Token);
   assert.match(
-    await ask(other, claimOf(fifth, other.key, `127.0.0.1:${port}`)),
+    await sendJoin(other, createClaim(n5Token, other.key, `127.0.0.1:${port}`)),
     /the token for n5 has been used/,
   );
   const removed = await stockade(['remove', 'n5', '--data', cluster.data(0)]);
   assert.equal(removed.code, 0, removed.stderr);
-  assert.match(await ask(), /the token for n5 has been used/);
+  assert.match(await sendJoin(), /the token for n5 has been used/);
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
   await run.stop();
 });

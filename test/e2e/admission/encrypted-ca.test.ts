@@ -18,8 +18,8 @@ before(async () => {
 after(() => cluster.remove());
 
 test('init encrypts the CA keys and admits with the passphrase; the new node inherits db.foreignKeys', async () => {
-  const more = ['--passphrase-file', passphraseFile, '--foreign-keys'];
-  const [token = ''] = await cluster.init(['n2'], more);
+  const extraArgs = ['--passphrase-file', passphraseFile, '--foreign-keys'];
+  const [token = ''] = await cluster.init(['n2'], extraArgs);
   for (const kind of ['peer', 'client']) {
     const key = join(cluster.data(0), 'authority', `${kind}-ca.g1.key`);
     assert.match(readFileSync(key, 'utf8'), /BEGIN STOCKADE SEALED KEY/);
@@ -39,11 +39,11 @@ test('init encrypts the CA keys and admits with the passphrase; the new node inh
 
 test('admit without the passphrase, or with a wrong one, is refused before a token is handed out', async () => {
   const args = ['admit', 'n3', '--data', cluster.data(0)];
-  const none = await stockade(args);
-  assert.equal(none.code, 78);
-  assert.equal(none.stdout, '');
+  const withoutPassphrase = await stockade(args);
+  assert.equal(withoutPassphrase.code, 78);
+  assert.equal(withoutPassphrase.stdout, '');
   assert.match(
-    none.stderr,
+    withoutPassphrase.stderr,
     /the CA key is encrypted with a passphrase\n {2}Give it with --passphrase-file/,
   );
   const wrong = join(cluster.directory, 'wrong');
@@ -52,9 +52,9 @@ test('admit without the passphrase, or with a wrong one, is refused before a tok
   assert.equal(refused.code, 78);
   assert.equal(refused.stdout, '');
   assert.match(refused.stderr, /the passphrase is wrong/);
-  const open = join(cluster.directory, 'open');
-  writeFileSync(open, `${passphrase}\n`, { mode: 0o644 });
-  const exposed = await stockade([...args, '--passphrase-file', open]);
+  const worldReadable = join(cluster.directory, 'open');
+  writeFileSync(worldReadable, `${passphrase}\n`, { mode: 0o644 });
+  const exposed = await stockade([...args, '--passphrase-file', worldReadable]);
   assert.equal(exposed.code, 78);
   assert.match(exposed.stderr, /open/);
 });
@@ -67,7 +67,7 @@ test('admit takes the passphrase from standard input, and the token works', asyn
     `${passphrase}\n`,
   );
   await cluster.join(2, tokens[0] ?? '').waitForOutput(/n3 is a member/);
-  assert.equal(await run.ended(), 0);
+  assert.equal(await run.waitForExit(), 0);
   for (const at of [0, 1, 2]) {
     const log = readFileSync(join(cluster.data(at), 'node.log'), 'utf8');
     assert.doesNotMatch(log, /correct horse/);

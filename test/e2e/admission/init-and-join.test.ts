@@ -6,28 +6,28 @@ import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { tokenFrom } from '#cluster/join/token.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { contentOf, FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
 let cluster: FormedCluster;
 let tokens: readonly string[] = [];
-let third: Running;
+let third: RunningCommand;
 let initMs = 0;
 
 before(async () => {
   cluster = await FormedCluster.prepare();
-  const since = performance.now();
+  const startMs = performance.now();
   tokens = await cluster.init(['n2', 'n3']);
-  initMs = performance.now() - since;
+  initMs = performance.now() - startMs;
 });
 after(() => cluster.remove());
 
 /** Lists the files of a running node, tolerating directories that disappear. */
-const filesUnder = (directory: string): readonly string[] => {
+const listFiles = (directory: string): readonly string[] => {
   try {
     return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
       const path = join(directory, entry.name);
-      if (entry.isDirectory()) return filesUnder(path);
+      if (entry.isDirectory()) return listFiles(path);
       return entry.isFile() ? [path] : [];
     });
   } catch (error) {
@@ -40,14 +40,14 @@ test('init --admit and two joins form three voters that replicate data', async (
   const [second = '', last = ''] = tokens;
   assert.match(second, /^STK1-n2-/);
   assert.match(last, /^STK1-n3-/);
-  const since = performance.now();
+  const startMs = performance.now();
   const joining = cluster.join(1, second);
   third = cluster.join(2, last);
   await joining.waitForOutput(/^n2 is a member: n1 \(voter\), n2 \(voter\)/m);
   // One node may finish joining before the other has started.
   await third.waitForOutput(/^n3 is a member: n1 \(voter\), (?:n2 \(\w+\), )?n3 \(voter\)/m);
   // This time includes no human input.
-  const joinMs = performance.now() - since;
+  const joinMs = performance.now() - startMs;
   t.diagnostic(`init ${initMs.toFixed(0)} ms, two joins at once ${joinMs.toFixed(0)} ms`);
   await eventually('all three nodes are voters', async () => {
     const { nodes } = (await cluster.status(0)).store;
@@ -62,7 +62,7 @@ test('init --admit and two joins form three voters that replicate data', async (
 });
 
 test('every key is in one directory only, secrets are 0600, a joined node holds no CA key', () => {
-  const contents = [0, 1, 2].map((at) => filesUnder(cluster.data(at)));
+  const contents = [0, 1, 2].map((at) => listFiles(cluster.data(at)));
   const keys = contents.flat().filter((path) => path.endsWith('.key'));
   assert.equal(new Set(keys.map((path) => readFileSync(path, 'utf8'))).size, keys.length);
   for (const path of keys) assert.equal(statSync(path).mode & 0o777, 0o600, path);
@@ -83,8 +83,8 @@ test('neither a token nor its seed is written to any file or log', () => {
     const seed = Buffer.from(tokenFrom(token).seed);
     return [token, seed.toString('latin1'), seed.toString('hex'), seed.toString('base64')];
   });
-  for (const path of [0, 1, 2].flatMap((at) => filesUnder(cluster.data(at)))) {
-    const content = contentOf(path);
+  for (const path of [0, 1, 2].flatMap((at) => listFiles(cluster.data(at)))) {
+    const content = readFileIfExists(path);
     assert.ok(!secrets.some((secret) => content.includes(secret)), path);
   }
 });
@@ -93,10 +93,10 @@ test('the cluster survives the loss of one node, which catches up after `run`', 
   await third.stop();
   assert.doesNotMatch(await cluster.execute(1, "INSERT INTO t VALUES ('of n2')"), /error/);
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
-  const again = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
-  await again.waitForOutput(/"msg":"serving"/);
+  const rerun = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
+  await rerun.waitForOutput(/"msg":"serving"/);
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
-  await again.stop();
+  await rerun.stop();
 });
 
 test('a follower removes a node whose disk is lost and admits its name again, without leading', async () => {
@@ -108,18 +108,18 @@ test('a follower removes a node whose disk is lost and admits its name again, wi
   rmSync(cluster.data(2), { recursive: true });
   const joining = cluster.join(2, lines[0] ?? '');
   await joining.waitForOutput(/^n3 is a member: n1 \(voter\), n2 \(voter\), n3 \(voter\)/m);
-  assert.equal(await run.ended(), 0);
+  assert.equal(await run.waitForExit(), 0);
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
   // A busy machine may cause an election, but never a requested transfer.
-  const logs = [0, 1].map((at) => contentOf(join(cluster.data(at), 'node.log'))).join('');
+  const logs = [0, 1].map((at) => readFileIfExists(join(cluster.data(at), 'node.log'))).join('');
   assert.match(logs, /a voter requested a membership change/);
   assert.doesNotMatch(logs, /transferring leadership on request/);
 });
 
 test("repeating join in a member's directory suggests starting it, not removing it", async () => {
-  const again = cluster.join(1, tokens[0] ?? '');
-  assert.equal(await again.ended(), 5);
-  assert.match(again.stderr, /a node is prepared in .* already\n {2}Start it with: stockade run/);
+  const rerun = cluster.join(1, tokens[0] ?? '');
+  assert.equal(await rerun.waitForExit(), 5);
+  assert.match(rerun.stderr, /a node is prepared in .* already\n {2}Start it with: stockade run/);
   const admitted = await stockade(['admit', 'n2', '--data', cluster.data(0)]);
   assert.equal(admitted.code, 5);
   assert.match(
@@ -130,10 +130,10 @@ test("repeating join in a member's directory suggests starting it, not removing 
 
 test('a port in use is reported before the cluster is contacted', async () => {
   const { run, tokens: lines } = await cluster.admit(0, ['n4']);
-  const taken = cluster.join(1, lines[0] ?? '', [], join(cluster.directory, 'n4'));
-  assert.equal(await taken.ended(), 78);
+  const portInUse = cluster.join(1, lines[0] ?? '', [], join(cluster.directory, 'n4'));
+  assert.equal(await portInUse.waitForExit(), 78);
   assert.match(
-    taken.stderr,
+    portInUse.stderr,
     /the port of the API 127\.0\.0\.1:\d+ cannot be opened: another program has it\n {2}Choose another one with --http-port\./,
   );
   await run.stop();
@@ -142,7 +142,7 @@ test('a port in use is reported before the cluster is contacted', async () => {
 test('the join listener is closed when the last grant is used', async () => {
   const refused = await eventually('the join listener is closed', async () => {
     const late = cluster.join(3, tokens[0] ?? '');
-    await late.ended();
+    await late.waitForExit();
     return late.stderr.includes('cannot reach a join listener') ? late : undefined;
   });
   assert.equal(refused.code, 4);
@@ -151,7 +151,7 @@ test('the join listener is closed when the last grant is used', async () => {
 test('a second init in a directory is refused with a hint and changes nothing', async () => {
   const config = join(cluster.data(0), 'node.yaml');
   const before = readFileSync(config, 'utf8');
-  const again = await stockade([
+  const rerun = await stockade([
     'init',
     '--name',
     'n9',
@@ -160,9 +160,9 @@ test('a second init in a directory is refused with a hint and changes nothing', 
     '--data',
     dirname(config),
   ]);
-  assert.equal(again.code, 5);
+  assert.equal(rerun.code, 5);
   assert.equal(
-    again.stderr,
+    rerun.stderr,
     `stockade: a node is prepared in ${dirname(config)} already\n` +
       `  Start it with: stockade run --config ${config}; for another node choose another directory with --data DIR.\n`,
   );

@@ -9,15 +9,15 @@ import { eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 const connections = 1200;
-const atOnce = 90;
+const concurrency = 90;
 
 let cluster: FormedCluster;
-let last = '';
+let n3Token = '';
 
 before(async () => {
   cluster = await FormedCluster.prepare();
   const [second = '', third = ''] = await cluster.init(['n2', 'n3'], ['--ttl', '60m']);
-  last = third;
+  n3Token = third;
   await cluster.join(1, second).waitForOutput(/^n2 is a member/m);
   await eventually('both nodes are voters', async () => {
     const { nodes } = (await cluster.status(0)).store;
@@ -59,21 +59,24 @@ const attack = (number: number): Promise<void> =>
     });
   });
 
-const numberOf = async (at: number, name: string): Promise<number> => {
+const readMetric = async (at: number, name: string): Promise<number> => {
   const { text } = await cluster.request(at, '/metrics');
   const line = text.split('\n').find((candidate) => candidate.startsWith(`${name} `));
   return Number(line?.split(' ')[1] ?? Number.NaN);
 };
 
 /** The number of election campaigns on both nodes. */
-const campaigns = async (): Promise<number> =>
-  (await numberOf(0, 'stockade_raft_campaigns_total')) +
-  (await numberOf(1, 'stockade_raft_campaigns_total'));
+const countCampaigns = async (): Promise<number> =>
+  (await readMetric(0, 'stockade_raft_campaigns_total')) +
+  (await readMetric(1, 'stockade_raft_campaigns_total'));
 
 /** Floods during writes. Returns the number of writes and the leader's longest silence. */
-const flooded = async (): Promise<{ readonly writes: number; readonly silence: number }> => {
+const floodDuringWrites = async (): Promise<{
+  readonly writes: number;
+  readonly silenceSeconds: number;
+}> => {
   let next = 0;
-  const attackers = Array.from({ length: atOnce }, async () => {
+  const attackers = Array.from({ length: concurrency }, async () => {
     while (next < connections) {
       next += 1;
       await attack(next);
@@ -84,33 +87,36 @@ const flooded = async (): Promise<{ readonly writes: number; readonly silence: n
     flooding = false;
   });
   let writes = 0;
-  let silence = 0;
+  let silenceSeconds = 0;
   while (flooding) {
     assert.match(await cluster.execute(0, `INSERT INTO t VALUES (${writes})`), /rows_affected/);
     writes += 1;
-    silence = Math.max(silence, await numberOf(1, 'stockade_raft_leader_contact_seconds'));
+    silenceSeconds = Math.max(
+      silenceSeconds,
+      await readMetric(1, 'stockade_raft_leader_contact_seconds'),
+    );
   }
   await flood;
-  return { writes, silence };
+  return { writes, silenceSeconds };
 };
 
 test('a flood of the join listener causes no election, blocks no write, and a node can join afterwards', async (t) => {
   // An overloaded machine causes occasional elections; a real defect causes one every time.
-  let disturbed = Number.NaN;
-  for (let tries = 1; tries <= 8 && disturbed !== 0; tries++) {
-    const before = await campaigns();
-    const { writes, silence } = await flooded();
-    disturbed = (await campaigns()) - before;
+  let newCampaigns = Number.NaN;
+  for (let tries = 1; tries <= 8 && newCampaigns !== 0; tries++) {
+    const before = await countCampaigns();
+    const { writes, silenceSeconds } = await floodDuringWrites();
+    newCampaigns = (await countCampaigns()) - before;
     assert.ok(writes > 0);
     t.diagnostic(
-      `${connections} connections, ${writes} writes, campaigns ${disturbed}; the leader was last heard ${silence.toFixed(2)} s ago at most`,
+      `${connections} connections, ${writes} writes, campaigns ${newCampaigns}; the leader was last heard ${silenceSeconds.toFixed(2)} s ago at most`,
     );
   }
-  assert.equal(disturbed, 0);
+  assert.equal(newCampaigns, 0);
   // Retry: the listener may not have noticed yet that the flood has ended.
   await eventually('the joining node is admitted', () =>
     cluster
-      .join(2, last)
+      .join(2, n3Token)
       .waitForOutput(/^n3 is a member/m)
       .catch(() => undefined),
   );

@@ -15,7 +15,7 @@ import {
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
-import { type Ended, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { type CommandResult, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { certsProgram } from '#test/programs.ts';
 
@@ -25,8 +25,8 @@ let id = '';
 before(async () => {
   cluster = await FormedCluster.prepare();
   const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
-  const made = await stockade(args);
-  assert.equal(made.code, 0, made.stderr);
+  const initResult = await stockade(args);
+  assert.equal(initResult.code, 0, initResult.stderr);
   const run = cluster.start(['run', '--config', join(cluster.data(0), 'node.yaml')]);
   await run.waitForOutput(/"msg":"serving"/);
   const state = readFileSync(join(cluster.data(0), 'data', 'identity.json'), 'utf8');
@@ -34,7 +34,7 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-const prepare = (at: number, name: string, clusterId = id): Promise<Ended> =>
+const prepare = (at: number, name: string, clusterId = id): Promise<CommandResult> =>
   stockade([
     'join',
     '--prepare',
@@ -46,18 +46,22 @@ const prepare = (at: number, name: string, clusterId = id): Promise<Ended> =>
     ...cluster.options(at),
   ]);
 
-const request = (at: number, name: string): string => join(cluster.data(at), `${name}.request`);
+const requestPath = (at: number, name: string): string => join(cluster.data(at), `${name}.request`);
 
 /** Runs against the first node. */
-const admit = (file: string, out: string, ...more: readonly string[]): Promise<Ended> =>
-  stockade(['admit', '--request', file, '--out', out, '--data', cluster.data(0), ...more]);
+const admit = (
+  file: string,
+  out: string,
+  ...extraArgs: readonly string[]
+): Promise<CommandResult> =>
+  stockade(['admit', '--request', file, '--out', out, '--data', cluster.data(0), ...extraArgs]);
 
 const joinWith = (at: number, file: string) =>
   cluster.start(['join', '--certificate', file, '--data', cluster.data(at)]);
 
-const carried = (name: string): string => join(cluster.directory, name);
+const scratchPath = (name: string): string => join(cluster.directory, name);
 
-const wordsIn = ({ stderr }: Ended): string =>
+const fingerprintIn = ({ stderr }: CommandResult): string =>
   /key fingerprint[^:]*: ((?:\w{5} ?){6})/.exec(stderr)?.[1]?.trim() ?? '';
 
 /** A copy of a file with some of its fields changed. */
@@ -74,14 +78,18 @@ const copyWithFields = (
 test('a node joins with a request file and an admission file, neither of which contains a key', async () => {
   const prepared = await prepare(1, 'n2');
   assert.equal(prepared.code, 0, prepared.stderr);
-  const file = request(1, 'n2');
+  const file = requestPath(1, 'n2');
   assert.equal(prepared.stdout, `${file}\n`);
   assert.doesNotMatch(readFileSync(file, 'utf8'), /PRIVATE/);
-  const out = carried('n2.admission');
+  const out = scratchPath('n2.admission');
   const admitted = await admit(file, out);
   assert.equal(admitted.code, 0, admitted.stderr);
-  assert.notEqual(wordsIn(prepared), '');
-  assert.equal(wordsIn(admitted), wordsIn(prepared), 'both sides show the same fingerprint');
+  assert.notEqual(fingerprintIn(prepared), '');
+  assert.equal(
+    fingerprintIn(admitted),
+    fingerprintIn(prepared),
+    'both sides show the same fingerprint',
+  );
   assert.match(admitted.stderr, /compare it with the one on its screen/);
   assert.equal(statSync(out).mode & 0o777, 0o600);
   assert.doesNotMatch(readFileSync(out, 'utf8'), /PRIVATE/);
@@ -92,7 +100,7 @@ test('a node joins with a request file and an admission file, neither of which c
 
 test('certificates issued on an offline machine are accepted', async () => {
   assert.equal((await prepare(2, 'n3')).code, 0);
-  const signed = carried('signed');
+  const signed = scratchPath('signed');
   const authority = join(cluster.data(0), 'authority');
   for (const [csr, holder] of [
     ['peer.csr', 'node:n3'],
@@ -112,9 +120,9 @@ test('certificates issued on an offline machine are accepted', async () => {
       authority,
     ]);
   }
-  const out = carried('n3.admission');
-  const nowhere = ['--certificates', signed, '--authority', carried('no-such-directory')];
-  const admitted = await admit(request(2, 'n3'), out, ...nowhere);
+  const out = scratchPath('n3.admission');
+  const nowhere = ['--certificates', signed, '--authority', scratchPath('no-such-directory')];
+  const admitted = await admit(requestPath(2, 'n3'), out, ...nowhere);
   assert.equal(admitted.code, 0, admitted.stderr);
   await joinWith(2, out).waitForOutput(/^n3 is a member/m);
   await eventually('all three nodes are voters', async () => {
@@ -126,43 +134,51 @@ test('certificates issued on an offline machine are accepted', async () => {
 });
 
 /** Asserts the exit code and the error message. */
-const assertRefused = ({ code, stderr }: Ended, status: number, prints: RegExp): void => {
-  assert.match(stderr, prints);
+const assertRefused = (
+  { code, stderr }: CommandResult,
+  status: number,
+  expectedError: RegExp,
+): void => {
+  assert.match(stderr, expectedError);
   assert.equal(code, status, stderr);
 };
 
 test('ID-04 a modified or forged request is refused and adds no member', async () => {
   assert.equal((await prepare(3, 'n4')).code, 0);
-  const file = request(3, 'n4');
-  const out = carried('never');
-  const altered = (fields: Readonly<Record<string, string>>): Promise<Ended> =>
-    admit(copyWithFields(file, carried('altered'), fields), out);
-  const second = JSON.parse(readFileSync(request(1, 'n2'), 'utf8')) as { storeId: string };
-  const otherName = await altered({ name: 'n5' });
+  const file = requestPath(3, 'n4');
+  const out = scratchPath('never');
+  const tryAltered = (fields: Readonly<Record<string, string>>): Promise<CommandResult> =>
+    admit(copyWithFields(file, scratchPath('altered'), fields), out);
+  const second = JSON.parse(readFileSync(requestPath(1, 'n2'), 'utf8')) as { storeId: string };
+  const otherName = await tryAltered({ name: 'n5' });
   assertRefused(otherName, 78, /the request of n5 is refused \(other_name\)/);
-  assertRefused(await altered({ cluster: 'f'.repeat(32) }), 78, /the request of n4 is refused/);
+  assertRefused(await tryAltered({ cluster: 'f'.repeat(32) }), 78, /the request of n4 is refused/);
   assert.equal((await prepare(5, 'n5', 'f'.repeat(32))).code, 0);
   assertRefused(
-    await admit(request(5, 'n5'), out),
+    await admit(requestPath(5, 'n5'), out),
     78,
     /for cluster f{32}, but this node belongs to/,
   );
   assertRefused(
-    await altered({ peerRequest: 'x' }),
+    await tryAltered({ peerRequest: 'x' }),
     78,
     /the request of n4 is refused \(malformed\)/,
   );
-  assertRefused(await altered({ peerAddress: 'nowhere' }), 1, /"nowhere" is not a valid address/);
   assertRefused(
-    await altered({ storeId: second.storeId }),
+    await tryAltered({ peerAddress: 'nowhere' }),
+    1,
+    /"nowhere" is not a valid address/,
+  );
+  assertRefused(
+    await tryAltered({ storeId: second.storeId }),
     3,
     /the disk or the key of n4 is another/,
   );
-  assertRefused(await altered({ more: '' }), 78, /unknown fields/);
-  assertRefused(await altered({ version: '2' }), 78, /unsupported version/);
-  const notOurs = ['--certificates', carried('signed')];
+  assertRefused(await tryAltered({ more: '' }), 78, /unknown fields/);
+  assertRefused(await tryAltered({ version: '2' }), 78, /unsupported version/);
+  const foreignCertificates = ['--certificates', scratchPath('signed')];
   assertRefused(
-    await admit(file, out, ...notOurs),
+    await admit(file, out, ...foreignCertificates),
     78,
     /the certificate is for another key than the one/,
   );
@@ -172,71 +188,75 @@ test('ID-04 a modified or forged request is refused and adds no member', async (
 });
 
 test('ID-04 a modified admission file, or one for another node, is refused before anything is written', async () => {
-  const out = carried('n4.admission');
-  const result = await admit(request(3, 'n4'), out);
+  const out = scratchPath('n4.admission');
+  const result = await admit(requestPath(3, 'n4'), out);
   assert.equal(result.code, 0, result.stderr);
-  const joinFour = (file: string): Promise<Ended> =>
+  const joinN4 = (file: string): Promise<CommandResult> =>
     stockade(['join', '--certificate', file, '--data', cluster.data(3), '--no-start']);
   const text = JSON.parse(readFileSync(out, 'utf8')) as Record<string, string>;
-  const altered = (fields: Readonly<Record<string, string>>): Promise<Ended> =>
-    joinFour(copyWithFields(out, carried('altered'), fields));
-  const ofTwo = JSON.parse(readFileSync(carried('n2.admission'), 'utf8')) as typeof text;
-  assertRefused(await joinFour(carried('n2.admission')), 78, /is for node n2, not for n4/);
-  assertRefused(await altered({ cluster: 'f'.repeat(32) }), 78, /is for cluster f{32}, not for/);
-  const { peerCertificate = '', clientCa = '', clusterRecord = '' } = ofTwo;
+  const tryAltered = (fields: Readonly<Record<string, string>>): Promise<CommandResult> =>
+    joinN4(copyWithFields(out, scratchPath('altered'), fields));
+  const n2Admission = JSON.parse(readFileSync(scratchPath('n2.admission'), 'utf8')) as typeof text;
+  assertRefused(await joinN4(scratchPath('n2.admission')), 78, /is for node n2, not for n4/);
+  assertRefused(await tryAltered({ cluster: 'f'.repeat(32) }), 78, /is for cluster f{32}, not for/);
+  const { peerCertificate = '', clientCa = '', clusterRecord = '' } = n2Admission;
   assertRefused(
-    await altered({ peerCertificate }),
+    await tryAltered({ peerCertificate }),
     78,
     /the key does not belong to the peer certificate/,
   );
-  assertRefused(await altered({ peerCa: clientCa }), 78, /certificate/);
-  assertRefused(await altered({ clusterRecord }), 78, /a cluster that has not admitted this node/);
+  assertRefused(await tryAltered({ peerCa: clientCa }), 78, /certificate/);
+  assertRefused(
+    await tryAltered({ clusterRecord }),
+    78,
+    /a cluster that has not admitted this node/,
+  );
   chmodSync(out, 0o644);
-  assertRefused(await joinFour(out), 78, /n4\.admission has mode 0644: other users can access it/);
-  const link = carried('link.admission');
+  assertRefused(await joinN4(out), 78, /n4\.admission has mode 0644: other users can access it/);
+  const link = scratchPath('link.admission');
   symlinkSync(out, link);
-  assertRefused(await joinFour(link), 78, /link\.admission has mode 0644/);
+  assertRefused(await joinN4(link), 78, /link\.admission has mode 0644/);
   chmodSync(out, 0o600);
-  const notThat = copyWithFields(request(3, 'n4'), carried('altered'), {});
-  assertRefused(await joinFour(notThat), 78, /it is another kind of file/);
+  const requestFile = copyWithFields(requestPath(3, 'n4'), scratchPath('altered'), {});
+  assertRefused(await joinN4(requestFile), 78, /it is another kind of file/);
   assert.throws(() => statSync(join(cluster.data(3), 'node.yaml')), { code: 'ENOENT' });
-  const again = await admit(request(3, 'n4'), carried('n4.again'));
+  const again = await admit(requestPath(3, 'n4'), scratchPath('n4.again'));
   assert.equal(again.code, 0, 'a repeated request succeeds');
-  assert.equal((await joinFour(carried('n4.again'))).code, 0);
-  assertRefused(await joinFour(out), 78, /no pending join request in/);
+  assert.equal((await joinN4(scratchPath('n4.again'))).code, 0);
+  assertRefused(await joinN4(out), 78, /no pending join request in/);
 });
 
 test('ID-05 the name of a member cannot be given to another node', async () => {
   assert.equal((await prepare(4, 'n2')).code, 0);
-  const taken = await admit(request(4, 'n2'), carried('never'));
-  assertRefused(taken, 5, /n2 is a member already/);
+  const duplicate = await admit(requestPath(4, 'n2'), scratchPath('never'));
+  assertRefused(duplicate, 5, /n2 is a member already/);
 });
 
 test('the output defaults to NAME.admission and overwrites only an admission for the same node', async () => {
-  const here = carried('here');
-  mkdirSync(here);
-  const admitHere = (): Promise<Ended> =>
-    stockade(['admit', '--request', request(3, 'n4'), '--data', cluster.data(0)], here);
-  const own = join(here, 'n4.admission');
+  const cwd = scratchPath('here');
+  mkdirSync(cwd);
+  const admitHere = (): Promise<CommandResult> =>
+    stockade(['admit', '--request', requestPath(3, 'n4'), '--data', cluster.data(0)], cwd);
+  const defaultOutput = join(cwd, 'n4.admission');
   for (const time of ['the first time', 'again']) {
     const admitted = await admitHere();
     assert.equal(admitted.code, 0, `${time}: ${admitted.stderr}`);
-    assert.equal(admitted.stdout, `${own}\n`);
-    assert.equal(statSync(own).mode & 0o777, 0o600);
+    assert.equal(admitted.stdout, `${defaultOutput}\n`);
+    assert.equal(statSync(defaultOutput).mode & 0o777, 0o600);
   }
-  assert.deepEqual(readdirSync(here), ['n4.admission']);
-  for (const other of ['of the operator', readFileSync(carried('n2.admission'), 'utf8')]) {
-    writeFileSync(own, other);
+  assert.deepEqual(readdirSync(cwd), ['n4.admission']);
+  for (const other of ['of the operator', readFileSync(scratchPath('n2.admission'), 'utf8')]) {
+    writeFileSync(defaultOutput, other);
     assertRefused(await admitHere(), 5, /n4\.admission already exists/);
-    assert.equal(readFileSync(own, 'utf8'), other);
+    assert.equal(readFileSync(defaultOutput, 'utf8'), other);
   }
 });
 
 test('every form of admission is refused during a CA rotation', async () => {
-  const authority = carried('rotating');
+  const authority = scratchPath('rotating');
   cpSync(join(cluster.data(0), 'authority'), authority, { recursive: true });
   chmodSync(authority, 0o700);
-  const rotate = (...more: readonly string[]) =>
+  const rotate = (...extraArgs: readonly string[]) =>
     promisify(execFile)(process.execPath, [
       certsProgram,
       'rotate',
@@ -244,34 +264,38 @@ test('every form of admission is refused during a CA rotation', async () => {
       'peer',
       '--authority',
       authority,
-      ...more,
+      ...extraArgs,
     ]);
-  const where = ['--data', cluster.data(0), '--authority', authority];
-  const prints =
+  const locationArgs = ['--data', cluster.data(0), '--authority', authority];
+  const expectedError =
     /the peer CA is being rotated: nodes cannot be admitted\n.*stockade-certs rotate --kind peer --status/;
   for (const stage of ['trust-both', 'reissue']) {
     await rotate(...(stage === 'reissue' ? ['--force'] : []));
     assert.match((await rotate('--status')).stdout, new RegExp(stage));
-    const byToken = await stockade(['admit', 'n5', ...where]);
-    assertRefused(byToken, 78, prints);
+    const byToken = await stockade(['admit', 'n5', ...locationArgs]);
+    assertRefused(byToken, 78, expectedError);
     assert.equal(byToken.stdout, '');
-    assertRefused(await stockade(['admit', '--request', request(3, 'n4'), ...where]), 78, prints);
+    assertRefused(
+      await stockade(['admit', '--request', requestPath(3, 'n4'), ...locationArgs]),
+      78,
+      expectedError,
+    );
   }
-  const signed = carried('signed');
+  const signed = scratchPath('signed');
   copyFileSync(join(authority, 'peer-ca.crt'), join(signed, 'peer-ca.crt'));
-  const elsewhere = ['--certificates', signed, '--out', carried('never')];
+  const elsewhere = ['--certificates', signed, '--out', scratchPath('never')];
   assertRefused(
-    await stockade(['admit', '--request', request(2, 'n3'), ...where, ...elsewhere]),
+    await stockade(['admit', '--request', requestPath(2, 'n3'), ...locationArgs, ...elsewhere]),
     78,
-    prints,
+    expectedError,
   );
 });
 
 test('admit reports a directory without a node', async () => {
-  const nowhere = carried('nowhere');
-  for (const what of [['n5'], ['--request', request(3, 'n4')]]) {
+  const nowhere = scratchPath('nowhere');
+  for (const subjectArgs of [['n5'], ['--request', requestPath(3, 'n4')]]) {
     assertRefused(
-      await stockade(['admit', ...what, '--data', nowhere]),
+      await stockade(['admit', ...subjectArgs, '--data', nowhere]),
       78,
       /there is no directory .*nowhere/,
     );

@@ -1,17 +1,17 @@
 // Change capture while leaders are killed under load: delivery is ordered and at least once.
 import assert from 'node:assert/strict';
+import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
-import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 
-const capturingCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => {
+const startCdcCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => {
   const ca = join(temporaryDirectory(t), 'sink-ca.pem');
   writeFileSync(ca, sink.ca);
-  const own = [
+  const settings = [
     'cdc:',
     '  enabled: true',
     `  endpoint: ${sink.url}`,
@@ -21,15 +21,15 @@ const capturingCluster = async (t: TestContext, sink: Sink): Promise<Cluster> =>
     '  tls:',
     `    ca: ${ca}`,
   ];
-  const cluster = await Cluster.startWith(`${own.join('\n')}\n`);
+  const cluster = await Cluster.startWith(`${settings.join('\n')}\n`);
   t.after(() => cluster.remove());
   return cluster;
 };
 
 const killLeader = async (cluster: Cluster): Promise<void> => {
-  const { at, term } = await cluster.leading();
+  const { at, term } = await cluster.waitForLeader();
   process.kill(cluster.file.nodes[at]?.pid ?? 0, 'SIGKILL');
-  await cluster.leading((at + 1) % 3, term);
+  await cluster.waitForLeader((at + 1) % 3, term);
   await eventually('the killed node is serving again', async () => {
     const response = await cluster.request(at, '/readyz').catch(() => undefined);
     return response?.status === 200;
@@ -37,7 +37,7 @@ const killLeader = async (cluster: Cluster): Promise<void> => {
 };
 
 /** Writes rows one by one until stopped, and returns those that were acknowledged. */
-const load = (cluster: Cluster): { readonly stop: () => Promise<readonly number[]> } => {
+const startLoad = (cluster: Cluster): { readonly stop: () => Promise<readonly number[]> } => {
   let running = true;
   const acknowledged: number[] = [];
   const work = async (): Promise<void> => {
@@ -91,9 +91,9 @@ const readStream = (
 
 test('after two leaders are killed under load, the webhook has every row in order and all streams match', async (t) => {
   const sink = await openSink(t);
-  const cluster = await capturingCluster(t, sink);
+  const cluster = await startCdcCluster(t, sink);
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
-  const writes = load(cluster);
+  const writes = startLoad(cluster);
   for (let round = 0; round < 2; round++) {
     const before = sink.accepted.length;
     await eventually('rows arrive', () => Promise.resolve(sink.accepted.length > before + 3));
@@ -106,14 +106,16 @@ test('after two leaders are killed under load, the webhook has every row in orde
   await eventually('the last row arrives', () =>
     Promise.resolve(messages().some(({ events }) => JSON.stringify(events).includes('"last"'))),
   );
-  const arrived = new Set(messages().flatMap(({ events }) => events.map((e) => e['new_row_id'])));
+  const deliveredIds = new Set(
+    messages().flatMap(({ events }) => events.map((e) => e['new_row_id'])),
+  );
   const committed = rows.map(([id]) => id);
   assert.deepEqual(
-    committed.filter((id) => !arrived.has(id)),
+    committed.filter((id) => !deliveredIds.has(id)),
     [],
   );
   assert.deepEqual(
-    acknowledged.filter((id) => !arrived.has(id)),
+    acknowledged.filter((id) => !deliveredIds.has(id)),
     [],
   );
   assert.ok(!sink.accepted.some(({ body }) => body.includes('GAP')));
@@ -126,21 +128,25 @@ test('after two leaders are killed under load, the webhook has every row in orde
   }
   // Every delivery of an index is identical, and matches the stream of every node.
   const indexes = messages().map(({ index }) => index);
-  const ends = [Math.min(...indexes), Math.max(...indexes)] as const;
-  const [one, ...others] = await Promise.all([0, 1, 2].map((at) => readStream(cluster, at, ends)));
-  assert.ok(one);
-  for (const other of others) assert.deepEqual(other, one);
-  const byIndex = new Map(one.map((text) => [(JSON.parse(text) as SinkMessage).index, text]));
+  const indexRange = [Math.min(...indexes), Math.max(...indexes)] as const;
+  const [firstStream, ...others] = await Promise.all(
+    [0, 1, 2].map((at) => readStream(cluster, at, indexRange)),
+  );
+  assert.ok(firstStream);
+  for (const other of others) assert.deepEqual(other, firstStream);
+  const byIndex = new Map(
+    firstStream.map((text) => [(JSON.parse(text) as SinkMessage).index, text]),
+  );
   for (const message of messages()) {
     assert.deepEqual(message, JSON.parse(byIndex.get(message.index) ?? 'null'));
   }
   // The sender records a delivery shortly after the receiver has it.
   const metrics = await eventually('the leader has recorded all deliveries', async () => {
-    const { at } = await cluster.leading();
+    const { at } = await cluster.waitForLeader();
     const { cdc } = (await cluster.request(at, '/status')).json as {
       readonly cdc: { readonly sending: boolean; readonly high_water_mark: number };
     };
-    if (!cdc.sending || cdc.high_water_mark < ends[1]) return undefined;
+    if (!cdc.sending || cdc.high_water_mark < indexRange[1]) return undefined;
     const { text } = await cluster.request(at, '/metrics');
     // The metrics of a busy writer may be missing or stale.
     const isReported = ['cdc_high_water_index', 'changes_stored_index'].every((name) =>
@@ -154,8 +160,8 @@ test('after two leaders are killed under load, the webhook has every row in orde
   for (const name of ['changes_gaps_total', 'cdc_lag_entries', 'cdc_failures_total']) {
     assert.match(metrics, new RegExp(`^stockade_${name} \\d`, 'm'));
   }
-  const doubles = messages().length - new Set(messages().map(({ index }) => index)).size;
+  const duplicates = messages().length - new Set(messages().map(({ index }) => index)).size;
   t.diagnostic(
-    `${committed.length} rows, ${sink.accepted.length} requests, ${doubles} entries twice`,
+    `${committed.length} rows, ${sink.accepted.length} requests, ${duplicates} entries twice`,
   );
 });

@@ -12,7 +12,7 @@ const endless =
 test('an endless read is cancelled when its client disconnects, before its deadline', async (t) => {
   const cluster = await Cluster.startSteady([]);
   t.after(() => cluster.remove());
-  const leader = (await cluster.leading()).at;
+  const leader = (await cluster.waitForLeader()).at;
   const ca = readFileSync(cluster.file.ca);
   const login = Buffer.from(`admin:${cluster.password}`).toString('base64');
   const line = `GET /db/query?db_timeout=10m&timeout=10m&q=${encodeURIComponent(endless)} HTTP/1.1`;

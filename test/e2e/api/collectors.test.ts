@@ -19,10 +19,10 @@ const promtool = '/usr/bin/promtool';
 const influxd = '/usr/bin/influxd';
 /** Not packaged by distributions; build it from its Go module. */
 const telegraf = process.env['STOCKADE_TELEGRAF'] ?? '/usr/bin/telegraf';
-const configuredTelegraf = fileURLToPath(
+const telegrafConfigPath = fileURLToPath(
   new URL('../../../config/telegraf/telegraf.conf', import.meta.url),
 );
-const configured = fileURLToPath(
+const prometheusConfigPath = fileURLToPath(
   new URL('../../../config/prometheus/prometheus.yaml', import.meta.url),
 );
 
@@ -37,11 +37,11 @@ after(() => cluster.remove());
 const samplesOf = (text: string, name: string): readonly string[] =>
   text.split('\n').filter((line) => line.startsWith(`${name}{`) || line.startsWith(`${name} `));
 
-const numberOf = (text: string, sample: string): number =>
+const metricValue = (text: string, sample: string): number =>
   Number(new RegExp(`^${sample.replace(/[{}]/g, '\\$&')} (\\S+)$`, 'm').exec(text)?.[1] ?? 'NaN');
 
 /** Makes a connection without TLS. */
-const refusedAt = (port: number): Promise<unknown> =>
+const connectWithoutTls = (port: number): Promise<unknown> =>
   new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => socket.write('GET / HTTP/1.1\r\n\r\n'));
     socket.on('error', () => undefined);
@@ -51,34 +51,34 @@ const refusedAt = (port: number): Promise<unknown> =>
 
 // Backups, maintenance and change capture are not configured, so they have no samples.
 test('a node reports every metric family, except those for events that have not occurred', async () => {
-  const { at: leader } = await cluster.leading();
+  const { at: leader } = await cluster.waitForLeader();
   await cluster.request(leader, '/nowhere');
   await cluster.query(leader, 'SELECT 1', 'none');
   const refused = 'stockade_connections_refused_total';
   const handshakes = (text: string): number =>
-    numberOf(text, `${refused}{port="api",reason="handshake"}`) || 0;
+    metricValue(text, `${refused}{port="api",reason="handshake"}`) || 0;
   // Readiness polling may have abandoned a connection to a slow node.
   const before = handshakes((await cluster.request(leader, '/metrics')).text);
-  for (const { url } of cluster.file.nodes) await refusedAt(Number(new URL(url).port));
+  for (const { url } of cluster.file.nodes) await connectWithoutTls(Number(new URL(url).port));
   const text = await eventually('writer and API server have reported their metrics', async () => {
     const { text: output } = await cluster.request(leader, '/metrics');
-    const isReported = numberOf(output, 'stockade_writer_batch_duration_seconds_count') > 0;
+    const isReported = metricValue(output, 'stockade_writer_batch_duration_seconds_count') > 0;
     // A stalled machine may have raised a temporary alarm.
     const hasNoAlarms = samplesOf(output, 'stockade_alarm').length === 0;
     return isReported && hasNoAlarms && handshakes(output) > before && output;
   });
-  const silent = Object.entries(families).filter(([name, { type }]) => {
+  const withoutSamples = Object.entries(families).filter(([name, { type }]) => {
     const sample = type === 'histogram' ? `${name}_count` : name;
     return samplesOf(text, sample).length === 0;
   });
   assert.deepEqual(
-    silent
+    withoutSamples
       .map(([name]) => name)
       .filter((name) => !/^stockade_(backup|maintenance_last|changes|cdc)_/.test(name)),
     ['stockade_alarm'],
   );
-  assert.ok(numberOf(text, 'stockade_log_sync_duration_seconds_count') > 0);
-  assert.ok(numberOf(text, 'stockade_raft_commit_duration_seconds_count') > 0);
+  assert.ok(metricValue(text, 'stockade_log_sync_duration_seconds_count') > 0);
+  assert.ok(metricValue(text, 'stockade_raft_commit_duration_seconds_count') > 0);
   assert.equal(samplesOf(text, 'stockade_raft_follower_lag_entries').length, 2);
   assert.deepEqual(
     samplesOf(text, 'stockade_peer_connected').map((line) => line.slice(-1)),
@@ -90,7 +90,7 @@ test('a node reports every metric family, except those for events that have not 
   ]);
   for (const kind of ['node', 'writer', 'api', 'reader']) {
     assert.ok(
-      numberOf(text, `stockade_process_resident_memory_bytes{process="${kind}"}`) > 1e7,
+      metricValue(text, `stockade_process_resident_memory_bytes{process="${kind}"}`) > 1e7,
       kind,
     );
   }
@@ -99,15 +99,15 @@ test('a node reports every metric family, except those for events that have not 
 });
 
 test("/metrics passes promtool's checks", async (t) => {
-  if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not here');
+  if (!existsSync(promtool)) return t.skip('promtool (Debian: prometheus) is not installed');
   const { text } = await cluster.request(0, '/metrics');
-  const ran = spawnSync(promtool, ['check', 'metrics'], { input: text, encoding: 'utf8' });
-  assert.equal(`${ran.stdout}${ran.stderr}`, '');
-  assert.equal(ran.status, 0);
+  const result = spawnSync(promtool, ['check', 'metrics'], { input: text, encoding: 'utf8' });
+  assert.equal(`${result.stdout}${result.stderr}`, '');
+  assert.equal(result.status, 0);
 });
 
-/** Starts a program that ends with the test. */
-const started = (t: TestContext, file: string, args: readonly string[]): ChildProcess => {
+/** Starts a program that is killed after the test. */
+const startProgram = (t: TestContext, file: string, args: readonly string[]): ChildProcess => {
   const child = spawn(file, args, { stdio: 'ignore' });
   t.after(
     () =>
@@ -120,7 +120,7 @@ const started = (t: TestContext, file: string, args: readonly string[]): ChildPr
   return child;
 };
 
-const fetched = (port: number, path: string): Promise<string> =>
+const httpGet = (port: number, path: string): Promise<string> =>
   new Promise((resolve) => {
     const outgoing = get({ host: '127.0.0.1', port, path, timeout: 5000 }, (response) => {
       let text = '';
@@ -133,28 +133,28 @@ const fetched = (port: number, path: string): Promise<string> =>
     outgoing.on('error', () => resolve(''));
   });
 
-const tokenOf = async (user: string): Promise<string> => {
-  const where = ['--file', cluster.file.auth];
-  const made = await stockade(['user', 'token', 'add', user, '--ttl', '1d', ...where]);
-  assert.equal(made.code, 0, made.stderr);
-  return /\bstk_\S+|\b[A-Za-z0-9_-]{32,}\b/.exec(made.stdout)?.[0] ?? '';
+const createToken = async (user: string): Promise<string> => {
+  const fileArgs = ['--file', cluster.file.auth];
+  const reply = await stockade(['user', 'token', 'add', user, '--ttl', '1d', ...fileArgs]);
+  assert.equal(reply.code, 0, reply.stderr);
+  return /\bstk_\S+|\b[A-Za-z0-9_-]{32,}\b/.exec(reply.stdout)?.[0] ?? '';
 };
 
 /** Adds a user with only `metrics`, authenticated by password, token or certificate. */
-const makeUsers = async (directory: string): Promise<void> => {
-  const where = ['--file', cluster.file.auth];
+const addMetricsUsers = async (directory: string): Promise<void> => {
+  const fileArgs = ['--file', cluster.file.auth];
   const password = join(directory, 'password');
   writeFileSync(password, 'fifteen bytes at the least', { mode: 0o600 });
   const perms = ['--perms', 'metrics'];
   for (const args of [
-    ['user', 'add', 'prometheus', ...perms, '--password-file', password, ...where],
-    ['user', 'add', 'by-token', ...perms, '--no-password', ...where],
-    ['user', 'add', 'by-certificate', ...perms, '--no-password', ...where],
+    ['user', 'add', 'prometheus', ...perms, '--password-file', password, ...fileArgs],
+    ['user', 'add', 'by-token', ...perms, '--no-password', ...fileArgs],
+    ['user', 'add', 'by-certificate', ...perms, '--no-password', ...fileArgs],
   ]) {
     const { code, stderr } = await stockade(args);
     assert.equal(code, 0, stderr);
   }
-  writeFileSync(join(directory, 'token'), await tokenOf('by-token'), { mode: 0o600 });
+  writeFileSync(join(directory, 'token'), await createToken('by-token'), { mode: 0o600 });
   const authority = {
     certificate: readFileSync(cluster.file.ca, 'utf8'),
     key: readFileSync(join(cluster.file.authority, 'client-ca.key'), 'utf8'),
@@ -168,7 +168,7 @@ const makeUsers = async (directory: string): Promise<void> => {
 
 /** Adapts config/prometheus to this cluster, with one job per authentication method. */
 const configurationText = (directory: string, influxPort: number): string => {
-  const { scrape_configs: jobs } = parseYaml(readFileSync(configured, 'utf8')) as {
+  const { scrape_configs: jobs } = parseYaml(readFileSync(prometheusConfigPath, 'utf8')) as {
     readonly scrape_configs: readonly Record<string, unknown>[];
   };
   const { basic_auth: basic, ...job } = jobs[0] ?? assert.fail('no job is configured');
@@ -194,7 +194,7 @@ const configurationText = (directory: string, influxPort: number): string => {
         authorization: { type: 'Bearer', credentials_file: join(directory, 'token') },
       },
       { ...common, job_name: 'by-certificate', tls_config: { ...tls, ...certificate } },
-      { ...common, job_name: 'by-nobody' },
+      { ...common, job_name: 'anonymous' },
     ],
   });
 };
@@ -208,7 +208,7 @@ const telegrafText = (directory: string, influxPort: number): string => {
     [/^ {2}bearer_token = .*$/m, `  bearer_token = "${join(directory, 'token')}"`],
     [/127\.0\.0\.1:8086/, `127.0.0.1:${influxPort}`],
   ];
-  let text = readFileSync(configuredTelegraf, 'utf8');
+  let text = readFileSync(telegrafConfigPath, 'utf8');
   for (const [pattern, value] of changes) {
     assert.match(text, pattern);
     text = text.replace(pattern, value);
@@ -234,20 +234,20 @@ bind-address = "127.0.0.1:${port + 1}"
 const startInflux = async (t: TestContext, directory: string, port: number): Promise<void> => {
   const file = join(directory, 'influxdb.conf');
   writeFileSync(file, influxText(join(directory, 'influx'), port));
-  started(t, influxd, ['-config', file]);
+  startProgram(t, influxd, ['-config', file]);
   await eventually('InfluxDB has a database', async () => {
     const query = encodeURIComponent('CREATE DATABASE stockade');
     // GET is sufficient for this statement.
-    const made = await fetched(port, `/query?q=${query}`);
-    return made.includes('"statement_id":0');
+    const reply = await httpGet(port, `/query?q=${query}`);
+    return reply.includes('"statement_id":0');
   });
 };
 
 test('Prometheus scrapes every node by password, token and certificate, never anonymously, and forwards to InfluxDB', async (t) => {
-  if (!existsSync(prometheus)) return t.skip('prometheus (Debian: prometheus) is not here');
+  if (!existsSync(prometheus)) return t.skip('prometheus (Debian: prometheus) is not installed');
   const directory = join(cluster.directory, '..', 'collectors');
   mkdirSync(directory, { mode: 0o700 });
-  await makeUsers(directory);
+  await addMetricsUsers(directory);
   const port = await freePortBase(1);
   const influxPort = port + 10;
   const hasInflux = existsSync(influxd);
@@ -256,14 +256,14 @@ test('Prometheus scrapes every node by password, token and certificate, never an
   writeFileSync(file, configurationText(directory, influxPort));
   const checked = spawnSync(promtool, ['check', 'config', file], { encoding: 'utf8' });
   assert.equal(checked.status, 0, checked.stdout + checked.stderr);
-  started(t, prometheus, [
+  startProgram(t, prometheus, [
     `--config.file=${file}`,
     `--storage.tsdb.path=${join(directory, 'prometheus')}`,
     `--web.listen-address=127.0.0.1:${port}`,
   ]);
   const query = async (expression: string): Promise<readonly Record<string, unknown>[]> => {
     const path = `/api/v1/query?query=${encodeURIComponent(expression)}`;
-    const text = await fetched(port, path);
+    const text = await httpGet(port, path);
     // Prometheus is not ready while it replays its storage.
     if (!text.startsWith('{')) return [];
     return (JSON.parse(text) as { data: { result: Record<string, unknown>[] } }).data.result;
@@ -272,13 +272,13 @@ test('Prometheus scrapes every node by password, token and certificate, never an
     'three nodes are scraped with three kinds of credentials',
     async () => (await query('up == 1')).length === 9,
   );
-  const outside = await eventually('anonymous scrapes fail', async () => {
+  const anonymousTargets = await eventually('anonymous scrapes fail', async () => {
     const found = await query('up == 0');
     // A slow node counts as down until the next scrape.
-    const isAnonymous = found.every((one) => JSON.stringify(one).includes('by-nobody'));
+    const isAnonymous = found.every((one) => JSON.stringify(one).includes('anonymous'));
     return found.length === 3 && isAnonymous ? found : undefined;
   });
-  assert.match(JSON.stringify(outside), /by-nobody.*by-nobody.*by-nobody/);
+  assert.match(JSON.stringify(anonymousTargets), /anonymous.*anonymous.*anonymous/);
   await eventually('each job reports one leader', async () => {
     const leaders = await query('sum by (job) (stockade_raft_role{role="leader"})');
     const counts = (leaders as { value: [number, string] }[]).map(({ value }) => value[1]);
@@ -288,23 +288,23 @@ test('Prometheus scrapes every node by password, token and certificate, never an
     const quantile = 'histogram_quantile(0.99, stockade_log_sync_duration_seconds_bucket)';
     return (await query(quantile)).length > 0;
   });
-  if (!hasInflux) return t.diagnostic('InfluxDB (Debian: influxdb) is not here');
+  if (!hasInflux) return t.diagnostic('InfluxDB (Debian: influxdb) is not installed');
   await eventually('InfluxDB has the term of each node', async () => {
     const sql = encodeURIComponent(
       "SELECT last(value) FROM stockade_raft_term WHERE job = 'stockade' GROUP BY instance",
     );
-    const text = await fetched(influxPort, `/query?db=stockade&q=${sql}`);
+    const text = await httpGet(influxPort, `/query?db=stockade&q=${sql}`);
     return text.match(/"instance"/g)?.length === 3;
   });
 });
 
 test('Telegraf forwards the metrics of every node to InfluxDB, using a token', async (t) => {
   if (!existsSync(telegraf) || !existsSync(influxd)) {
-    return t.skip('Telegraf (STOCKADE_TELEGRAF) or InfluxDB is not here');
+    return t.skip('Telegraf (STOCKADE_TELEGRAF) or InfluxDB is not installed');
   }
   const directory = join(cluster.directory, '..', 'telegraf');
   mkdirSync(directory, { mode: 0o700 });
-  const made = await stockade([
+  const reply = await stockade([
     'user',
     'add',
     'telegraf',
@@ -314,20 +314,20 @@ test('Telegraf forwards the metrics of every node to InfluxDB, using a token', a
     '--file',
     cluster.file.auth,
   ]);
-  assert.equal(made.code, 0, made.stderr);
-  writeFileSync(join(directory, 'token'), await tokenOf('telegraf'), { mode: 0o600 });
+  assert.equal(reply.code, 0, reply.stderr);
+  writeFileSync(join(directory, 'token'), await createToken('telegraf'), { mode: 0o600 });
   const influxPort = (await freePortBase(1)) + 10;
   await startInflux(t, directory, influxPort);
   const file = join(directory, 'telegraf.conf');
   writeFileSync(file, telegrafText(directory, influxPort));
   await eventually('InfluxDB has the term of each node', async () => {
-    const ran = spawnSync(telegraf, ['--config', file, '--once'], { encoding: 'utf8' });
+    const result = spawnSync(telegraf, ['--config', file, '--once'], { encoding: 'utf8' });
     // The nodes reload their users periodically.
-    if (ran.status !== 0) return undefined;
+    if (result.status !== 0) return undefined;
     const sql = encodeURIComponent(
       'SELECT * FROM prometheus WHERE stockade_raft_term > 0 GROUP BY url',
     );
-    const text = await fetched(influxPort, `/query?db=stockade&q=${sql}`);
+    const text = await httpGet(influxPort, `/query?db=stockade&q=${sql}`);
     return new Set(text.match(/"url":"[^"]+"/g)).size === 3;
   });
 });

@@ -29,22 +29,22 @@ const sendUntilResponse = (
   text?: string,
 ): Promise<HttpResponse> =>
   eventually('a response arrives', async () => {
-    const reported = await write(cluster, at, id, text);
-    return reported?.status === 200 || reported?.status === 422 ? reported : undefined;
+    const response = await write(cluster, at, id, text);
+    return response?.status === 200 || response?.status === 422 ? response : undefined;
   });
 
 interface Load {
   /** The final response to each write. */
   readonly responses: Map<number, string>;
   /** Writes that were retried because their outcome was unknown. */
-  readonly unsure: Set<number>;
+  readonly unknownOutcome: Set<number>;
   stop(): Promise<void>;
 }
 
 /** Starts clients that try each write on one node after another until it gets a result. */
 const startLoad = (cluster: Cluster): Load => {
   const responses = new Map<number, string>();
-  const unsure = new Set<number>();
+  const unknownOutcome = new Set<number>();
   let running = true;
   let next = 0;
   const writer = async (): Promise<void> => {
@@ -54,7 +54,7 @@ const startLoad = (cluster: Cluster): Load => {
         const response = await write(cluster, (id + attempt) % cluster.nodeCount, id);
         if (response?.status === 200) responses.set(id, response.text);
         else {
-          if (response?.text.includes('"applied":"no"') !== true) unsure.add(id);
+          if (response?.text.includes('"applied":"no"') !== true) unknownOutcome.add(id);
           await new Promise((resolve) => setTimeout(resolve, 20));
         }
       }
@@ -65,11 +65,11 @@ const startLoad = (cluster: Cluster): Load => {
     running = false;
     await Promise.all(writers);
   };
-  return { responses, unsure, stop };
+  return { responses, unknownOutcome, stop };
 };
 
 const killLeader = async (cluster: Cluster): Promise<void> => {
-  const leader = await cluster.leading();
+  const leader = await cluster.waitForLeader();
   const { pid, name } = cluster.file.nodes[leader.at] ?? { pid: 0, name: '' };
   assert.notEqual(pid, 0);
   process.kill(pid, 'SIGKILL');
@@ -90,11 +90,11 @@ test('writes retried while leaders are killed are applied once and get the same 
     await killLeader(cluster);
   }
   await load.stop();
-  const { responses, unsure } = load;
+  const { responses, unknownOutcome } = load;
 
   // If the keys were forgotten, each retry would add a row.
-  const again = [...responses.keys()].slice(-100);
-  for (const id of new Set([...again, ...unsure])) {
+  const recentIds = [...responses.keys()].slice(-100);
+  for (const id of new Set([...recentIds, ...unknownOutcome])) {
     const response = await sendUntilResponse(cluster, id % 3, id);
     assert.equal(response.text, responses.get(id), `write ${id}`);
     assert.doesNotMatch(response.text, /"error"/);
@@ -105,7 +105,7 @@ test('writes retried while leaders are killed are applied once and get the same 
     'linearizable',
   );
   assert.deepEqual([total, distinct], [responses.size, responses.size]);
-  t.diagnostic(`${responses.size} writes, ${unsure.size} of unknown fate sent again`);
+  t.diagnostic(`${responses.size} writes, ${unknownOutcome.size} retried with an unknown outcome`);
 });
 
 test('a key survives a crash, and reusing it with another body is refused', async (t) => {

@@ -6,7 +6,7 @@ import { Cluster } from '#test/e2e/support/cluster.ts';
 test('maximum-size results, thousands of long errors and a partial character all get a response', async (t) => {
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
-  const { at: leader } = await cluster.leading();
+  const { at: leader } = await cluster.waitForLeader();
   const follower = (leader + 1) % 3;
   const send = async (at: number, path: string, statements: readonly unknown[]) =>
     (await cluster.request(at, `/db/${path}`, { body: JSON.stringify(statements) })).text.slice(
@@ -17,9 +17,9 @@ test('maximum-size results, thousands of long errors and a partial character all
     'CREATE TABLE t (a); CREATE TABLE never (a)',
     `CREATE TRIGGER g BEFORE INSERT ON never BEGIN SELECT RAISE(ABORT, '${'<'.repeat(1000)}'); END`,
   ]);
-  const half = [['INSERT INTO t VALUES (?)', '\ud83d']];
-  assert.match(await send(follower, 'execute?queue&wait', half), /bad_request/);
-  assert.match(await send(follower, 'execute', half), /bad_request/);
+  const loneSurrogate = [['INSERT INTO t VALUES (?)', '\ud83d']];
+  assert.match(await send(follower, 'execute?queue&wait', loneSurrogate), /bad_request/);
+  assert.match(await send(follower, 'execute', loneSurrogate), /bad_request/);
   assert.doesNotMatch((await cluster.request(follower, '/queries')).text, /forwarded/);
   const longest = ['SELECT hex(zeroblob(8388570)) a'];
   assert.match(await send(follower, 'query', longest), /result_too_large/);

@@ -8,7 +8,11 @@ import { test } from 'node:test';
 import { DataApiClient } from 'rqlite-js';
 import { Cluster } from '#test/e2e/support/cluster.ts';
 
-const rows = async (client: DataApiClient, sql: unknown, level = 'weak'): Promise<unknown[]> => {
+const queryRows = async (
+  client: DataApiClient,
+  sql: unknown,
+  level = 'weak',
+): Promise<unknown[]> => {
   const read = await client.query(sql, { level });
   assert.equal(read.hasError(), false, read.toString());
   return read.toArray();
@@ -21,7 +25,7 @@ const write = async (client: DataApiClient, ...statement: unknown[]): Promise<un
   return written.get(0)?.getRowsAffected();
 };
 
-const crud = async (client: DataApiClient): Promise<void> => {
+const checkCrud = async (client: DataApiClient): Promise<void> => {
   await write(client, 'CREATE TABLE foo (id INTEGER PRIMARY KEY, name TEXT UNIQUE)');
   const inserted = await client.execute([
     ['INSERT INTO foo(name) VALUES(?)', 'fiona'],
@@ -30,15 +34,15 @@ const crud = async (client: DataApiClient): Promise<void> => {
   assert.equal(inserted.hasError(), false, inserted.toString());
   assert.equal(inserted.get(1)?.getLastInsertId(), 2);
   assert.equal(await write(client, 'UPDATE foo SET name = ? WHERE id = ?', "it's", 1), 1);
-  assert.deepEqual(await rows(client, 'SELECT id, name FROM foo ORDER BY id', 'strong'), [
+  assert.deepEqual(await queryRows(client, 'SELECT id, name FROM foo ORDER BY id', 'strong'), [
     { id: 1, name: "it's" },
     { id: 2, name: 'žofie 🚀' },
   ]);
   assert.equal(await write(client, 'DELETE FROM foo WHERE id = ?', 1), 1);
-  assert.deepEqual(await rows(client, [['SELECT id FROM foo WHERE id > ?', 0]]), [{ id: 2 }]);
+  assert.deepEqual(await queryRows(client, [['SELECT id FROM foo WHERE id > ?', 0]]), [{ id: 2 }]);
 };
 
-const transactions = async (client: DataApiClient): Promise<void> => {
+const checkTransactions = async (client: DataApiClient): Promise<void> => {
   await write(client, 'CREATE TABLE once (n UNIQUE)');
   const insert = (...numbers: number[]): ReturnType<DataApiClient['execute']> =>
     client.execute(
@@ -47,17 +51,17 @@ const transactions = async (client: DataApiClient): Promise<void> => {
     );
   assert.equal((await insert(1, 2)).hasError(), false);
   assert.match(String((await insert(3, 1)).getFirstError()), /UNIQUE constraint failed: once\.n/);
-  const kept = await rows(client, 'SELECT n FROM once ORDER BY n', 'linearizable');
-  assert.deepEqual(kept, [{ n: 1 }, { n: 2 }]);
+  const storedRows = await queryRows(client, 'SELECT n FROM once ORDER BY n', 'linearizable');
+  assert.deepEqual(storedRows, [{ n: 1 }, { n: 2 }]);
 };
 
-const errors = async (client: DataApiClient): Promise<void> => {
+const checkErrors = async (client: DataApiClient): Promise<void> => {
   const read = await client.query('SELECT * FROM nothing_here');
   assert.match(String(read.getFirstError()), /no such table: nothing_here/);
   assert.match(String((await client.execute('INSERT nonsense')).getFirstError()), /syntax error/);
 };
 
-const blobs = async (client: DataApiClient): Promise<void> => {
+const checkBlobs = async (client: DataApiClient): Promise<void> => {
   const bytes = Buffer.from(Array.from({ length: 256 }, (_none, at) => at));
   await write(client, 'CREATE TABLE blobs (b BLOB)');
   await write(
@@ -67,25 +71,25 @@ const blobs = async (client: DataApiClient): Promise<void> => {
     `x'${bytes.toString('hex')}'`,
   );
   const row = { kind: 'blob', b: bytes.toString('base64') };
-  assert.deepEqual(await rows(client, 'SELECT typeof(b) AS kind, b FROM blobs'), [row, row]);
+  assert.deepEqual(await queryRows(client, 'SELECT typeof(b) AS kind, b FROM blobs'), [row, row]);
 };
 
 /** The client parses numbers as doubles. Above 2^53 it needs text or a streamed response. */
-const integers = async (client: DataApiClient): Promise<void> => {
-  const [least, most] = [String(-(2n ** 63n)), String(2n ** 63n - 1n)];
+const checkIntegers = async (client: DataApiClient): Promise<void> => {
+  const [min, max] = [String(-(2n ** 63n)), String(2n ** 63n - 1n)];
   await write(client, 'CREATE TABLE wide (n INTEGER)');
-  await write(client, 'INSERT INTO wide VALUES(?), (?)', least, most);
-  assert.deepEqual(await rows(client, 'SELECT CAST(n AS TEXT) AS n FROM wide'), [
-    { n: least },
-    { n: most },
+  await write(client, 'INSERT INTO wide VALUES(?), (?)', min, max);
+  assert.deepEqual(await queryRows(client, 'SELECT CAST(n AS TEXT) AS n FROM wide'), [
+    { n: min },
+    { n: max },
   ]);
   const query = { q: 'SELECT n FROM wide' };
   const response = await text(await client.fetch({ uri: '/db/query', query, stream: true }));
-  assert.ok(response.includes(`"values":[[${least}],[${most}]]`), response);
+  assert.ok(response.includes(`"values":[[${min}],[${max}]]`), response);
 };
 
 /** `execute` and `query` cannot ask for a redirect; `fetch`, on which they are built, can. */
-const redirects = async (client: DataApiClient): Promise<void> => {
+const checkRedirects = async (client: DataApiClient): Promise<void> => {
   await write(client, 'CREATE TABLE led (n)');
   const body = ['INSERT INTO led VALUES(1)'];
   const request = { uri: '/db/execute?redirect', httpMethod: 'post', body };
@@ -93,7 +97,7 @@ const redirects = async (client: DataApiClient): Promise<void> => {
   await assert.rejects(client.fetch({ ...request, maxRedirects: 0 }), /MAX_REDIRECTS/);
   const followed = await client.fetch({ ...request, maxRedirects: 1 });
   assert.deepEqual(followed.body, { results: [{ last_insert_id: 1, rows_affected: 1 }] });
-  assert.deepEqual(await rows(client, 'SELECT n FROM led'), [{ n: 1 }]);
+  assert.deepEqual(await queryRows(client, 'SELECT n FROM led'), [{ n: 1 }]);
 };
 
 test('rqlite-js connected to a follower', async (t) => {
@@ -101,19 +105,19 @@ test('rqlite-js connected to a follower', async (t) => {
   t.after(() => cluster.remove());
   const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
   t.after(() => agent.destroy());
-  const leadership = await cluster.leading();
+  const leadership = await cluster.waitForLeader();
   const follower = (leadership.at + 1) % cluster.nodeCount;
   const client = new DataApiClient(cluster.file.nodes[follower]?.url ?? '', {
     authentication: { username: 'admin', password: cluster.password },
     httpsAgent: agent,
   });
 
-  await t.test('creates, reads, updates and deletes with parameters', () => crud(client));
-  await t.test('applies a transaction atomically', () => transactions(client));
-  await t.test('reports SQLite errors', () => errors(client));
-  await t.test('round-trips a BLOB', () => blobs(client));
-  await t.test('round-trips 64-bit integers', () => integers(client));
-  await t.test('follows a 301 to the leader, with body and password', () => redirects(client));
+  await t.test('creates, reads, updates and deletes with parameters', () => checkCrud(client));
+  await t.test('applies a transaction atomically', () => checkTransactions(client));
+  await t.test('reports SQLite errors', () => checkErrors(client));
+  await t.test('round-trips a BLOB', () => checkBlobs(client));
+  await t.test('round-trips 64-bit integers', () => checkIntegers(client));
+  await t.test('follows a 301 to the leader, with body and password', () => checkRedirects(client));
   assert.deepEqual(await cluster.leadership(follower), leadership, 'the node remained a follower');
 });
 

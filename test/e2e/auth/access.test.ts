@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
-import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import type { RequestOptions } from '#test/e2e/support/request.ts';
 
 const password = 'a password of the tests';
 const users = ['query', 'execute', 'status', 'ready', 'leader-ops'] as const;
 /** A separate user for wrong passwords, so that its throttling does not delay the others. */
-const mistaken = 'mistaken';
+const throttledUser = 'mistaken';
 let cluster: Cluster;
 
 before(async () => {
@@ -17,7 +17,7 @@ before(async () => {
   const hash = hashPassword(password, 10);
   const file = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as unknown[];
   for (const name of users) file.push({ username: name, password: hash, perms: [name] });
-  file.push({ username: mistaken, password: hash, perms: ['all'] });
+  file.push({ username: throttledUser, password: hash, perms: ['all'] });
   writeFileSync(cluster.file.auth, JSON.stringify(file));
   for (const { pid } of cluster.file.nodes) process.kill(pid, 'SIGHUP');
   for (let at = 0; at < 3; at++) {
@@ -52,14 +52,14 @@ const routes: readonly {
 test('AZ-01 missing or wrong credentials are rejected on every route and node', async () => {
   for (let at = 0; at < 3; at++) {
     for (const { path, options } of routes) {
-      const none = await cluster.request(at, path, { ...options, user: undefined });
-      assert.equal(none.status, 401, path);
-      assert.match(none.text, /"code":"unauthenticated"/);
-      assert.equal(none.headers['x-rqlite-version'], undefined);
+      const anonymous = await cluster.request(at, path, { ...options, user: undefined });
+      assert.equal(anonymous.status, 401, path);
+      assert.match(anonymous.text, /"code":"unauthenticated"/);
+      assert.equal(anonymous.headers['x-rqlite-version'], undefined);
     }
   }
   for (const { path, options } of routes) {
-    const user = { name: mistaken, password: 'wrong' };
+    const user = { name: throttledUser, password: 'wrong' };
     const wrong = await cluster.request(0, path, { ...options, user });
     assert.ok(wrong.status === 401 || wrong.status === 429, `${path}: ${wrong.status}`);
   }
@@ -70,7 +70,9 @@ test('AZ-01 each permission allows exactly its routes, on every node', async () 
     for (const { path, options, needs } of routes) {
       for (const name of users) {
         const user = { name, password };
-        const response = await waitForLeader(() => cluster.request(at, path, { ...options, user }));
+        const response = await retryDuringElection(() =>
+          cluster.request(at, path, { ...options, user }),
+        );
         const allowed = needs.length === 1 && needs[0] === name;
         assert.equal(
           response.status,
@@ -90,19 +92,19 @@ test('/readyz without credentials reveals only readiness', async () => {
       return response.status === 200 && response;
     });
   assert.equal((await ready({ user: undefined })).text, 'ready');
-  const known = await ready({});
-  assert.match(known.text, /^\[\+\]node ok\n\[\+\]leader ok\n\[\+\]store ok\n/);
+  const authenticated = await ready({});
+  assert.match(authenticated.text, /^\[\+\]node ok\n\[\+\]leader ok\n\[\+\]store ok\n/);
 });
 
 test('64-bit integers, BLOBs, NULL and Unicode round-trip through any node', async () => {
   await cluster.execute(1, ['CREATE TABLE v (i INTEGER, b BLOB, n, t TEXT, r REAL)']);
   const body =
     '[["INSERT INTO v VALUES (?, ?, ?, ?, ?)", 9223372036854775807, [0, 255, 16], null, "né \\u0000 🚀 \\"", 1.0]]';
-  const written = await waitForLeader(() => cluster.request(2, '/db/execute', { body }));
+  const written = await retryDuringElection(() => cluster.request(2, '/db/execute', { body }));
   assert.equal(written.text, '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
   for (let at = 0; at < 3; at++) {
     const path = '/db/query?level=strong&q=SELECT%20*%20FROM%20v';
-    const response = await waitForLeader(() => cluster.request(at, path));
+    const response = await retryDuringElection(() => cluster.request(at, path));
     assert.equal(
       response.text,
       '{"results":[{"columns":["i","b","n","t","r"],"types":["integer","blob","","text","real"],' +
@@ -112,8 +114,8 @@ test('64-bit integers, BLOBs, NULL and Unicode round-trip through any node', asy
 });
 
 test('a statement error is returned as a result, and a bad request as a coded 400', async () => {
-  const nowhere = { body: json(['INSERT INTO nowhere VALUES (1)']) };
-  const wrong = await waitForLeader(() => cluster.request(0, '/db/execute', nowhere));
+  const missingTable = { body: json(['INSERT INTO nowhere VALUES (1)']) };
+  const wrong = await retryDuringElection(() => cluster.request(0, '/db/execute', missingTable));
   assert.equal(wrong.text, '{"results":[{"error":"no such table: nowhere"}]}');
   for (const body of ['', '{', '[]', '[1]', '{"a":1}', '[["SELECT ?", {"a":{}}]]', '"x"']) {
     const response = await cluster.request(0, '/db/execute', { body });
@@ -121,7 +123,7 @@ test('a statement error is returned as a result, and a bad request as a coded 40
     assert.match(response.text, /"code":"bad_request","requestId":"[^"]+","applied":"no"/);
   }
   const attach = { body: json(["ATTACH 'x' AS y"]) };
-  const forbidden = await waitForLeader(() => cluster.request(1, '/db/execute', attach));
+  const forbidden = await retryDuringElection(() => cluster.request(1, '/db/execute', attach));
   assert.equal(forbidden.status, 400);
   assert.match(forbidden.text, /"code":"statement_refused"/);
 });
@@ -137,14 +139,14 @@ test('/status reports the engine and the sizes of the database and its log', asy
 });
 
 test('AUD-01 /status and /metrics report the state and growth of the audit log', async () => {
-  const linesOf = async (): Promise<number> => {
+  const countAuditLines = async (): Promise<number> => {
     const { text } = await cluster.request(0, '/metrics');
     assert.match(text, /^stockade_audit_failing 0$/m);
     return Number(/^stockade_audit_lines_total (\d+)$/m.exec(text)?.[1]);
   };
-  const before = await linesOf();
+  const before = await countAuditLines();
   await cluster.request(0, '/auth/reload', { method: 'POST' });
-  await eventually('the new audit line is counted', async () => (await linesOf()) > before);
+  await eventually('the new audit line is counted', async () => (await countAuditLines()) > before);
   const { audit } = (await cluster.request(0, '/status')).json as {
     readonly audit: Readonly<Record<string, unknown>>;
   };

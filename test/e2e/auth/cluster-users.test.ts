@@ -6,9 +6,9 @@ import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { adminStatus } from '#ipc/admin-rpc.ts';
-import { eventually, stockade, whenReady } from '#test/e2e/support/cluster.ts';
+import { eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
 const password = 'a password of the tests';
 const hash = hashPassword(password, 10);
@@ -16,21 +16,21 @@ const basic = (name: string): string => `Basic ${btoa(`${name}:${password}`)}`;
 const entry = (username: string) => ({ username, password: hash, perms: ['query'] });
 
 let cluster: FormedCluster;
-const nodes: Running[] = [];
-let revoked = '';
+const nodes: RunningCommand[] = [];
+let revokedHeader = '';
 
 const authPath = (at: number): string => join(cluster.data(at), 'auth.json');
 const usersAt = (at: number) => JSON.parse(readFileSync(authPath(at), 'utf8')) as object[];
 const run = (at: number, ...args: string[]) => stockade([...args, '--data', cluster.data(at)]);
 
-const user = async (at: number, ...args: string[]) => {
+const runUserCommand = async (at: number, ...args: string[]) => {
   const result = await run(at, 'user', ...args);
   assert.equal(result.code, 0, result.stderr);
   return result;
 };
 
 /** The status of a read that the node serves without the leader; 0 if it does not listen. */
-const read = (at: number, authorization: string): Promise<number> =>
+const readStatus = (at: number, authorization: string): Promise<number> =>
   cluster.request(at, '/db/query?level=none&q=SELECT+1', undefined, authorization).then(
     ({ status }) => status,
     () => 0,
@@ -41,7 +41,7 @@ const start = (at: number, ...flags: string[]): void => {
   nodes[at] = cluster.start(['run', ...config, ...flags]);
 };
 
-const ready = (at: number) =>
+const waitUntilReady = (at: number) =>
   eventually(`node ${at} is ready`, () =>
     cluster.request(at, '/readyz').then(
       ({ status }) => status === 200,
@@ -49,7 +49,7 @@ const ready = (at: number) =>
     ),
   );
 
-const alarm = (at: number, name: string, isRaised: boolean) =>
+const waitForAlarm = (at: number, name: string, isRaised: boolean) =>
   eventually(
     `${name} is ${isRaised}`,
     async () => (await cluster.request(at, '/status')).text.includes(name) === isRaised,
@@ -59,14 +59,14 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   const tokens = await cluster.init(['n2', 'n3']);
   for (const [at, token] of tokens.entries()) cluster.join(at + 1, token);
-  await Promise.all([0, 1, 2].map(ready));
+  await Promise.all([0, 1, 2].map(waitUntilReady));
   await eventually('three voters', async () => {
     const { store } = await cluster.status(0);
     return store.nodes.filter(({ suffrage }) => /^voter$/i.test(suffrage)).length === 3;
   });
   await cluster.stopAll();
   for (const at of [0, 1, 2]) start(at);
-  await Promise.all([0, 1, 2].map(ready));
+  await Promise.all([0, 1, 2].map(waitUntilReady));
 });
 after(() => cluster.remove());
 
@@ -74,53 +74,55 @@ test('USR-02 differing auth files raise an alarm, and user apply makes one of th
   // Enough users for overflow pages, which the backup test needs to see freed.
   const many = Array.from({ length: 500 }, (_, n) => entry(`u${n}`));
   writeFileSync(authPath(1), JSON.stringify([...usersAt(1), entry('app'), ...many]));
-  await alarm(1, 'users_differ', true);
+  await waitForAlarm(1, 'users_differ', true);
   assert.match((await run(0, 'user', 'grant', 'admin', 'query')).stderr, /differs on n2/);
-  await user(1, 'apply', authPath(1));
-  for (const at of [0, 1, 2]) assert.equal(await read(at, basic('app')), 200);
-  await alarm(1, 'users_differ', false);
+  await runUserCommand(1, 'apply', authPath(1));
+  for (const at of [0, 1, 2]) assert.equal(await readStatus(at, basic('app')), 200);
+  await waitForAlarm(1, 'users_differ', false);
 });
 
 test('AUTH-10 an invalid file is refused with its line number, and the users are unchanged', async () => {
   const path = join(cluster.directory, 'invalid.json');
   writeFileSync(path, '[\n\n{"username": "x", "password": null, "perms": ["al"]}]');
   assert.match((await run(1, 'user', 'apply', path)).stderr, /line 3: unknown permission/);
-  assert.equal(await read(1, basic('app')), 200);
+  assert.equal(await readStatus(1, basic('app')), 200);
 });
 
 test('USR-02 an edit of the local copy raises an alarm until it is applied', async () => {
   writeFileSync(authPath(1), JSON.stringify([...usersAt(1).slice(0, 3), entry('eve')]));
-  await alarm(1, 'auth_file_ignored', true);
-  assert.equal(await read(1, basic('eve')), 401);
-  await user(1, 'apply', authPath(1));
-  assert.equal(await read(2, basic('eve')), 200);
-  await alarm(1, 'auth_file_ignored', false);
+  await waitForAlarm(1, 'auth_file_ignored', true);
+  assert.equal(await readStatus(1, basic('eve')), 401);
+  await runUserCommand(1, 'apply', authPath(1));
+  assert.equal(await readStatus(2, basic('eve')), 200);
+  await waitForAlarm(1, 'auth_file_ignored', false);
 });
 
 test('USR-01 a revocation holds at once on running nodes, and on a returning node once it is ready', async () => {
-  const token = (await user(0, 'token', 'add', 'app')).stdout.trim();
-  revoked = `Bearer ${token}`;
-  for (const at of [0, 1, 2]) assert.equal(await read(at, revoked), 200);
+  const token = (await runUserCommand(0, 'token', 'add', 'app')).stdout.trim();
+  revokedHeader = `Bearer ${token}`;
+  for (const at of [0, 1, 2]) assert.equal(await readStatus(at, revokedHeader), 200);
   await nodes[2]?.stop();
   assert.match((await run(2, 'user', 'remove', 'app')).stderr, /this node is not running/);
   // Concurrent commands must not overwrite each other.
   const [{ stderr }] = await Promise.all([
-    user(0, 'token', 'revoke', token),
-    user(0, 'passwd', 'eve', '--no-password'),
-    user(0, 'revoke', 'u0', 'query'),
+    runUserCommand(0, 'token', 'revoke', token),
+    runUserCommand(0, 'passwd', 'eve', '--no-password'),
+    runUserCommand(0, 'revoke', 'u0', 'query'),
   ]);
   assert.match(stderr, /not yet in force on .*n3/);
   const statuses = (at: number) =>
-    Promise.all([revoked, basic('eve'), basic('u0'), basic('app')].map((each) => read(at, each)));
+    Promise.all(
+      [revokedHeader, basic('eve'), basic('u0'), basic('app')].map((each) => readStatus(at, each)),
+    );
   for (const at of [0, 1]) assert.deepEqual(await statuses(at), [401, 401, 403, 200]);
   start(2);
-  await ready(2);
+  await waitUntilReady(2);
   assert.deepEqual(await statuses(2), [401, 401, 403, 200]);
 });
 
 test('USR-03 no backup or query reveals current or former password hashes', async () => {
   for (const query of ['', '?vacuum', '?fmt=sql']) {
-    const backup = await whenReady(() => cluster.request(0, `/db/backup${query}`));
+    const backup = await retryUntilReady(() => cluster.request(0, `/db/backup${query}`));
     assert.equal(backup.status, 200);
     assert.ok(!backup.text.includes(hash), query);
   }
@@ -131,7 +133,7 @@ test('USR-03 no backup or query reveals current or former password hashes', asyn
 
 test('USR-01 users survive a load, and reach a node through a snapshot', async () => {
   await nodes[2]?.stop();
-  await user(0, 'remove', 'u0');
+  await runUserCommand(0, 'remove', 'u0');
   const file = join(cluster.directory, 'backup.db');
   for (const args of [
     ['backup', file],
@@ -149,9 +151,9 @@ test('USR-01 users survive a load, and reach a node through a snapshot', async (
   for (const at of [0, 1])
     assert.ok((await cluster.request(at, '/snapshot?trailing_logs=1', '')).status < 300);
   start(2);
-  await ready(2);
-  assert.equal(await read(2, basic('u0')), 401);
-  assert.equal(await read(2, basic('app')), 200);
+  await waitUntilReady(2);
+  assert.equal(await readStatus(2, basic('u0')), 401);
+  assert.equal(await readStatus(2, basic('app')), 200);
   await nodes[2]?.waitForOutput(/snapshot installed/);
 });
 
@@ -161,7 +163,7 @@ test('USR-04 without a quorum, auth.source=file gives access, and recovery keeps
   start(0, '--auth.source', 'file');
   await eventually(
     'the local user is served',
-    async () => (await read(0, basic('rescue'))) === 200,
+    async () => (await readStatus(0, basic('rescue'))) === 200,
   );
   await cluster.stopAll();
   const recovered = await stockade([
@@ -173,8 +175,8 @@ test('USR-04 without a quorum, auth.source=file gives access, and recovery keeps
   ]);
   assert.equal(recovered.code, 0, recovered.stderr);
   start(0);
-  await ready(0);
-  assert.equal(await read(0, basic('rescue')), 401);
-  assert.equal(await read(0, revoked), 401);
-  assert.equal(await read(0, basic('app')), 200);
+  await waitUntilReady(0);
+  assert.equal(await readStatus(0, basic('rescue')), 401);
+  assert.equal(await readStatus(0, revokedHeader), 401);
+  assert.equal(await readStatus(0, basic('app')), 200);
 });

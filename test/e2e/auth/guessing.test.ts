@@ -23,7 +23,7 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second are throttled with
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   const { ca, admin, nodes } = cluster.file;
-  const leader = nodes[(await cluster.leading()).at] ?? assert.fail();
+  const leader = nodes[(await cluster.waitForLeader()).at] ?? assert.fail();
   const output = await new Promise<string>((resolve) => {
     const args = ['--url', leader.url, '--ca', ca, '--user', admin.user];
     const load = ['--password-file', admin.passwordFile, '--rate', '1000', '--seconds', '4'];

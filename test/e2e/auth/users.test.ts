@@ -29,17 +29,17 @@ const apiServers = async (): Promise<readonly number[]> => {
 };
 
 test('a user that is added to the file can log in, one that is removed cannot', async () => {
-  const first = readFileSync(cluster.file.auth, 'utf8');
-  const users = JSON.parse(first) as object[];
+  const original = readFileSync(cluster.file.auth, 'utf8');
+  const users = JSON.parse(original) as object[];
   writeFileSync(cluster.file.auth, JSON.stringify([...users, entry]));
   await eventually('eve is added', async () => (await statusOf('eve')) === 200);
-  writeFileSync(cluster.file.auth, first);
+  writeFileSync(cluster.file.auth, original);
   await eventually('eve is removed', async () => (await statusOf('eve')) === 401);
 });
 
 test('AUTH-10 an invalid auth file is ignored, even by a restarted API server', async () => {
-  const first = readFileSync(cluster.file.auth, 'utf8');
-  writeFileSync(cluster.file.auth, first.slice(0, -10));
+  const original = readFileSync(cluster.file.auth, 'utf8');
+  writeFileSync(cluster.file.auth, original.slice(0, -10));
   const reply = await cluster.request(0, '/auth/reload', { method: 'POST' });
   assert.equal(reply.status, 422, reply.text);
   const [apiServer = assert.fail()] = await apiServers();
@@ -49,7 +49,7 @@ test('AUTH-10 an invalid auth file is ignored, even by a restarted API server', 
     return pids.find((pid) => pid !== apiServer);
   });
   assert.notEqual(other, apiServer);
-  writeFileSync(cluster.file.auth, first);
+  writeFileSync(cluster.file.auth, original);
   const good = await cluster.request(0, '/auth/reload', { method: 'POST' });
   assert.equal(good.status, 200, good.text);
 });
@@ -59,8 +59,10 @@ test('AUD-01 AUD-06 actions are recorded in the audit log, and the log verifies'
   const path = join(node.data, 'audit', 'audit.log');
   await cluster.request(0, '/leader', { method: 'POST' });
   const text = await eventually('the audit line is written', async () => {
-    const now = readFileSync(path, 'utf8');
-    return now.includes('"action":"POST /leader","status"') && now.endsWith('\n') && now;
+    const content = readFileSync(path, 'utf8');
+    return (
+      content.includes('"action":"POST /leader","status"') && content.endsWith('\n') && content
+    );
   });
   const events = text
     .trim()
@@ -69,8 +71,8 @@ test('AUD-01 AUD-06 actions are recorded in the audit log, and the log verifies'
   assert.equal(events[0]?.event, 'start');
   assert.ok(events.some(({ event, code }) => event === 'users' && code === 'auth_file_invalid'));
   assert.ok(events.some(({ action }) => action === 'POST /auth/reload'));
-  const whole = await stockade(['audit', 'verify', path]);
-  assert.equal(whole.code, 0, whole.stderr);
+  const intact = await stockade(['audit', 'verify', path]);
+  assert.equal(intact.code, 0, intact.stderr);
   const copy = join(cluster.directory, 'copy.log');
   writeFileSync(copy, text.replace('"event":"users"', '"event":"login"'));
   const changed = await stockade(['audit', 'verify', copy]);

@@ -1,14 +1,14 @@
 // Scheduled backups, bootstrapping from a backup, and the restore procedure of
 // docs/guides/recovery.md.
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { test } from 'node:test';
-import Database from 'better-sqlite3';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import Database from 'better-sqlite3';
 
 process.umask(0o077);
 
@@ -25,10 +25,10 @@ const statusOf = async (cluster: FormedCluster, at: number): Promise<BackupStatu
   JSON.parse((await cluster.request(at, '/status')).text) as BackupStatus;
 
 /** Prepares the first node without starting it, with more settings. */
-const prepareNodes = async (cluster: FormedCluster, settings: string): Promise<string> => {
+const initFirstNode = async (cluster: FormedCluster, settings: string): Promise<string> => {
   const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
-  const made = await stockade(args);
-  assert.equal(made.code, 0, made.stderr);
+  const initResult = await stockade(args);
+  assert.equal(initResult.code, 0, initResult.stderr);
   const config = join(cluster.data(0), 'node.yaml');
   appendFileSync(config, settings);
   return config;
@@ -41,7 +41,7 @@ const startNode = async (cluster: FormedCluster, config: string) => {
 };
 
 /** Joins `n2` and waits until both nodes are ready. */
-const joinNodes = async (cluster: FormedCluster): Promise<void> => {
+const joinSecondNode = async (cluster: FormedCluster): Promise<void> => {
   const { tokens } = await cluster.admit(0, ['n2']);
   await cluster.join(1, tokens[0] ?? '').waitForOutput(/member/);
 };
@@ -56,15 +56,15 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
   const storeFile = join(first.directory, 'store.json');
   writeFileSync(join(first.directory, 'ca.pem'), server.ca);
   writeFileSync(storeFile, JSON.stringify(server.settings({ ca: 'ca.pem', prefix: 'prod' })));
-  const refusing = () => ({ status: 403, code: 'AccessDenied' });
+  const denyAccess = () => ({ status: 403, code: 'AccessDenied' });
   let content = '';
 
   await t.test(
     'an inaccessible store raises an alarm, and backups resume once it is accessible',
     async () => {
-      server.fault = refusing;
+      server.fault = denyAccess;
       const auto = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1s\n    keep: 2\n`;
-      await startNode(first, await prepareNodes(first, auto));
+      await startNode(first, await initFirstNode(first, auto));
       await first.execute(0, 'CREATE TABLE t(a)', 'INSERT INTO t VALUES(1),(2)');
       const failing = await eventually('the alarm is raised', async () => {
         const status = await statusOf(first, 0);
@@ -81,16 +81,16 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
 
   await t.test('a backup is taken only after a change, and two are retained', async () => {
     const run = await startNode(first, join(first.data(0), 'node.yaml'));
-    const stored = (count: number) =>
+    const waitForBackup = (count: number) =>
       eventually(`backup ${count}`, async () => {
         // A stalled machine may have raised a temporary alarm.
         const { backups, alarms } = await statusOf(first, 0);
         return alarms.length === 0 && backups.runs.stored === count && backups.last_stored;
       });
-    await stored(1);
+    await waitForBackup(1);
     for (const count of [2, 3]) {
       await first.execute(0, `INSERT INTO t VALUES(${count})`);
-      await stored(count);
+      await waitForBackup(count);
     }
     const { backups } = await statusOf(first, 0);
     content = backups.last_stored?.content ?? '';
@@ -113,10 +113,10 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     'a new cluster restores the backup exactly once, even if it is killed meanwhile',
     async () => {
       const from = `restore:\n  auto:\n    store: '${storeFile}'\n`;
-      const config = await prepareNodes(second, from);
-      server.fault = refusing;
+      const config = await initFirstNode(second, from);
+      server.fault = denyAccess;
       const refused = second.start(['run', '--config', config]);
-      assert.equal(await refused.ended(), 1, refused.stderr);
+      assert.equal(await refused.waitForExit(), 1, refused.stderr);
       assert.match(refused.stderr, /AccessDenied/);
       assert.equal(existsSync(join(second.data(0), 'data', 'raft')), false, 'nothing was created');
       server.fault = () => undefined;
@@ -129,7 +129,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       await eventually('the fetch process has removed its files', () =>
         Promise.resolve(readdirSync(join(second.data(0), 'data', 'uploads')).length === 0),
       );
-      await joinNodes(second);
+      await joinSecondNode(second);
       await eventually('the follower has the restored data', async () =>
         /\[\[4,8\]\]/.test(await rows(second, 1)),
       );
@@ -137,8 +137,8 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       await second.execute(0, 'DELETE FROM t');
       await second.stopAll();
       second.start(['run', '--config', join(second.data(1), 'node.yaml')]);
-      const again = await startNode(second, config);
-      assert.doesNotMatch(again.stderr, /initialized from a backup/);
+      const restarted = await startNode(second, config);
+      assert.doesNotMatch(restarted.stderr, /initialized from a backup/);
       // The other node may have been the leader, and may be ahead of this one.
       assert.match(await second.query(0, 'SELECT count(*) FROM t'), /\[\[0\]\]/);
     },
@@ -148,9 +148,9 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     const values = { STORE: storeFile, NODE: second.data(0) };
     const listed = await stockade(documentedArgs('list-backups', values));
     assert.match(listed.stdout, /stockade-\d{8}T\d{6}Z-/, listed.stderr);
-    const done = await stockade(documentedArgs('restore-backup', values));
-    assert.equal(done.code, 0, done.stderr);
-    assert.match(done.stderr, /is downloaded and verified[\s\S]*is loaded/);
+    const result = await stockade(documentedArgs('restore-backup', values));
+    assert.equal(result.code, 0, result.stderr);
+    assert.match(result.stderr, /is downloaded and verified[\s\S]*is loaded/);
     await eventually('both nodes have the restored data', async () =>
       /\[\[4,8\]\]/.test(await rows(second, 1)),
     );
@@ -183,8 +183,8 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
   await t.test(
     "rqlite's data and users are imported: a file in WAL mode, SQL, an auth file",
     async () => {
-      const place = (name: string): string => join(second.directory, name);
-      const database = new Database(place('rqlite.db'));
+      const scratchPath = (name: string): string => join(second.directory, name);
+      const database = new Database(scratchPath('rqlite.db'));
       database.pragma('journal_mode = WAL');
       database.exec(
         "CREATE TABLE foo(id INTEGER PRIMARY KEY, name TEXT); INSERT INTO foo VALUES(1, 'fiona')",
@@ -195,33 +195,49 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
         { username: 'root', password: 'secret2', perms: ['all'] },
         { username: '*', perms: ['status', 'ready'] },
       ];
-      writeFileSync(place('rqlite-auth.json'), JSON.stringify(users));
-      const to = ['--force', '--server', second.data(0)];
-      const auth = ['--auth', place('rqlite-auth.json'), '--file', place('auth.json')];
-      const careful = await stockade(['import', '--database', place('rqlite.db')]);
-      assert.equal(careful.code, 5, careful.stderr);
-      const done = await stockade(['import', '--database', place('rqlite.db'), ...auth, ...to]);
-      assert.equal(done.code, 0, done.stderr);
+      writeFileSync(scratchPath('rqlite-auth.json'), JSON.stringify(users));
+      const targetArgs = ['--force', '--server', second.data(0)];
+      const auth = ['--auth', scratchPath('rqlite-auth.json'), '--file', scratchPath('auth.json')];
+      const withoutForce = await stockade(['import', '--database', scratchPath('rqlite.db')]);
+      assert.equal(withoutForce.code, 5, withoutForce.stderr);
+      const result = await stockade([
+        'import',
+        '--database',
+        scratchPath('rqlite.db'),
+        ...auth,
+        ...targetArgs,
+      ]);
+      assert.equal(result.code, 0, result.stderr);
       assert.match(await second.query(1, 'SELECT name FROM foo'), /fiona/);
-      const taken = JSON.parse(readFileSync(place('auth.json'), 'utf8')) as {
+      const importedUsers = JSON.parse(readFileSync(scratchPath('auth.json'), 'utf8')) as {
         readonly username: string;
         readonly password?: string;
       }[];
       assert.deepEqual(
-        taken.map(({ username }) => username),
+        importedUsers.map(({ username }) => username),
         ['bob', 'root', '*'],
       );
-      assert.match(taken[0]?.password ?? '', /^\$2[aby]\$/);
-      assert.match(done.stderr, /status for anonymous clients was not imported/);
+      assert.match(importedUsers[0]?.password ?? '', /^\$2[aby]\$/);
+      assert.match(result.stderr, /status for anonymous clients was not imported/);
       writeFileSync(
-        place('dump.sql'),
+        scratchPath('dump.sql'),
         "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCREATE TABLE bar(a);\nINSERT INTO bar VALUES('x');\nCOMMIT;\n",
       );
-      const dumped = await stockade(['import', '--database', place('dump.sql'), ...to]);
+      const dumped = await stockade([
+        'import',
+        '--database',
+        scratchPath('dump.sql'),
+        ...targetArgs,
+      ]);
       assert.equal(dumped.code, 0, dumped.stderr);
       assert.match(await second.query(0, 'SELECT a FROM bar'), /x/);
-      writeFileSync(place('broken.db'), 'SQLite format 3\0 and then nothing');
-      const broken = await stockade(['import', '--database', place('broken.db'), ...to]);
+      writeFileSync(scratchPath('broken.db'), 'SQLite format 3\0 and then nothing');
+      const broken = await stockade([
+        'import',
+        '--database',
+        scratchPath('broken.db'),
+        ...targetArgs,
+      ]);
       assert.equal(broken.code, 1);
       assert.match(broken.stderr, /it is not a database/);
     },

@@ -11,7 +11,7 @@ import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { ended } from '#test/e2e/support/run-node.ts';
+import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { stockadeProgram } from '#test/programs.ts';
 
 test('backup processes inherit only the variables of the credential chain', () => {
@@ -62,6 +62,6 @@ test('a node uploads a backup with a container role and NODE_EXTRA_CA_CERTS', as
       [...s3.objects.keys()].some((name) => name.endsWith('.json')),
     );
   } finally {
-    await ended(node, 'SIGTERM');
+    await killAndWait(node, 'SIGTERM');
   }
 });

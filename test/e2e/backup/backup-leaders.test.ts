@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
 process.umask(0o077);
 
@@ -17,25 +17,25 @@ interface Status {
   };
 }
 
-interface Description {
+interface Manifest {
   readonly node: string;
   readonly content: string;
   readonly index: number;
 }
 
-const three = [0, 1, 2] as const;
+const allNodes = [0, 1, 2] as const;
 
 /** The complete backups in the store, oldest first. */
-const storedManifests = (directory: string): readonly Description[] => {
+const storedManifests = (directory: string): readonly Manifest[] => {
   const names = readdirSync(directory).sort();
-  const described = names.filter((name) => name.endsWith('.json'));
+  const manifestNames = names.filter((name) => name.endsWith('.json'));
   const bodies = names.filter((name) => name.endsWith('.gz')).length;
   assert.ok(
-    bodies <= described.length + 1,
+    bodies <= manifestNames.length + 1,
     `at most one backup is in progress: ${names.join(' ')}`,
   );
-  return described.map(
-    (name) => JSON.parse(readFileSync(join(directory, name), 'utf8')) as Description,
+  return manifestNames.map(
+    (name) => JSON.parse(readFileSync(join(directory, name), 'utf8')) as Manifest,
   );
 };
 
@@ -46,7 +46,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
   mkdirSync(store);
   const storeFile = join(nodes.directory, '..', 'store.json');
   writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }));
-  const more = [
+  const extraArgs = [
     '--backup.auto.store',
     storeFile,
     '--backup.auto.interval',
@@ -55,18 +55,21 @@ test('across three leaders, only the leader takes backups, and only after a chan
     '--raft.electionMs',
     String(steadyElectionMs),
   ];
-  const start = (at: number): Running => nodes.run(at, 3, [...nodes.join(three), ...more]);
-  const runs = three.map(start);
+  const start = (at: number): RunningCommand =>
+    nodes.run(at, 3, [...nodes.join(allNodes), ...extraArgs]);
+  const runs = allNodes.map(start);
   for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
 
   const statusOf = async (at: number): Promise<Status> =>
     JSON.parse(await nodes.request(at, '/status')) as Status;
-  const leaderAmong = (asked: readonly number[]): Promise<number> =>
+  const leaderAmong = (observers: readonly number[]): Promise<number> =>
     eventually('the nodes agree on a leader', async () => {
-      const output = await Promise.all(asked.map(async (at) => (await statusOf(at)).store.leader));
-      const [first] = output;
+      const leaders = await Promise.all(
+        observers.map(async (at) => (await statusOf(at)).store.leader),
+      );
+      const [first] = leaders;
       const at = Number(first?.node_id.slice(1)) - 1;
-      return asked.includes(at) && output.every((one) => one.node_id === first?.node_id)
+      return observers.includes(at) && leaders.every((one) => one.node_id === first?.node_id)
         ? { at }
         : undefined;
     }).then(({ at }) => at);
@@ -79,7 +82,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
     });
   };
   const authors: string[] = [];
-  const oneMoreBy = async (at: number, sql: string): Promise<void> => {
+  const writeAndAwaitBackup = async (at: number, sql: string): Promise<void> => {
     authors.push(`n${at + 1}`);
     await nodes.request(at, '/db/execute', JSON.stringify([sql]));
     await eventually(`backup ${authors.length} by n${at + 1}`, () =>
@@ -92,39 +95,39 @@ test('across three leaders, only the leader takes backups, and only after a chan
     );
   };
 
-  const first = await leaderAmong(three);
+  const first = await leaderAmong(allNodes);
   // The empty database is backed up too.
   await eventually('the empty database is backed up', () =>
     Promise.resolve(storedManifests(store).length === 1),
   );
   authors.push(`n${first + 1}`);
   await waitForSkippedBackup(first);
-  await oneMoreBy(first, 'CREATE TABLE t(a)');
+  await writeAndAwaitBackup(first, 'CREATE TABLE t(a)');
 
   await runs[first]?.stop('SIGKILL');
-  const second = await leaderAmong(three.filter((at) => at !== first));
+  const second = await leaderAmong(allNodes.filter((at) => at !== first));
   await waitForSkippedBackup(second);
   assert.equal(
     storedManifests(store).length,
     authors.length,
     'a leader change does not cause a backup',
   );
-  await oneMoreBy(second, 'INSERT INTO t VALUES(1)');
+  await writeAndAwaitBackup(second, 'INSERT INTO t VALUES(1)');
 
   runs[first] = start(first);
   await runs[first]?.waitForOutput(/"msg":"serving"/);
   // Leadership is not transferred to a node that is still catching up.
   await eventually('the first node is the leader again', async () => {
-    if ((await leaderAmong(three)) === first) return true;
+    if ((await leaderAmong(allNodes)) === first) return true;
     await nodes.request(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));
     return undefined;
   });
   await waitForSkippedBackup(first);
-  await oneMoreBy(first, 'INSERT INTO t VALUES(2)');
+  await writeAndAwaitBackup(first, 'INSERT INTO t VALUES(2)');
 
   const contents = new Set(storedManifests(store).map(({ content }) => content));
   assert.equal(contents.size, authors.length);
-  const follower = three.find((at) => at !== first && at !== second) ?? 0;
-  const { runs: counted, newest } = (await statusOf(follower)).backups;
-  assert.deepEqual([counted, newest], [{ stored: 0, unchanged: 0, failed: 0 }, null]);
+  const follower = allNodes.find((at) => at !== first && at !== second) ?? 0;
+  const { runs: runCounts, newest } = (await statusOf(follower)).backups;
+  assert.deepEqual([runCounts, newest], [{ stored: 0, unchanged: 0, failed: 0 }, null]);
 });

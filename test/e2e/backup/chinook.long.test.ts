@@ -7,7 +7,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { Cluster, eventually, timeoutMs, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection, timeoutMs } from '#test/e2e/support/cluster.ts';
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
 const script = pathOf('../../data/chinook/Chinook_Sqlite.sql');
@@ -26,7 +26,7 @@ const tables = [
   'PlaylistTrack',
   'Track',
 ];
-const rowsInAll = 15_607;
+const totalRows = 15_607;
 
 const joins = [
   `SELECT ar.Name, count(*) FROM Artist ar JOIN Album al ON al.ArtistId = ar.ArtistId
@@ -54,8 +54,8 @@ const joins = [
    ORDER BY i.InvoiceId`,
 ];
 
-/** The results of plain SQLite, as JSON values. */
-const alone = (): DatabaseSync => {
+/** Loads the same script into plain SQLite. */
+const openReferenceDatabase = (): DatabaseSync => {
   const database = new DatabaseSync(':memory:');
   database.exec(readFileSync(script, 'utf8'));
   return database;
@@ -70,15 +70,15 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
     timeout: timeoutMs,
   });
   t.diagnostic(stdout.trim().split('\n').at(-1) ?? '');
-  const database = alone();
+  const database = openReferenceDatabase();
   t.after(() => database.close());
   const [[applied] = []] = await cluster.query(0, 'SELECT count(*) FROM Track', 'strong');
   assert.ok(Number(applied) > 0);
-  const last = tables.map((name) => `(SELECT count(*) FROM ${name})`).join(' + ');
+  const totalSql = tables.map((name) => `(SELECT count(*) FROM ${name})`).join(' + ');
   for (let at = 0; at < 3; at++) {
     await eventually(`node ${at} has all rows`, async () => {
-      const [[rows] = []] = await cluster.query(at, `SELECT ${last}`, 'none');
-      return rows === rowsInAll;
+      const [[rows] = []] = await cluster.query(at, `SELECT ${totalSql}`, 'none');
+      return rows === totalRows;
     });
     for (const name of tables) {
       const sql = `SELECT count(*) FROM ${name}`;
@@ -87,19 +87,19 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
     }
     for (const sql of joins) {
       const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
-      const outcome = await waitForLeader(() => cluster.request(at, path));
+      const outcome = await retryDuringElection(() => cluster.request(at, path));
       const { results } = outcome.json as { results: { types: string[]; values: unknown[][] }[] };
       const [result] = results;
       const expected = database.prepare(sql).all().map(Object.values);
       // As in rqlite, a DATETIME column is returned in RFC 3339 format.
       const dates = (result?.types ?? []).map((type) => type === 'datetime');
-      const asSent = expected.map((row) =>
+      const expectedValues = expected.map((row) =>
         row.map((value, column) =>
           dates[column] === true ? `${String(value).replace(' ', 'T')}Z` : value,
         ),
       );
-      assert.deepEqual(result?.values, asSent, sql);
-      assert.ok(asSent.length > 0, sql);
+      assert.deepEqual(result?.values, expectedValues, sql);
+      assert.ok(expectedValues.length > 0, sql);
     }
   }
 });

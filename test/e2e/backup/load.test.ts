@@ -9,7 +9,7 @@ import Database from 'better-sqlite3';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 const script = fileURLToPath(new URL('../../data/chinook/Chinook_Sqlite.sql', import.meta.url));
@@ -26,7 +26,7 @@ const chinookFile = (t: TestContext, rows: number): Buffer => {
   return readFileSync(path);
 };
 
-interface Sent {
+interface BinaryResponse {
   readonly status: number;
   readonly bytes: Buffer;
   readonly text: string;
@@ -39,7 +39,7 @@ const send = (
   method: string,
   path: string,
   body?: Buffer,
-): Promise<Sent> =>
+): Promise<BinaryResponse> =>
   new Promise((resolve, reject) => {
     const agent = new Agent({ ca: readFileSync(cluster.file.ca, 'utf8') });
     const outgoing = request(
@@ -69,8 +69,8 @@ const send = (
   });
 
 /** Downloads a backup, waiting for a leader if necessary. */
-const backupOf = async (cluster: Cluster, at: number, query = ''): Promise<Buffer> => {
-  const sent = await waitForLeader(() =>
+const downloadBackup = async (cluster: Cluster, at: number, query = ''): Promise<Buffer> => {
+  const sent = await retryDuringElection(() =>
     send(cluster, at, 'GET', `/db/backup?timeout=60s${query}`),
   );
   assert.equal(sent.status, 200, sent.text);
@@ -90,23 +90,23 @@ const digestOf = (t: TestContext, bytes: Buffer): string => {
   }
 };
 
-const ready = async (
+const setUpCluster = async (
   t: TestContext,
   starting: Promise<Cluster>,
 ): Promise<{ cluster: Cluster; leader: number }> => {
   const cluster = await starting;
   t.after(() => cluster.remove());
-  return { cluster, leader: (await cluster.leading()).at };
+  return { cluster, leader: (await cluster.waitForLeader()).at };
 };
 
-const count = async (cluster: Cluster, at: number, table: string): Promise<unknown> =>
+const countRows = async (cluster: Cluster, at: number, table: string): Promise<unknown> =>
   (
     await cluster.query(at, `SELECT count(*) FROM ${table}`, 'none').catch(() => undefined)
   )?.[0]?.[0];
 
 test('Chinook loads through a follower during writes, and all nodes then back up the same content', async (t) => {
   // An election would leave the outcome of in-flight writes unknown.
-  const { cluster, leader } = await ready(t, Cluster.startSteady());
+  const { cluster, leader } = await setUpCluster(t, Cluster.startSteady());
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   await cluster.execute(leader, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
   const bytes = chinookFile(t, 3000);
@@ -118,7 +118,9 @@ test('Chinook loads through a follower during writes, and all nodes then back up
   const writer = (async (): Promise<void> => {
     while (writing) {
       const body = '["INSERT INTO old VALUES (2)"]';
-      const reply = await waitForLeader(() => cluster.request(other, '/db/execute', { body }));
+      const reply = await retryDuringElection(() =>
+        cluster.request(other, '/db/execute', { body }),
+      );
       if (reply.text.includes('no such table: old')) written.refused += 1;
       else if (reply.status === 200 && !reply.text.includes('"error"')) written.old += 1;
       else failures.push(reply.text);
@@ -134,7 +136,7 @@ test('Chinook loads through a follower during writes, and all nodes then back up
   assert.deepEqual(failures, []);
 
   for (const at of [0, 1, 2]) {
-    assert.equal(digestOf(t, await backupOf(cluster, at)), expected, `node ${at}`);
+    assert.equal(digestOf(t, await downloadBackup(cluster, at)), expected, `node ${at}`);
     const { data } = cluster.file.nodes[at] ?? { data: '' };
     await eventually(
       'the old database is gone',
@@ -145,24 +147,24 @@ test('Chinook loads through a follower during writes, and all nodes then back up
   for (const at of [0, 1, 2]) {
     await eventually(
       'the data is replicated',
-      async () => (await count(cluster, at, 'Artist')) === 276,
+      async () => (await countRows(cluster, at, 'Artist')) === 276,
     );
   }
   // Load a dump through another follower, adding to the existing data.
-  const dump = await backupOf(cluster, other, '&fmt=sql&tables=Genre,Artist');
+  const dump = await downloadBackup(cluster, other, '&fmt=sql&tables=Genre,Artist');
   await cluster.execute(leader, [
     'DROP TABLE ballast',
     'ALTER TABLE Genre RENAME TO g',
     'ALTER TABLE Artist RENAME TO a',
   ]);
-  const again = await send(cluster, other, 'POST', '/db/load', dump);
-  assert.equal(again.bytes.toString(), '{"results":[{"last_insert_id":25,"rows_affected":1}]}');
+  const dumpLoad = await send(cluster, other, 'POST', '/db/load', dump);
+  assert.equal(dumpLoad.bytes.toString(), '{"results":[{"last_insert_id":25,"rows_affected":1}]}');
   const [[artists] = []] = await cluster.query(leader, 'SELECT count(*) FROM Artist');
   assert.equal(artists, 276);
 });
 
 test('a load survives the death of the leader and reaches a node that was down', async (t) => {
-  const { cluster, leader } = await ready(t, Cluster.start(3, ['--no-restart']));
+  const { cluster, leader } = await setUpCluster(t, Cluster.start(3, ['--no-restart']));
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   const { nodes } = cluster.file;
   const dead = nodes[leader];
@@ -170,7 +172,7 @@ test('a load survives the death of the leader and reaches a node that was down',
   await cluster.execute(leader, ['CREATE TABLE old(x)']);
   const bytes = chinookFile(t, 8000);
   const expected = digestOf(t, bytes);
-  const isUnderWay = (): boolean => {
+  const isLoadInProgress = (): boolean => {
     const { data } = nodes[other] ?? { data: '' };
     let database: Database.Database | undefined;
     try {
@@ -184,34 +186,34 @@ test('a load survives the death of the leader and reaches a node that was down',
       database?.close();
     }
   };
-  const begin = () => {
-    const load = { isOver: false, sent: send(cluster, follower, 'POST', '/db/load', bytes) };
-    const over = (): void => {
-      load.isOver = true;
+  const startLoad = () => {
+    const load = { isFinished: false, sent: send(cluster, follower, 'POST', '/db/load', bytes) };
+    const markFinished = (): void => {
+      load.isFinished = true;
     };
-    load.sent.then(over, over);
+    load.sent.then(markFinished, markFinished);
     return load;
   };
-  let loading = begin();
+  let loading = startLoad();
   await eventually('a load is in progress', async () => {
-    if (isUnderWay()) return true;
+    if (isLoadInProgress()) return true;
     // The load finished before it was observed.
-    if (loading.isOver) loading = begin();
+    if (loading.isFinished) loading = startLoad();
     return false;
   });
   await killPid(dead.pid, 'SIGKILL');
   const loaded = await loading.sent;
   assert.equal(loaded.status, 200, loaded.bytes.toString());
   for (const at of [follower, other]) {
-    assert.equal(digestOf(t, await backupOf(cluster, at)), expected, `node ${at}`);
+    assert.equal(digestOf(t, await downloadBackup(cluster, at)), expected, `node ${at}`);
   }
 
   startNode(t, dead.config);
   await eventually(
     'the restarted node has the loaded data',
-    async () => (await count(cluster, leader, 'ballast')) === 8000,
+    async () => (await countRows(cluster, leader, 'ballast')) === 8000,
   );
-  assert.equal(digestOf(t, await backupOf(cluster, leader)), expected);
+  assert.equal(digestOf(t, await downloadBackup(cluster, leader)), expected);
 });
 
 test('/boot works on a single node, is made durable by a snapshot, and is refused in a cluster', async (t) => {
@@ -225,7 +227,7 @@ test('/boot works on a single node, is made durable by a snapshot, and is refuse
   const booted = await send(cluster, 0, 'POST', '/boot', bytes);
   assert.equal(booted.status, 200, booted.bytes.toString());
   assert.equal(booted.bytes.length, 0);
-  assert.equal(await count(cluster, 0, 'Track'), 3503);
+  assert.equal(await countRows(cluster, 0, 'Track'), 3503);
   assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 200);
   assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 204);
 });

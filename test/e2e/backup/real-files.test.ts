@@ -16,11 +16,11 @@ import {
   Cluster,
   eventually,
   freePortBase,
+  retryDuringElection,
   steadyElectionMs,
   stockade,
-  waitForLeader,
 } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 let cluster: Cluster;
 let follower: number;
@@ -29,17 +29,19 @@ before(async () => {
   cluster = await Cluster.startWith(
     `raft:\n  electionMs: ${steadyElectionMs}\ndb:\n  foreignKeys: true\n`,
   );
-  follower = ((await cluster.leading()).at + 1) % 3;
+  follower = ((await cluster.waitForLeader()).at + 1) % 3;
 });
 after(() => cluster.remove());
 
-const scratch = (name: string): string => join(cluster.directory, '..', name);
+const scratchPath = (name: string): string => join(cluster.directory, '..', name);
 
 const send = (body: string | Buffer, query = '') => {
   const headers = {
     'content-type': typeof body === 'string' ? 'text/plain' : 'application/octet-stream',
   };
-  return waitForLeader(() => cluster.request(follower, `/db/load${query}`, { body, headers }));
+  return retryDuringElection(() =>
+    cluster.request(follower, `/db/load${query}`, { body, headers }),
+  );
 };
 
 const load = async (body: string | Buffer, query = ''): Promise<void> => {
@@ -48,7 +50,7 @@ const load = async (body: string | Buffer, query = ''): Promise<void> => {
   assert.doesNotMatch(text, /"error"/);
 };
 
-const values = async (sql: string): Promise<unknown[]> =>
+const queryValues = async (sql: string): Promise<unknown[]> =>
   (await cluster.query(follower, sql)).flat();
 
 const hashOf = (dataDirectory: string): string => {
@@ -63,7 +65,7 @@ const hashOf = (dataDirectory: string): string => {
 };
 
 /** The content hash, once all replicas have the same. */
-const commonHash = (...others: string[]): Promise<string> =>
+const waitForCommonHash = (...others: string[]): Promise<string> =>
   eventually('the replicas are equal', async () => {
     const directories = [...cluster.file.nodes.map(({ data }) => data), ...others];
     // A load that finishes removes the file that is being opened.
@@ -84,9 +86,9 @@ const legacySchema = `
   CREATE TRIGGER job_added AFTER INSERT ON job BEGIN INSERT INTO trail VALUES("added"); END;
   CREATE VIEW open_job AS SELECT id FROM job WHERE state = "open";`;
 
-let files = 0;
+let fileCount = 0;
 const legacyFile = (pragmas = ''): Buffer => {
-  const path = scratch(`legacy-${files++}.db`);
+  const path = scratchPath(`legacy-${fileCount++}.db`);
   const database = new DatabaseSync(path, { enableDoubleQuotedStringLiterals: true });
   database.exec(pragmas + legacySchema);
   database.close();
@@ -108,13 +110,14 @@ for (const [name, input] of Object.entries(legacyInputs)) {
   test(`FTS4 and double-quoted strings work after loading ${name}`, async () => {
     const body = input();
     await load(body, typeof body === 'string' ? '?replace' : '');
-    assert.deepEqual(await values("SELECT body FROM note_search WHERE note_search MATCH 'kite'"), [
-      'red kite',
-    ]);
+    assert.deepEqual(
+      await queryValues("SELECT body FROM note_search WHERE note_search MATCH 'kite'"),
+      ['red kite'],
+    );
     await cluster.execute(follower, ["INSERT INTO job VALUES(2, 'open')"]);
-    assert.deepEqual(await values('SELECT id FROM open_job'), [1, 2]);
-    assert.deepEqual(await values('SELECT what FROM trail'), ['added']);
-    await commonHash();
+    assert.deepEqual(await queryValues('SELECT id FROM open_job'), [1, 2]);
+    assert.deepEqual(await queryValues('SELECT what FROM trail'), ['added']);
+    await waitForCommonHash();
   });
 }
 
@@ -129,11 +132,11 @@ test("sqlite3's escapes for line breaks load, and the counters of other tables s
     ANALYZE sqlite_schema;
     INSERT INTO sqlite_stat1 VALUES('letter',NULL,'302');`),
   );
-  assert.deepEqual(await values('SELECT body FROM letter WHERE id >= 1000'), [
+  assert.deepEqual(await queryValues('SELECT body FROM letter WHERE id >= 1000'), [
     'Dear reader,\nhello',
     'a\nb',
   ]);
-  assert.deepEqual(await values('SELECT * FROM sqlite_sequence ORDER BY name'), [
+  assert.deepEqual(await queryValues('SELECT * FROM sqlite_sequence ORDER BY name'), [
     'job',
     2,
     'letter',
@@ -143,7 +146,7 @@ test("sqlite3's escapes for line breaks load, and the counters of other tables s
 
 test('text with a byte order mark and CRLF line endings loads', async () => {
   await load('\ufeffCREATE TABLE t(a);\r\nINSERT INTO t VALUES(1);\r\n');
-  assert.deepEqual(await values('SELECT a FROM t'), [1]);
+  assert.deepEqual(await queryValues('SELECT a FROM t'), [1]);
 });
 
 test("sqlite3's dump of an FTS5 table is added to the database", async () => {
@@ -166,11 +169,11 @@ INSERT INTO f_config VALUES('version',4);
 PRAGMA writable_schema=OFF;
 COMMIT;
 `);
-  assert.deepEqual(await values("SELECT rowid, body FROM f WHERE f MATCH 'heron'"), [
+  assert.deepEqual(await queryValues("SELECT rowid, body FROM f WHERE f MATCH 'heron'"), [
     7,
     'grey heron',
   ]);
-  assert.deepEqual(await values('SELECT count(*) FROM job'), [2]);
+  assert.deepEqual(await queryValues('SELECT count(*) FROM job'), [2]);
 });
 
 test('a BLOB from an expression arrives unchanged', async () => {
@@ -183,7 +186,7 @@ test('a BLOB from an expression arrives unchanged', async () => {
     body: JSON.stringify([sql]),
   });
   assert.match(text, /"values":\[\[\[255,0,254\]\]\]/);
-  assert.deepEqual(await values(sql), ['/wD+']);
+  assert.deepEqual(await queryValues(sql), ['/wD+']);
 });
 
 test('a 6 MB statement and a request of 20,000 statements pass the default limits', async () => {
@@ -196,7 +199,7 @@ test('a 6 MB statement and a request of 20,000 statements pass the default limit
     Array(20_000).fill(['INSERT INTO bulk VALUES(?)', 'y']),
     '?transaction',
   );
-  assert.deepEqual(await values('SELECT sum(length(a)) FROM bulk'), [6_020_000]);
+  assert.deepEqual(await queryValues('SELECT sum(length(a)) FROM bulk'), [6_020_000]);
   await cluster.execute(follower, ['DROP TABLE bulk']);
 });
 
@@ -216,14 +219,14 @@ test('writes to the same table during a long dump all succeed, and none is lost'
     isLoading = false;
   });
   await Promise.all([loading, ...[0, 1, 2].map(write)]);
-  assert.deepEqual(await values('SELECT sum(n), sum(n = 0) FROM busy'), [
+  assert.deepEqual(await queryValues('SELECT sum(n), sum(n = 0) FROM busy'), [
     written,
     loadRequestStatementsMax,
   ]);
 });
 
 test('truncated, corrupt and failing input changes nothing', async () => {
-  const hash = await commonHash();
+  const hash = await waitForCommonHash();
   for (const [body, query, reason] of [
     [dump(manyRows).slice(0, -8), '', /truncated/],
     [dump(`${manyRows}INSERT INTO nope VALUES(1);`), '', /line 20003 .*no such table: nope/],
@@ -237,7 +240,7 @@ test('truncated, corrupt and failing input changes nothing', async () => {
     assert.match(text, reason);
     assert.match(text, /"applied":"no"/);
   }
-  assert.equal(await commonHash(), hash);
+  assert.equal(await waitForCommonHash(), hash);
   await cluster.execute(follower, ['DROP TABLE busy']);
 });
 
@@ -246,32 +249,32 @@ test('a dump and a gzipped backup of all this restore to the same content', asyn
     const { code, stderr } = await stockade([...args, '--server', cluster.directory]);
     assert.equal(code, 0, stderr);
   };
-  const dumped = async () => (await cluster.request(follower, '/db/backup?fmt=sql')).text;
-  const [hash, text] = [await commonHash(), await dumped()];
-  writeFileSync(scratch('dump.sql'), text);
-  await run('backup', scratch('backup.gz'), '--gzip');
+  const fetchDump = async () => (await cluster.request(follower, '/db/backup?fmt=sql')).text;
+  const [hash, text] = [await waitForCommonHash(), await fetchDump()];
+  writeFileSync(scratchPath('dump.sql'), text);
+  await run('backup', scratchPath('backup.gz'), '--gzip');
   await cluster.execute(follower, ['DROP TABLE t', 'CREATE TABLE extra(a)']);
-  await run('restore', scratch('dump.sql'), '--force', '--replace');
-  assert.deepEqual((await dumped()).split('\n').sort(), text.split('\n').sort());
+  await run('restore', scratchPath('dump.sql'), '--force', '--replace');
+  assert.deepEqual((await fetchDump()).split('\n').sort(), text.split('\n').sort());
   await cluster.execute(follower, ['DROP TABLE t']);
-  await run('restore', scratch('backup.gz'), '--force');
-  assert.equal(await commonHash(), hash);
+  await run('restore', scratchPath('backup.gz'), '--force');
+  assert.equal(await waitForCommonHash(), hash);
 });
 
 test('the content is the same after a restart, and on a node that joins later', async (t) => {
-  const hash = await commonHash();
+  const hash = await waitForCommonHash();
   await cluster.stop();
   cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
-  const admitting = new Running(['admit', 'n4', '--data', cluster.directory]);
+  const admitting = new RunningCommand(['admit', 'n4', '--data', cluster.directory]);
   t.after(() => admitting.stop());
   const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n4-\S+)$/m);
   const port = await freePortBase(1);
-  const joining = new Running(
+  const joining = new RunningCommand(
     [
       'join',
       '-',
       '--data',
-      scratch('n4'),
+      scratchPath('n4'),
       '--http-port',
       String(port),
       '--peer-port',
@@ -281,5 +284,5 @@ test('the content is the same after a restart, and on a node that joins later', 
   );
   t.after(() => joining.stop());
   await joining.waitForOutput(/^n4 is a member/m);
-  assert.equal(await commonHash(scratch('n4/data')), hash);
+  assert.equal(await waitForCommonHash(scratchPath('n4/data')), hash);
 });

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
-const prepared = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
+const prepareNodes = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
   const nodes = await BootstrapNodes.prepare(count);
   context.after(() => nodes.remove());
   return nodes;
@@ -23,7 +23,7 @@ const membersAt = async (nodes: BootstrapNodes, at: number, port?: number): Prom
   return store.nodes.map(({ id, suffrage }) => `${id} ${suffrage.toLowerCase()}`).join(', ');
 };
 
-const creators = (runs: readonly Running[]): number =>
+const countCreators = (runs: readonly RunningCommand[]): number =>
   runs.filter(({ stderr, stdout }) => (stdout + stderr).includes('this node creates the cluster'))
     .length;
 
@@ -31,16 +31,16 @@ const hasLog = (nodes: BootstrapNodes, at: number): boolean =>
   existsSync(join(nodes.data(at), 'raft'));
 
 /** Asserts that startup fails with this message. */
-const assertRefused = async (run: Running, reason: RegExp): Promise<void> => {
-  assert.equal(await run.ended(), 78, run.stdout + run.stderr);
+const assertRefused = async (run: RunningCommand, reason: RegExp): Promise<void> => {
+  assert.equal(await run.waitForExit(), 78, run.stdout + run.stderr);
   assert.match(run.stderr, reason);
 };
 
 test('two nodes wait without writing until the bootstrapping node starts, then all form one cluster', async (context) => {
-  const nodes = await prepared(context, 3);
-  const all = nodes.join([0, 1, 2]);
-  const third = nodes.run(2, 3, all);
-  const second = nodes.run(1, 3, all);
+  const nodes = await prepareNodes(context, 3);
+  const joinArgs = nodes.join([0, 1, 2]);
+  const third = nodes.run(2, 3, joinArgs);
+  const second = nodes.run(1, 3, joinArgs);
   await second.waitForOutput(
     /"reason":"1 of 3 nodes missing, met: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/,
   );
@@ -48,10 +48,10 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
     [1, 2].map((at) => hasLog(nodes, at)),
     [false, false],
   );
-  const first = nodes.run(0, 3, all);
+  const first = nodes.run(0, 3, joinArgs);
   const runs = [first, second, third];
   for (const run of runs) await run.waitForOutput(serving);
-  assert.equal(creators(runs), 1);
+  assert.equal(countCreators(runs), 1);
   await nodes.request(2, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
   for (const at of [0, 1, 2]) {
     await eventually('the node has the cluster record', async () => {
@@ -65,16 +65,16 @@ test('two nodes wait without writing until the bootstrapping node starts, then a
   }
   // With an empty disk n3 has forgotten its votes, so bootstrap must not readmit it.
   await nodes.stop();
-  for (const at of [0, 1]) nodes.run(at, 3, all);
+  for (const at of [0, 1]) nodes.run(at, 3, joinArgs);
   nodes.emptyDisk(2);
   await assertRefused(
-    nodes.run(2, 3, all),
+    nodes.run(2, 3, joinArgs),
     /n[12] at \S+ is a member of a cluster already, and not with this node: n3 has a different store ID than in the cluster record.*\n {2}.*stockade admit --node 'n3,/,
   );
 });
 
 test('nodes that all moved to other ports find each other again, and their new addresses are recorded', async (context) => {
-  const nodes = await prepared(context, 3);
+  const nodes = await prepareNodes(context, 3);
   const runs = [0, 1, 2].map((at) => nodes.run(at, 3, nodes.join([0, 1, 2])));
   for (const run of runs) await run.waitForOutput(serving);
   await nodes.stop();
@@ -105,17 +105,17 @@ test('five nodes started in any order form one cluster, even if one is restarted
   skip,
 }, async (context) => {
   for (let round = 0; round < rounds; round++) {
-    const nodes = await prepared(context, 5);
-    const all = nodes.join([0, 1, 2, 3, 4]);
+    const nodes = await prepareNodes(context, 5);
+    const joinArgs = nodes.join([0, 1, 2, 3, 4]);
     const order = [0, 1, 2, 3, 4].sort(() => Math.random() - 0.5);
-    const runs = new Map<number, Running>();
+    const runs = new Map<number, RunningCommand>();
     for (const at of order) {
-      runs.set(at, nodes.run(at, 5, all));
+      runs.set(at, nodes.run(at, 5, joinArgs));
       await new Promise((resolve) => setTimeout(resolve, Math.random() * 3000));
     }
     const victim = order[Math.floor(Math.random() * 5)] ?? 0;
     await runs.get(victim)?.stop('SIGKILL');
-    runs.set(victim, nodes.run(victim, 5, all));
+    runs.set(victim, nodes.run(victim, 5, joinArgs));
     for (const run of runs.values()) await run.waitForOutput(serving);
     const records = new Set<string>();
     for (const at of order) {

@@ -11,9 +11,9 @@ import { EtcdServer, hasEtcd } from '#test/cluster/discovery/etcd-server.ts';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 
-const three = [0, 1, 2] as const;
+const allNodes = [0, 1, 2] as const;
 const dnsmasq = '/usr/sbin/dnsmasq';
-const long = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
+const skipLong = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
 
 const prepareNodes = async (context: TestContext): Promise<BootstrapNodes> => {
   const nodes = await BootstrapNodes.prepare(3);
@@ -22,7 +22,12 @@ const prepareNodes = async (context: TestContext): Promise<BootstrapNodes> => {
 };
 
 /** The flags for a discovery mode, with its settings in a private file. */
-const discovery = (nodes: BootstrapNodes, mode: string, name: string, config: object): string[] => {
+const discoveryFlags = (
+  nodes: BootstrapNodes,
+  mode: string,
+  name: string,
+  config: object,
+): string[] => {
   const file = join(nodes.directory, 'discovery.json');
   writeFileSync(file, JSON.stringify(config), { mode: 0o600 });
   const flags = ['--cluster.discovery.mode', mode, '--cluster.discovery.name', name];
@@ -44,13 +49,13 @@ const assertOneCluster = async (
   assert.match(response, /\[\[7\]\]/);
   await eventually('all addresses are recorded', async () => {
     const text = await nodes.request(1, '/status');
-    return three.every((at) => text.includes(`"addr":"${hostOf(at)}:`));
+    return allNodes.every((at) => text.includes(`"addr":"${hostOf(at)}:`));
   });
 };
 
 test('three processes find each other by SRV records and form one cluster', async (context) => {
   const nodes = await prepareNodes(context);
-  const targets = three.map((at) => ({
+  const targets = allNodes.map((at) => ({
     name: `n${at + 1}.stockade.test`,
     port: nodes.portBase + 10 * at + 1,
   }));
@@ -59,7 +64,7 @@ test('three processes find each other by SRV records and form one cluster', asyn
     a: Object.fromEntries(targets.map(({ name }) => [name, ['127.0.0.1']])),
   });
   context.after(() => dns.close());
-  const flags = discovery(nodes, 'dns-srv', '_stockade._tcp.test', {
+  const flags = discoveryFlags(nodes, 'dns-srv', '_stockade._tcp.test', {
     servers: [dns.address],
     family: 4,
   });
@@ -67,13 +72,13 @@ test('three processes find each other by SRV records and form one cluster', asyn
 });
 
 test('three processes find each other by a name with three addresses in dnsmasq and form one cluster', {
-  skip: long,
+  skip: skipLong,
 }, async (context) => {
   if (!existsSync(dnsmasq)) return context.skip('dnsmasq (Debian: dnsmasq-base) is not installed');
   const nodes = await prepareNodes(context);
   const hosts = join(nodes.directory, 'hosts');
   const hostOf = (at: number): string => `127.0.0.${at + 2}`;
-  writeFileSync(hosts, three.map((at) => `${hostOf(at)} nodes.stockade.test\n`).join(''));
+  writeFileSync(hosts, allNodes.map((at) => `${hostOf(at)} nodes.stockade.test\n`).join(''));
   const [dnsPort, port] = [await freePortBase(1), await freePortBase(1)];
   const server = spawn(
     dnsmasq,
@@ -93,7 +98,7 @@ test('three processes find each other by a name with three addresses in dnsmasq 
     { stdio: 'ignore' },
   );
   context.after(() => server.kill());
-  const flags = discovery(nodes, 'dns', 'nodes.stockade.test', {
+  const flags = discoveryFlags(nodes, 'dns', 'nodes.stockade.test', {
     servers: [`127.0.0.1:${dnsPort}`],
     family: 4,
   });
@@ -104,13 +109,13 @@ test('three processes find each other by a name with three addresses in dnsmasq 
 });
 
 test('three processes find each other in etcd, form one cluster and record the bootstrap there', {
-  skip: long,
+  skip: skipLong,
 }, async (context) => {
   if (!hasEtcd()) return context.skip('etcd (Debian: etcd-server) is not installed');
   const nodes = await prepareNodes(context);
   const etcd = await EtcdServer.start();
   context.after(() => etcd.stop());
-  const flags = discovery(nodes, 'etcd', 'stockade/one', {
+  const flags = discoveryFlags(nodes, 'etcd', 'stockade/one', {
     endpoints: [etcd.endpoint],
     ca: etcd.caFile,
   });
@@ -118,22 +123,25 @@ test('three processes find each other in etcd, form one cluster and record the b
   // Three more empty nodes use the same prefix, where a bootstrap is already recorded.
   await nodes.stop();
   const others = await prepareNodes(context);
-  const runs = three.map((at) => others.run(at, 3, flags));
-  const ended = await eventually('one node exits', async () =>
+  const runs = allNodes.map((at) => others.run(at, 3, flags));
+  const exitedNode = await eventually('one node exits', async () =>
     runs.find((run) => run.code !== undefined),
   );
-  assert.equal(ended.code, 78, ended.stderr);
-  assert.match(ended.stderr, /a cluster was already bootstrapped with other members: n1, n2, n3\n/);
-  for (const at of three) assert.ok(!existsSync(join(others.data(at), 'raft')), `n${at + 1}`);
+  assert.equal(exitedNode.code, 78, exitedNode.stderr);
+  assert.match(
+    exitedNode.stderr,
+    /a cluster was already bootstrapped with other members: n1, n2, n3\n/,
+  );
+  for (const at of allNodes) assert.ok(!existsSync(join(others.data(at), 'raft')), `n${at + 1}`);
 });
 
 test('three processes find each other in a simulated Consul and form one cluster', {
-  skip: long,
+  skip: skipLong,
 }, async (context) => {
   const nodes = await prepareNodes(context);
   const consul = await ConsulServer.start('a token');
   context.after(() => consul.close());
-  const flags = discovery(nodes, 'consul', 'stockade/one', {
+  const flags = discoveryFlags(nodes, 'consul', 'stockade/one', {
     endpoints: [consul.endpoint],
     token: 'a token',
     datacenter: 'dc1',

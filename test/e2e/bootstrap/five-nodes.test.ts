@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
 const skip = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
 const five = [0, 1, 2, 3, 4] as const;
@@ -23,17 +23,20 @@ const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void =>
 };
 
 /** Waits until a node refuses to bootstrap, and returns its output. */
-const refusalAmong = async (context: TestContext, runs: readonly Running[]): Promise<string> => {
-  const ended = await eventually('one node exits', async () =>
+const waitForRefusal = async (
+  context: TestContext,
+  runs: readonly RunningCommand[],
+): Promise<string> => {
+  const exitedNode = await eventually('one node exits', async () =>
     runs.find(({ code }) => code !== undefined),
   );
-  assert.equal(ended.code, 78, ended.stderr);
-  const output = ended.stderr.slice(ended.stderr.indexOf('stockade: '));
+  assert.equal(exitedNode.code, 78, exitedNode.stderr);
+  const output = exitedNode.stderr.slice(exitedNode.stderr.indexOf('stockade: '));
   context.diagnostic(output);
   return output;
 };
 
-const assertOneCluster = async (runs: readonly Running[]): Promise<void> => {
+const assertOneCluster = async (runs: readonly RunningCommand[]): Promise<void> => {
   for (const run of runs) await run.waitForOutput(serving);
   const creators = runs.filter(({ stdout, stderr }) =>
     (stdout + stderr).includes('this node creates the cluster'),
@@ -60,7 +63,7 @@ test('six nodes that expect five form no cluster', { skip }, async (context) => 
   const nodes = await prepareNodes(context, 6);
   const six = [...five, 5];
   const runs = six.map((at) => nodes.run(at, 5, nodes.join(six)));
-  assert.match(await refusalAmong(context, runs), /found 6 nodes \(.*\), but 5 are expected/);
+  assert.match(await waitForRefusal(context, runs), /found 6 nodes \(.*\), but 5 are expected/);
   assertNoCluster(nodes, six);
 });
 
@@ -72,7 +75,7 @@ test('no cluster forms if one of five nodes belongs to an earlier cluster', {
   await stale.waitForOutput(serving);
   const runs = [0, 1, 2, 3].map((at) => nodes.run(at, 5, nodes.join(five)));
   assert.match(
-    await refusalAmong(context, runs),
+    await waitForRefusal(context, runs),
     /n5 at \S+ is a member of a cluster already, and not with this node: n\d is not in the cluster record/,
   );
   assertNoCluster(nodes, [0, 1, 2, 3]);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
 const prepareNodes = async (context: TestContext, count: number): Promise<BootstrapNodes> => {
   const nodes = await BootstrapNodes.prepare(count);
@@ -14,12 +14,12 @@ const prepareNodes = async (context: TestContext, count: number): Promise<Bootst
 };
 
 /** Waits until a node refuses to bootstrap, and returns its output. */
-const refusalAmong = async (runs: readonly Running[]): Promise<string> => {
-  const ended = await eventually('one node exits', async () =>
+const waitForRefusal = async (runs: readonly RunningCommand[]): Promise<string> => {
+  const exitedNode = await eventually('one node exits', async () =>
     runs.find(({ code }) => code !== undefined),
   );
-  assert.equal(ended.code, 78, ended.stderr);
-  return ended.stderr.slice(ended.stderr.indexOf('stockade: '));
+  assert.equal(exitedNode.code, 78, exitedNode.stderr);
+  return exitedNode.stderr.slice(exitedNode.stderr.indexOf('stockade: '));
 };
 
 const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void => {
@@ -31,7 +31,7 @@ test('four nodes that expect three form no cluster', async (context) => {
   const all = [0, 1, 2, 3];
   const runs = all.map((at) => nodes.run(at, 3, nodes.join(all)));
   assert.match(
-    await refusalAmong(runs),
+    await waitForRefusal(runs),
     /found 4 nodes \(n1, n2, n3, n4\), but 3 are expected\n {2}Stop the extra nodes/,
   );
   assertNoCluster(nodes, all);
@@ -40,7 +40,7 @@ test('four nodes that expect three form no cluster', async (context) => {
 test('nodes that expect different cluster sizes form no cluster', async (context) => {
   const nodes = await prepareNodes(context, 2);
   const runs = [0, 1].map((at) => nodes.run(at, at + 2, nodes.join([0, 1])));
-  assert.match(await refusalAmong(runs), /n\d expects \d nodes and n\d expects \d/);
+  assert.match(await waitForRefusal(runs), /n\d expects \d nodes and n\d expects \d/);
   assertNoCluster(nodes, [0, 1]);
 });
 
@@ -62,7 +62,7 @@ test('a cloned node is detected, wherever it runs', async (context) => {
   ]);
   const runs = [nodes.run(0, 3, join3), nodes.run(1, 3, join3), copy];
   assert.match(
-    await refusalAmong(runs),
+    await waitForRefusal(runs),
     /two processes are n2, at \S+ and at \S+\n|another process is n2 too, at \S+\n/,
   );
   assertNoCluster(nodes, [0, 1]);
@@ -88,7 +88,7 @@ test('a node with data from an earlier cluster prevents bootstrap', async (conte
   const all = nodes.join([0, 1, 2]);
   const runs = [0, 1].map((at) => nodes.run(at, 3, all));
   assert.match(
-    await refusalAmong(runs),
+    await waitForRefusal(runs),
     /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not in the cluster record\n.*stop n3 and empty its data directory/,
   );
   assertNoCluster(nodes, [0, 1]);

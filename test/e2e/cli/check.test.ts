@@ -14,27 +14,28 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { requireSafeEnvironment } from '#server/environment.ts';
-import { type Ended, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { type CommandResult, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 let root = '';
 let directory = '';
 let port = 0;
 
 const config = (): string => join(directory, 'node.yaml');
-const at = (...path: readonly string[]): string => join(directory, ...path);
+const nodePath = (...path: readonly string[]): string => join(directory, ...path);
 /** Runs `stockade` without inheriting the environment. */
 const stockade = async (
   args: readonly string[],
   environment: Readonly<Record<string, string>> = {},
-): Promise<Ended> => {
-  const running = new Running(args, { environment });
-  const code = await running.ended();
+): Promise<CommandResult> => {
+  const running = new RunningCommand(args, { environment });
+  const code = await running.waitForExit();
   return { code, stdout: running.stdout, stderr: running.stderr };
 };
-const check = (...more: readonly string[]) => stockade(['check', '--config', config(), ...more]);
+const check = (...extraArgs: readonly string[]) =>
+  stockade(['check', '--config', config(), ...extraArgs]);
 /** Asserts that `run` refuses to start, and returns its output. */
-const refusal = async (): Promise<string> => {
+const assertRunRefused = async (): Promise<string> => {
   const { code, stderr } = await stockade(['run', '--config', config()]);
   assert.equal(code, 78, stderr);
   return stderr;
@@ -46,8 +47,8 @@ before(async () => {
   port = await freePortBase(1);
   const ports = ['--http-port', String(port), '--peer-port', String(port + 1)];
   const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...ports, '--data', directory];
-  const made = await stockade(args);
-  assert.equal(made.code, 0, made.stderr);
+  const initResult = await stockade(args);
+  assert.equal(initResult.code, 0, initResult.stderr);
 });
 after(() => rmSync(root, { recursive: true, force: true }));
 
@@ -70,10 +71,10 @@ test('a valid node passes every check with a strict posture and exit code 0', as
 });
 
 test('recover does not modify the directory of a node that has never run', async () => {
-  const before = readdirSync(at('data'));
+  const before = readdirSync(nodePath('data'));
   const { stderr } = await stockade(['recover', directory]);
   assert.match(stderr, /has never run/);
-  assert.deepEqual(readdirSync(at('data')), before);
+  assert.deepEqual(readdirSync(nodePath('data')), before);
 });
 
 test('PERM-01 check and run reject a key that others can read, and suggest the fix', async () => {
@@ -81,36 +82,36 @@ test('PERM-01 check and run reject a key that others can read, and suggest the f
     ['certs/peer.key', 0o644],
     ['certs/https.key', 0o604],
   ] as const) {
-    chmodSync(at(key), mode);
+    chmodSync(nodePath(key), mode);
     const { code, stdout } = await check();
     assert.equal(code, 78);
     const reason = new RegExp(`${key} has mode 0${mode.toString(8)}: other users can access it`);
     assert.match(stdout, /^WRONG +(?:peer|HTTPS) certificate /m);
     assert.match(stdout, reason);
     assert.match(stdout, new RegExp(`^ +chmod 0600 .*${key}$`, 'm'));
-    assert.match(await refusal(), reason);
-    chmodSync(at(key), 0o600);
+    assert.match(await assertRunRefused(), reason);
+    chmodSync(nodePath(key), 0o600);
   }
 });
 
 test('PERM-04 check and run reject an auth file or data directory that others can read', async () => {
-  for (const [path, mode, right] of [
+  for (const [path, mode, correctMode] of [
     ['auth.json', 0o644, 0o600],
     ['data', 0o755, 0o700],
   ] as const) {
-    chmodSync(at(path), mode);
+    chmodSync(nodePath(path), mode);
     assert.match((await check()).stdout, /^WRONG .*other users can access it/m, path);
-    assert.match(await refusal(), /other users can access it/, path);
-    chmodSync(at(path), right);
+    assert.match(await assertRunRefused(), /other users can access it/, path);
+    chmodSync(nodePath(path), correctMode);
   }
 });
 
 test('check and run reject a CA key next to the certificates, encrypted or not', async () => {
-  const stray = at('certs', 'stray.key');
-  copyFileSync(at('authority', 'client-ca.g1.key'), stray);
+  const stray = nodePath('certs', 'stray.key');
+  copyFileSync(nodePath('authority', 'client-ca.g1.key'), stray);
   chmodSync(stray, 0o600);
   assert.match((await check()).stdout, /^WRONG +CA keys +.*stray\.key is the key of a CA$/m);
-  assert.match(await refusal(), /stray\.key is the key of a CA/);
+  assert.match(await assertRunRefused(), /stray\.key is the key of a CA/);
   writeFileSync(stray, '-----BEGIN STOCKADE SEALED KEY-----\n');
   assert.match((await check()).stdout, /^WRONG +CA keys /m);
   rmSync(stray);
@@ -125,7 +126,7 @@ test('CFG-03 check and run reject an environment that weakens the process', asyn
   assert.equal(refused.code, 78);
   assert.match(refused.stderr, /NODE_TLS_REJECT_UNAUTHORIZED, which can weaken a node/);
   // A foreign compile cache could inject code.
-  const foreign = { NODE_COMPILE_CACHE: at('code') };
+  const foreign = { NODE_COMPILE_CACHE: nodePath('code') };
   const cached = await stockade(['run', '--config', config()], foreign);
   assert.equal(cached.code, 78);
   assert.match(cached.stderr, /NODE_COMPILE_CACHE, which can weaken a node/);
@@ -151,10 +152,10 @@ test('CFG-03 NODE_OPTIONS is refused only for options that expose keys or load c
 test('a port in use and a loosened setting are reported together', async () => {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const taken = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const busyAddress = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { code, stdout } = await check(
     '--http.listen',
-    taken,
+    busyAddress,
     '--compat.statusCodes',
     'true',
     '--http.allowOrigins',
@@ -163,20 +164,20 @@ test('a port in use and a loosened setting are reported together', async () => {
   );
   server.close();
   assert.equal(code, 78);
-  const reported = JSON.parse(stdout) as {
+  const report = JSON.parse(stdout) as {
     ok: boolean;
     checks: { what: string; state: string; detail: string }[];
     posture: { what: string; state: string }[];
   };
-  assert.equal(reported.ok, false);
+  assert.equal(report.ok, false);
   assert.deepEqual(
-    reported.checks
+    report.checks
       .filter(({ state }) => state === 'wrong')
       .map(({ what, detail }) => [what, detail]),
-    [['http.listen', `${taken}: another program listens there`]],
+    [['http.listen', `${busyAddress}: another program listens there`]],
   );
   assert.deepEqual(
-    reported.posture.filter(({ state }) => state === 'loosened').map(({ what }) => what),
+    report.posture.filter(({ state }) => state === 'loosened').map(({ what }) => what),
     ['pages of other sites', 'compat.statusCodes'],
   );
 });
@@ -199,18 +200,18 @@ test("CFG-02 an unknown setting and another node's certificate are detected", as
 });
 
 test('check and run reject a damaged log or database', async (t) => {
-  const node = new Running(['run', '--config', config()]);
+  const node = new RunningCommand(['run', '--config', config()]);
   t.after(() => node.stop());
   await eventually('the node is running', async () =>
     (await check()).stdout.includes('this node runs'),
   );
   await node.stop();
   assert.match((await check()).stdout, /^ok +stored data +a whole log to entry \d+; a database/m);
-  const segment = readdirSync(at('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';
+  const segment = readdirSync(nodePath('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';
   for (const [path, reason] of [
-    [at('data', 'raft', segment), /segment header is corrupt/],
-    [at('data', 'db', '00000001', 'state.sqlite'), /is not a database/],
-    [at('data', 'db', 'CURRENT'), /names no generation/],
+    [nodePath('data', 'raft', segment), /segment header is corrupt/],
+    [nodePath('data', 'db', '00000001', 'state.sqlite'), /is not a database/],
+    [nodePath('data', 'db', 'CURRENT'), /names no generation/],
   ] as const) {
     const bytes = readFileSync(path);
     writeFileSync(path, Buffer.alloc(bytes.length, 0xff));

@@ -17,14 +17,14 @@ const installPackage = (directory: string): string => {
     if (!name.startsWith('.')) symlinkSync(join(root, 'node_modules', name), join(modules, name));
   }
   const target = join(modules, 'stockadedb');
-  const made = spawnSync(
+  const build = spawnSync(
     process.execPath,
     [join(root, 'tools', 'package.mjs'), '--directory', target],
     {
       encoding: 'utf8',
     },
   );
-  assert.equal(made.status, 0, made.stderr);
+  assert.equal(build.status, 0, build.stderr);
   return target;
 };
 
@@ -57,7 +57,7 @@ test('the npm package runs a cluster from node_modules, with its own command', a
     `${portBase}`,
   ];
   const up = spawn(process.execPath, [command('stockade'), ...args], { cwd: directory });
-  const ended = new Promise<number | null>((resolve) => up.once('exit', resolve));
+  const exited = new Promise<number | null>((resolve) => up.once('exit', resolve));
   t.after(() => up.kill('SIGKILL'));
   let output = '';
   for (const stream of [up.stdout, up.stderr]) {
@@ -89,5 +89,5 @@ test('the npm package runs a cluster from node_modules, with its own command', a
   );
   assert.equal(result.stdout, 'a\r\nfrom the package\r\n', result.stderr);
   up.kill('SIGTERM');
-  assert.equal(await ended, 0);
+  assert.equal(await exited, 0);
 });

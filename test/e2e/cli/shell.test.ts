@@ -60,12 +60,12 @@ test('nothing runs after a rejected BEGIN or PRAGMA foreign_keys=OFF', async () 
   ]) {
     const text = `.bail off\n${first}DELETE FROM greeting;\nROLLBACK;\n`;
     writeFileSync(script, text);
-    for (const ended of [
+    for (const result of [
       await shell([], text),
       await shell([`.read ${script}`, 'DELETE FROM greeting']),
     ]) {
-      assert.equal(ended.code, 1);
-      assert.match(ended.stderr, /nothing more is run/);
+      assert.equal(result.code, 1);
+      assert.match(result.stderr, /nothing more is run/);
     }
   }
   const counted = await shell(
@@ -77,8 +77,8 @@ test('nothing runs after a rejected BEGIN or PRAGMA foreign_keys=OFF', async () 
 
 test('a script stops at its first error, so a failed copy is not followed by its DROP', async () => {
   const copy = 'CREATE TEMP TABLE kept AS SELECT * FROM greeting;';
-  for (const between of ['\n', ' ']) {
-    const { code, stderr } = await shell([], `${copy}${between}DROP TABLE greeting;\n`);
+  for (const separator of ['\n', ' ']) {
+    const { code, stderr } = await shell([], `${copy}${separator}DROP TABLE greeting;\n`);
     assert.equal(code, 1);
     assert.match(stderr, /temporary objects.*nothing more is run after that error/s);
   }
@@ -86,8 +86,11 @@ test('a script stops at its first error, so a failed copy is not followed by its
 });
 
 test('a script preserves every character in strings and stops at invalid UTF-8', async () => {
-  const kept = await shell(['--mode', 'csv'], "SELECT hex('a\rb\u2028\r\n') h;\r\n.timer off\r\n");
-  assert.deepEqual([kept.code, kept.stdout.split(/\s+/)[1]], [0, '610D62E280A80D0A']);
+  const preserved = await shell(
+    ['--mode', 'csv'],
+    "SELECT hex('a\rb\u2028\r\n') h;\r\n.timer off\r\n",
+  );
+  assert.deepEqual([preserved.code, preserved.stdout.split(/\s+/)[1]], [0, '610D62E280A80D0A']);
   const latin = Buffer.from("INSERT INTO greeting(text) VALUES ('M\xfcller');", 'latin1');
   writeFileSync(join(directory, 'latin.sql'), latin);
   for (const { stderr } of [
@@ -162,8 +165,8 @@ test('piped input may contain multi-line statements, triggers and dot commands',
     '.mode line',
     'SELECT count(*) AS n FROM greeting',
   ].join('\n');
-  const ran = await shell([], script);
-  assert.deepEqual(ran, {
+  const piped = await shell([], script);
+  assert.deepEqual(piped, {
     code: 0,
     stdout: 'text\n-------------\n; not the end\nn = 3\n',
     stderr: '',
@@ -177,8 +180,8 @@ test('read-only and write-only users can use the shell', async () => {
   const password = 'seven words that nobody else would say';
   writeFileSync(passwordFile, `${password}\n`, { mode: 0o600 });
   const runAs = async (name: string, permission: string, statement: string) => {
-    const to = ['--file', cluster.file.auth, '--password-file', passwordFile];
-    const added = await stockade(['user', 'add', name, '--perms', permission, ...to]);
+    const targetArgs = ['--file', cluster.file.auth, '--password-file', passwordFile];
+    const added = await stockade(['user', 'add', name, '--perms', permission, ...targetArgs]);
     assert.equal(added.code, 0, added.stderr);
     // Logging in before the user is loaded would fail and trigger throttling.
     const reloaded = await cluster.request(0, '/auth/reload', { method: 'POST' });
@@ -194,13 +197,13 @@ test('read-only and write-only users can use the shell', async () => {
 });
 
 test("commands of rqlite's shell work or suggest an alternative", async () => {
-  const done = await shell([], '.snapshot 10\n.reap\n');
-  assert.equal(done.code, 0, done.stderr);
-  assert.match(done.stderr, /^(?:applied entries are durable|nothing was applied since)/);
-  assert.match(done.stdout, /^\{"snapshots_reaped":\d+,"wals_checkpointed":\d+\}\n$/);
-  const elsewhere = await shell([], '.bail off\n.boot file\n.snapshot many\n');
-  assert.match(elsewhere.stderr, /no command \.boot\n {2}Use \.restore FILE/);
-  assert.match(elsewhere.stderr, /usage: \.snapshot \[N\]/);
+  const supported = await shell([], '.snapshot 10\n.reap\n');
+  assert.equal(supported.code, 0, supported.stderr);
+  assert.match(supported.stderr, /^(?:applied entries are durable|nothing was applied since)/);
+  assert.match(supported.stdout, /^\{"snapshots_reaped":\d+,"wals_checkpointed":\d+\}\n$/);
+  const unsupported = await shell([], '.bail off\n.boot file\n.snapshot many\n');
+  assert.match(unsupported.stderr, /no command \.boot\n {2}Use \.restore FILE/);
+  assert.match(unsupported.stderr, /usage: \.snapshot \[N\]/);
 });
 
 test('errors have a message, a hint and a distinct exit code', async () => {
@@ -234,7 +237,7 @@ test('errors have a message, a hint and a distinct exit code', async () => {
     'SELECT 1',
   ]);
   assert.equal(refused.code, 3);
-  const nobody = await stockade([
+  const failed = await stockade([
     'shell',
     '--server',
     'https://127.0.0.1:1',
@@ -244,7 +247,7 @@ test('errors have a message, a hint and a distinct exit code', async () => {
     wrong,
     'SELECT 1',
   ]);
-  assert.equal(nobody.code, 4);
+  assert.equal(failed.code, 4);
   const plain = await stockade(['shell', '--server', 'http://192.0.2.1:4001', 'SELECT 1']);
   assert.equal(plain.code, 2);
   assert.match(plain.stderr, /not sent over plain HTTP/);
@@ -275,14 +278,14 @@ test('a backup is a valid, private file that appears only when complete', async 
     { text: "it's me" },
   );
   database.close();
-  const nowhere = await stockade([
+  const badPath = await stockade([
     'backup',
     join(directory, 'no', 'such'),
     '--server',
     cluster.directory,
   ]);
-  assert.equal(nowhere.code, 1);
-  assert.match(nowhere.stderr, /ENOENT/);
+  assert.equal(badPath.code, 1);
+  assert.match(badPath.stderr, /ENOENT/);
   const dumped = await stockade([
     'dump',
     '-',
@@ -297,10 +300,10 @@ test('a backup is a valid, private file that appears only when complete', async 
   writeFileSync(text, gzipSync(dumped.stdout));
   const unpacked = await shell([], `.restore ${text}\n`);
   assert.match(unpacked.stderr, /the load did not complete: table greeting already exists/);
-  const careful = await stockade(['restore', file, '--server', cluster.directory]);
-  assert.equal(careful.code, 5);
-  assert.match(careful.stderr, /stockade backup before-restore\.sqlite\), then pass --force/);
-  const nobody = await stockade([
+  const withoutForce = await stockade(['restore', file, '--server', cluster.directory]);
+  assert.equal(withoutForce.code, 5);
+  assert.match(withoutForce.stderr, /stockade backup before-restore\.sqlite\), then pass --force/);
+  const failed = await stockade([
     'backup',
     file,
     '--server',
@@ -308,9 +311,9 @@ test('a backup is a valid, private file that appears only when complete', async 
     '--ca',
     cluster.file.ca,
   ]);
-  assert.equal(nobody.code, 3);
+  assert.equal(failed.code, 3);
   assert.match(
-    nobody.stderr,
+    failed.stderr,
     /Valid credentials are needed .*\n {2}No user was specified: give --user NAME/,
   );
 });
@@ -322,19 +325,19 @@ test('restore and .restore both report an incomplete SQL load', async () => {
   writeFileSync(empty, '');
   writeFileSync(good, `CREATE TABLE IF NOT EXISTS fine("error"); SELECT 1 AS "error";`);
   writeFileSync(bad, "INSERT INTO fine VALUES ('x'); INSERT INTO nowhere VALUES (1);");
-  const ways: ((file: string) => ReturnType<typeof stockade>)[] = [
+  const restoreMethods: ((file: string) => ReturnType<typeof stockade>)[] = [
     (file) => stockade(['restore', file, '--force', '--server', cluster.directory]),
     (file) => shell([], `.restore ${file}\n`),
   ];
-  for (const way of ways) {
-    const loaded = await way(good);
+  for (const restore of restoreMethods) {
+    const loaded = await restore(good);
     assert.equal(loaded.code, 0, loaded.stderr);
-    const refused = await way(bad);
+    const refused = await restore(bad);
     assert.notEqual(refused.code, 0);
     assert.match(refused.stderr, /the load did not complete: no such table: nowhere/);
-    const nothing = await way(empty);
-    assert.notEqual(nothing.code, 0);
-    assert.match(nothing.stderr, /empty\.sqlite is empty/);
+    const emptyLoad = await restore(empty);
+    assert.notEqual(emptyLoad.code, 0);
+    assert.match(emptyLoad.stderr, /empty\.sqlite is empty/);
   }
 });
 
@@ -353,30 +356,30 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   terminal.stdout.on('data', (chunk: Buffer) => {
     output += chunk.toString();
   });
-  const prints = (pattern: RegExp): Promise<boolean> =>
+  const waitForOutput = (pattern: RegExp): Promise<boolean> =>
     eventually(`the shell prints ${pattern} in ${JSON.stringify(output)}`, () =>
       Promise.resolve(pattern.test(output)),
     );
-  await prints(/stockade> /);
+  await waitForOutput(/stockade> /);
   terminal.stdin.write('SELECT count(*) FROM gree\t');
-  await prints(/FROM greeting/);
+  await waitForOutput(/FROM greeting/);
   terminal.stdin.write('\n');
-  await prints(/ {5}\.\.\.> /);
+  await waitForOutput(/ {5}\.\.\.> /);
   output = '';
   terminal.stdin.write('\x03');
-  await prints(/stockade> /);
+  await waitForOutput(/stockade> /);
   output = '';
   terminal.stdin.write("SELECT 'two ' ||\n");
-  await prints(/\.\.\.> /);
+  await waitForOutput(/\.\.\.> /);
   terminal.stdin.write("'lines' AS v;\n");
-  await prints(/two lines[\s\S]*stockade> /);
+  await waitForOutput(/two lines[\s\S]*stockade> /);
   // Pasted input stops at its error. Later input runs, even if Ctrl-D follows immediately.
   terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
-  await prints(/nothing more is run[\s\S]*stockade> /);
+  await waitForOutput(/nothing more is run[\s\S]*stockade> /);
   output = '';
-  const ended = new Promise<number | null>((resolve) => terminal.once('close', resolve));
+  const exited = new Promise<number | null>((resolve) => terminal.once('close', resolve));
   terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
-  assert.equal(await ended, 0);
+  assert.equal(await exited, 0);
   assert.match(output, /1 row changed/);
   const history = join(directory, '.stockade_history');
   assert.equal(statSync(history).mode & 0o777, 0o600);
@@ -388,20 +391,20 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
 test('a dump with a very long row adds to the database, or replaces it with --replace', async () => {
   const row = `INSERT INTO big VALUES(9007199254740993,X'${'AB'.repeat(600_000)}');`;
   const start = `BEGIN;\nCREATE TABLE big(id INTEGER PRIMARY KEY, b);\n${row}\n`;
-  const [cut, whole] = [join(directory, 'cut.sql'), join(directory, 'large.sql.gz')];
-  writeFileSync(cut, start);
-  writeFileSync(whole, gzipSync(`${start}COMMIT;\n`));
+  const [truncated, complete] = [join(directory, 'cut.sql'), join(directory, 'large.sql.gz')];
+  writeFileSync(truncated, start);
+  writeFileSync(complete, gzipSync(`${start}COMMIT;\n`));
   const asText = await cluster.request(0, '/db/load', { body: `${start}COMMIT;` });
   assert.equal(asText.status, 200, asText.text);
   assert.deepEqual(await cluster.query(0, 'SELECT length(b) FROM big'), [[600_000]]);
   await cluster.execute(0, ['DROP TABLE big']);
-  const to = ['--force', '--server', cluster.directory];
-  const refused = await stockade(['import', '--database', cut, ...to]);
+  const targetArgs = ['--force', '--server', cluster.directory];
+  const refused = await stockade(['import', '--database', truncated, ...targetArgs]);
   assert.equal(refused.code, 1);
   assert.match(refused.stderr, /line \d of the SQL text: .*truncated/);
-  const result = await shell([], `.bail off\n.restore ${whole}\n.tables\n`);
+  const result = await shell([], `.bail off\n.restore ${complete}\n.tables\n`);
   assert.match(result.stdout, /big.*greeting/s);
-  const restored = await stockade(['restore', whole, '--replace', ...to]);
+  const restored = await stockade(['restore', complete, '--replace', ...targetArgs]);
   assert.equal(restored.code, 0, restored.stderr);
   const found = await shell(['--mode', 'csv'], 'SELECT id, length(b) AS n FROM big;\n.tables\n');
   assert.equal(found.stdout, 'id,n\r\n9007199254740993,600000\r\nbig\n');

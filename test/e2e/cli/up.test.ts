@@ -13,11 +13,11 @@ import {
   eventually,
   freePortBase,
   removeDirectory,
+  retryDuringElection,
   stockade,
   timeoutMs,
-  waitForLeader,
 } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 import { certsProgram } from '#test/programs.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>
@@ -29,12 +29,12 @@ const hasCurl = await shell('command -v curl').then(
 );
 
 /** Extracts the curl commands from the output of `up`. */
-const pastedCommands = (stdout: string): readonly string[] =>
+const exampleCommands = (stdout: string): readonly string[] =>
   (stdout.match(/^ {2}curl .*\n {4}.*(?:\n {4}-H .*)?$/gm) ?? []).map((text) => `${text}\n`);
 
 /** Runs a command, retrying during elections, and returns its output. */
-const pasted = async (command: string): Promise<string> => {
-  const { text } = await waitForLeader(async () => {
+const runExample = async (command: string): Promise<string> => {
+  const { text } = await retryDuringElection(async () => {
     const { stdout } = await shell(command);
     return { status: stdout.startsWith('{"error"') ? 503 : 200, text: stdout };
   });
@@ -44,11 +44,11 @@ const pasted = async (command: string): Promise<string> => {
 test('three nodes start, the printed commands work, and the data survives a restart', async (t) => {
   const cluster = await Cluster.startFromNothing(3);
   t.after(() => cluster.remove());
-  const commands = pastedCommands(cluster.stdout);
+  const commands = exampleCommands(cluster.stdout);
   assert.equal(commands.length, 3, cluster.stdout);
   if (hasCurl) {
     const responses: string[] = [];
-    for (const command of commands) responses.push(await pasted(command));
+    for (const command of commands) responses.push(await runExample(command));
     assert.deepEqual(responses, [
       '{"results":[{}]}',
       '{"results":[{"last_insert_id":1,"rows_affected":1}]}',
@@ -63,9 +63,11 @@ test('three nodes start, the printed commands work, and the data survives a rest
   const { directory, portBase } = cluster;
   assert.equal(await cluster.stop(), 0);
   assert.equal(existsSync(join(directory, 'cluster.json')), false);
-  const again = await Cluster.resume(directory, portBase, 3);
-  t.after(() => again.stop());
-  assert.deepEqual(await again.query(1, 'SELECT text FROM greeting', 'linearizable'), [['hello']]);
+  const resumed = await Cluster.resume(directory, portBase, 3);
+  t.after(() => resumed.stop());
+  assert.deepEqual(await resumed.query(1, 'SELECT text FROM greeting', 'linearizable'), [
+    ['hello'],
+  ]);
 });
 
 test('`npm start` runs a cluster from the bundles and stops on a signal', async (t) => {
@@ -78,17 +80,17 @@ test('`npm start` runs a cluster from the bundles and stops on a signal', async 
     readonly scripts: { readonly start: string };
   };
   const [program = '', ...args] = scripts.start.split(' ');
-  const started = spawn(program, [...args, ...options], { cwd: root });
-  t.after(() => started.kill('SIGKILL'));
-  const ended = once(started, 'exit');
+  const child = spawn(program, [...args, ...options], { cwd: root });
+  t.after(() => child.kill('SIGKILL'));
+  const exited = once(child, 'exit');
   let output = '';
-  for (const stream of [started.stdout, started.stderr]) {
+  for (const stream of [child.stdout, child.stderr]) {
     stream.on('data', (chunk: Buffer) => {
       output += chunk.toString();
     });
   }
   await eventually('the cluster is serving', () => {
-    assert.equal(started.exitCode, null, output);
+    assert.equal(child.exitCode, null, output);
     return Promise.resolve(output.includes('Ctrl-C stops everything'));
   });
   const { nodes } = JSON.parse(readFileSync(join(directory, 'c', 'cluster.json'), 'utf8'));
@@ -98,8 +100,8 @@ test('`npm start` runs a cluster from the bundles and stops on a signal', async 
       /programs.src.cli.main\.js/,
     );
   }
-  started.kill('SIGTERM');
-  assert.deepEqual(await ended, [0, null], output);
+  child.kill('SIGTERM');
+  assert.deepEqual(await exited, [0, null], output);
 });
 
 test('a single node works, and its secrets are private', async (t) => {
@@ -122,11 +124,11 @@ test('a single node works, and its secrets are private', async (t) => {
 test('admit and join add a node to a `stockade up` cluster', async (t) => {
   const cluster = await Cluster.startFromNothing(1);
   t.after(() => cluster.remove());
-  const admitting = new Running(['admit', 'n2', '--data', cluster.directory]);
+  const admitting = new RunningCommand(['admit', 'n2', '--data', cluster.directory]);
   t.after(() => admitting.stop());
   const [, token = ''] = await admitting.waitForOutput(/^stockade join (STK1-n2-\S+)$/m);
   const port = await freePortBase(1);
-  const joining = new Running(
+  const joining = new RunningCommand(
     [
       'join',
       '-',
@@ -141,7 +143,7 @@ test('admit and join add a node to a `stockade up` cluster', async (t) => {
   );
   t.after(() => joining.stop());
   await joining.waitForOutput(/^n2 is a member: n1 \(voter\), n2/m);
-  assert.equal(await admitting.ended(), 0);
+  assert.equal(await admitting.waitForExit(), 0);
   const { authority } = cluster.file;
   const status = await promisify(execFile)(process.execPath, [
     certsProgram,
@@ -163,10 +165,10 @@ test('an unrelated directory is left untouched', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-foreign-'));
   t.after(() => rmSync(directory, { recursive: true }));
   writeFileSync(join(directory, 'thesis.txt'), 'three years of work');
-  const ended = await stockade(['up', '--data', directory]);
-  assert.equal(ended.code, 5);
+  const result = await stockade(['up', '--data', directory]);
+  assert.equal(result.code, 5);
   assert.match(
-    ended.stderr,
+    result.stderr,
     /cannot be used: it holds files that were not created by stockade up\n {2}Choose/,
   );
   assert.equal(readFileSync(join(directory, 'thesis.txt'), 'utf8'), 'three years of work');
@@ -183,20 +185,20 @@ test('a port in use is reported before anything is created', async (t) => {
   });
   const data = join(parent, 'cluster');
   const args = ['up', '--data', data, '--nodes', '2', '--port-base', String(base)];
-  const ended = await stockade(args);
-  assert.equal(ended.code, 78);
-  assert.match(ended.stderr, new RegExp(`port ${base + 11} \\(node n2\\) is in use`));
-  assert.match(ended.stderr, /--port-base/);
+  const result = await stockade(args);
+  assert.equal(result.code, 78);
+  assert.match(result.stderr, new RegExp(`port ${base + 11} \\(node n2\\) is in use`));
+  assert.match(result.stderr, /--port-base/);
   assert.equal(existsSync(data), false);
 });
 
 test('an unwritable directory gives a short error', async () => {
   // A conflict on the default ports would be reported first.
   const ports = ['--port-base', String(await freePortBase(3))];
-  const ended = await stockade(['up', '--data', '/sys/stockade', ...ports]);
-  assert.equal(ended.code, 78);
+  const result = await stockade(['up', '--data', '/sys/stockade', ...ports]);
+  assert.equal(result.code, 78);
   assert.match(
-    ended.stderr,
+    result.stderr,
     /\/sys\/stockade cannot be written by this user\n {2}Choose a directory/,
   );
 });

@@ -54,28 +54,30 @@ test('no acknowledged row is lost or duplicated when ten leaders are killed unde
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);
   const load = startLoad(cluster);
-  const gaps: number[] = [];
+  const failoverMs: number[] = [];
   for (let round = 0; round < rounds; round++) {
     const before = load.acknowledged.size;
     await eventually('writes are acknowledged', () =>
       Promise.resolve(load.acknowledged.size > before + 20),
     );
-    const leader = await cluster.leading(round % 3);
+    const leader = await cluster.waitForLeader(round % 3);
     const { pid, name } = cluster.file.nodes[leader.at] ?? { pid: 0, name: '' };
     assert.notEqual(pid, 0);
     const other = (leader.at + 1) % 3;
     process.kill(pid, 'SIGKILL');
-    const killed = performance.now();
+    const killedAtMs = performance.now();
     // The same node may win if it restarts before the election.
-    await cluster.leading(other, leader.term);
-    gaps.push(performance.now() - killed);
+    await cluster.waitForLeader(other, leader.term);
+    failoverMs.push(performance.now() - killedAtMs);
     await eventually(`${name} has restarted and is serving`, async () => {
       const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
       return response?.status === 200;
     });
   }
   await load.stop();
-  t.diagnostic(`milliseconds from the kill to a new leader: ${gaps.map(Math.round).join(' ')}`);
+  t.diagnostic(
+    `milliseconds from the kill to a new leader: ${failoverMs.map(Math.round).join(' ')}`,
+  );
   const [[rowsCount] = []] = await cluster.query(0, 'SELECT count(*) FROM writes', 'strong');
   assert.ok(Number(rowsCount) >= load.acknowledged.size);
   const rows = await cluster.query(
@@ -83,15 +85,18 @@ test('no acknowledged row is lost or duplicated when ten leaders are killed unde
     'SELECT id, count(*) FROM writes GROUP BY id',
     'linearizable',
   );
-  const found = new Map(rows.map(([id, count]) => [String(id), Number(count)]));
-  const missing = [...load.acknowledged].filter((id) => !found.has(id));
-  const twice = [...found].filter(([, count]) => count !== 1).map(([id]) => id);
-  const invented = [...found.keys()].filter(
+  const countsById = new Map(rows.map(([id, count]) => [String(id), Number(count)]));
+  const missing = [...load.acknowledged].filter((id) => !countsById.has(id));
+  const duplicated = [...countsById].filter(([, count]) => count !== 1).map(([id]) => id);
+  const unexpected = [...countsById.keys()].filter(
     (id) => !load.acknowledged.has(id) && !load.unknown.has(id),
   );
-  assert.deepEqual({ missing, twice, invented }, { missing: [], twice: [], invented: [] });
+  assert.deepEqual(
+    { missing, duplicated, unexpected },
+    { missing: [], duplicated: [], unexpected: [] },
+  );
   // A busy machine delays some elections; a defect would delay all of them.
-  assert.ok(Math.min(...gaps) < 2000, 'all ten elections took more than two seconds');
+  assert.ok(Math.min(...failoverMs) < 2000, 'all ten elections took more than two seconds');
   for (let at = 0; at < 3; at++) {
     await eventually(`node ${at} holds all rows`, async () => {
       const [[count] = []] = await cluster.query(at, 'SELECT count(*) FROM writes', 'none');

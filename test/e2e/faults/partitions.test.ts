@@ -2,7 +2,7 @@
 // and write on every node.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { eventually, unanswered } from '#test/e2e/support/cluster.ts';
+import { eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts';
 import { canIdentifyPeers } from '#test/e2e/support/peer-proxy.ts';
 import { type ProxiedCluster, startProxiedCluster } from '#test/e2e/support/proxied-cluster.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
@@ -10,7 +10,7 @@ import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 const { STOCKADE_LONG_TESTS: long } = process.env;
 
 /** The number of operations of each kind that must complete under each fault. */
-const more = 20;
+const operationsPerFault = 20;
 
 /** The maximum number of connections reset in one storm. */
 const stormResetsMax = 200;
@@ -31,11 +31,11 @@ class FaultScenario {
     this.#nodes = running.cluster.file.nodes.map((_, at) => at);
   }
 
-  /** The leader that a node sees, other than `not`. */
-  leader(seenBy: number, not?: number): Promise<number> {
+  /** The leader that a node sees, other than `excluded`. */
+  leader(seenBy: number, excluded?: number): Promise<number> {
     return eventually('there is a leader', async () => {
       const at = await this.#running.cluster.leader(seenBy);
-      return at === not ? undefined : at;
+      return at === excluded ? undefined : at;
     });
   }
 
@@ -43,23 +43,23 @@ class FaultScenario {
    * Isolates the leader by closing (`cut`) or freezing (`stall`) its connections, waits for the
    * others to continue, and reconnects it.
    */
-  async partLeader(how: 'cut' | 'stall'): Promise<void> {
+  async isolateLeader(fault: 'cut' | 'stall'): Promise<void> {
     const { cluster, proxy } = this.#running;
-    const { at: leader, term } = await cluster.leading();
-    await this.#during(`the leader is parted (${how})`, async () => {
+    const { at: leader, term } = await cluster.waitForLeader();
+    await this.#withFaults(`the leader is isolated (${fault})`, async () => {
       for (const other of this.#nodes.filter((at) => at !== leader)) {
-        proxy[how](leader, other);
-        proxy[how](other, leader);
+        proxy[fault](leader, other);
+        proxy[fault](other, leader);
       }
       await this.leader(this.#other(leader), leader);
     });
     // Stalled messages from the old term arrive now.
-    await cluster.leading(leader, term);
+    await cluster.waitForLeader(leader, term);
   }
 
   /**
    * Pauses and isolates the leader until its successor has acknowledged a write, then resumes it.
-   * For one election timeout it still believes that it leads. Only the quorum check prevents a
+   * For one election timeout it still acts as the leader. Only the quorum check prevents a
    * stale linearizable read.
    */
   async resumePartitioned(): Promise<void> {
@@ -69,7 +69,7 @@ class FaultScenario {
     const pid = cluster.file.nodes[leader]?.pid ?? 0;
     assert.notEqual(pid, 0);
     await this.#write(other, 'before');
-    await this.#during('the leader is paused and isolated', async () => {
+    await this.#withFaults('the leader is paused and isolated', async () => {
       process.kill(pid, 'SIGSTOP');
       try {
         for (const at of this.#nodes.filter((node) => node !== leader)) {
@@ -88,7 +88,7 @@ class FaultScenario {
         const { status, text } = await read;
         this.#t.diagnostic(`the read of the leader that woke up: ${status}`);
         if (text.includes('"values"')) assert.match(text, /"after"/);
-        else assert.match(text, unanswered);
+        else assert.match(text, unconfirmedReadErrors);
       } finally {
         process.kill(pid, 'SIGCONT');
       }
@@ -96,12 +96,12 @@ class FaultScenario {
   }
 
   /** Writes a value that all later reads must see. */
-  async #write(at: number, word: string): Promise<void> {
+  async #write(at: number, value: string): Promise<void> {
     const { cluster } = this.#running;
-    await eventually(`${word} is written`, async () => {
+    await eventually(`${value} is written`, async () => {
       const body = JSON.stringify([
         'CREATE TABLE IF NOT EXISTS seen (word)',
-        ['INSERT INTO seen VALUES (?)', word],
+        ['INSERT INTO seen VALUES (?)', value],
       ]);
       const response = await cluster.request(at, '/db/execute?transaction', { body });
       return response.status === 200 && !response.text.includes('"error"');
@@ -114,7 +114,7 @@ class FaultScenario {
     const others = this.#nodes.filter((at) => at !== leader);
     const minority = [leader, ...others.slice(0, Math.floor((this.#nodes.length - 1) / 2) - 1)];
     const majority = this.#nodes.filter((at) => !minority.includes(at));
-    await this.#during('the cluster is split', async () => {
+    await this.#withFaults('the cluster is split', async () => {
       for (const one of minority) {
         for (const other of majority) {
           this.#running.proxy.cut(one, other);
@@ -128,7 +128,7 @@ class FaultScenario {
   /** A one-way partition from the leader to one follower. */
   async followerCannotReceive(): Promise<void> {
     const leader = await this.leader(0);
-    await this.#during('one direction is silent', () => {
+    await this.#withFaults('one direction is silent', () => {
       this.#running.proxy.stall(leader, this.#other(leader));
       return Promise.resolve();
     });
@@ -138,26 +138,26 @@ class FaultScenario {
   async storm(): Promise<void> {
     const { proxy } = this.#running;
     const { reset } = proxy.counts;
-    await this.#during('everything is late and connections break', () => {
+    await this.#withFaults('traffic is delayed and connections are reset', () => {
       for (const from of this.#nodes) for (const to of this.#nodes) proxy.delay(from, to, 60);
       // Let a machine that reconnects slowly make progress too.
       const resetTimer = setInterval(() => {
         if (proxy.counts.reset < reset + stormResetsMax) proxy.resetRandomly(0.15);
       }, 150);
-      const progresses = this.#load.progresses('the storm', more);
-      const areReset = eventually('connections are reset', () =>
+      const progress = this.#load.waitForProgress('the storm', operationsPerFault);
+      const resets = eventually('connections are reset', () =>
         Promise.resolve(proxy.counts.reset > reset),
       );
-      return Promise.all([progresses, areReset])
+      return Promise.all([progress, resets])
         .then(() => undefined)
         .finally(() => clearInterval(resetTimer));
     });
   }
 
   /** Heals the network, waits for progress on every node, and checks the history. */
-  async end(): Promise<void> {
+  async verify(): Promise<void> {
     const { cluster, proxy } = this.#running;
-    await this.#load.progresses('the network is whole', more);
+    await this.#load.waitForProgress('the network is healthy', operationsPerFault);
     await this.#load.verify();
     const chains = await eventually('all nodes reach the same index', async () => {
       const found = await Promise.all(
@@ -174,41 +174,41 @@ class FaultScenario {
     this.#t.diagnostic(JSON.stringify({ ...this.#load.counts, ...proxy.counts }));
   }
 
-  #other(than: number): number {
-    return (than + 1) % this.#nodes.length;
+  #other(node: number): number {
+    return (node + 1) % this.#nodes.length;
   }
 
-  async #during(what: string, injectFaults: () => Promise<void>): Promise<void> {
+  async #withFaults(phase: string, injectFaults: () => Promise<void>): Promise<void> {
     try {
       await injectFaults();
-      await this.#load.progresses(what, more);
+      await this.#load.waitForProgress(phase, operationsPerFault);
     } finally {
       this.#running.proxy.heal();
     }
   }
 }
 
-const injectFaults = async (t: TestContext, count: number): Promise<FaultScenario> => {
+const startScenario = async (t: TestContext, count: number): Promise<FaultScenario> => {
   const running = await startProxiedCluster(count);
   t.after(() => running.remove());
   const load = await RecordedLoad.start(running.cluster, 4);
   t.after(() => load.stop());
-  await load.progresses('the network is whole', more);
+  await load.waitForProgress('the network is healthy', operationsPerFault);
   return new FaultScenario(t, running, load);
 };
 
-const skip = canIdentifyPeers ? false : 'the proxy asks /proc who dials';
+const skip = canIdentifyPeers ? false : 'the proxy needs /proc to identify peers';
 
 test('three nodes, partitions and storms under load: the history is linearizable', {
   skip,
 }, async (t) => {
-  const scenario = await injectFaults(t, 3);
-  await scenario.partLeader('cut');
-  await scenario.partLeader('stall');
+  const scenario = await startScenario(t, 3);
+  await scenario.isolateLeader('cut');
+  await scenario.isolateLeader('stall');
   await scenario.resumePartitioned();
   await scenario.followerCannotReceive();
   await scenario.storm();
-  await scenario.end();
+  await scenario.verify();
 });
 
 const skipLong = long === undefined ? 'takes a minute: set STOCKADE_LONG_TESTS' : skip;
@@ -216,13 +216,13 @@ const skipLong = long === undefined ? 'takes a minute: set STOCKADE_LONG_TESTS' 
 test('five nodes, ten rounds of partitions and storms under load: the history is linearizable', {
   skip: skipLong,
 }, async (t) => {
-  const scenario = await injectFaults(t, 5);
+  const scenario = await startScenario(t, 5);
   for (let round = 0; round < 10; round++) {
-    await scenario.partLeader(round % 2 === 0 ? 'cut' : 'stall');
+    await scenario.isolateLeader(round % 2 === 0 ? 'cut' : 'stall');
     await scenario.split();
     await scenario.resumePartitioned();
     await scenario.followerCannotReceive();
     await scenario.storm();
   }
-  await scenario.end();
+  await scenario.verify();
 });

@@ -2,7 +2,7 @@
 // acknowledge writes in its old term or serve stale linearizable reads.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Cluster, eventually, unanswered } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts';
 
 const rounds = 3;
 
@@ -11,7 +11,7 @@ test('a leader deposed while paused serves no stale read, acknowledges nothing f
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE log (id TEXT)', 'INSERT INTO log VALUES (0)']);
   for (let round = 1; round <= rounds; round++) {
-    const { at } = await cluster.leading(round % 3);
+    const { at } = await cluster.waitForLeader(round % 3);
     const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
     assert.notEqual(pid, 0);
     const other = (at + 1) % 3;
@@ -28,7 +28,7 @@ test('a leader deposed while paused serves no stale read, acknowledges nothing f
         body: JSON.stringify([['INSERT INTO log VALUES (?)', `queued-${round}`]]),
       });
       assert.equal(queued.status, 200, queued.text);
-      await eventually('another node leads', async () => {
+      await eventually('another node is the leader', async () => {
         const leader = await cluster.leader(other);
         return leader !== undefined && leader !== at;
       });
@@ -43,10 +43,10 @@ test('a leader deposed while paused serves no stale read, acknowledges nothing f
       process.kill(pid, 'SIGCONT');
 
       // z... sorts last. A result without it is stale.
-      const seen = await read;
-      for (const { text } of [seen, await weak]) {
+      const readResponse = await read;
+      for (const { text } of [readResponse, await weak]) {
         const newest = new RegExp(`"values":\\[\\["z${round}"\\]\\]`);
-        assert.match(text, text.includes('"values"') ? newest : unanswered);
+        assert.match(text, text.includes('"values"') ? newest : unconfirmedReadErrors);
       }
       const flushed = await cluster.request(other, '/db/execute?queue&wait&noleader', {
         body: '[]',
@@ -55,17 +55,17 @@ test('a leader deposed while paused serves no stale read, acknowledges nothing f
       const count = `SELECT count(*) FROM log WHERE id = 'queued-${round}'`;
       assert.deepEqual(await cluster.query(other, count, 'linearizable'), [[1]]);
 
-      const reported = await write;
+      const writeResponse = await write;
       const rows = await cluster.query(
         other,
         `SELECT count(*) FROM log WHERE id = 'to-the-old-leader-${round}'`,
         'linearizable',
       );
-      const acknowledged = reported.status === 200 && !reported.text.includes('"error"');
-      if (acknowledged) assert.deepEqual(rows, [[1]], reported.text);
-      else if (reported.text.includes('"applied":"no"'))
-        assert.deepEqual(rows, [[0]], reported.text);
-      t.diagnostic(`round ${round}: read ${seen.status}, write ${reported.status}`);
+      const acknowledged = writeResponse.status === 200 && !writeResponse.text.includes('"error"');
+      if (acknowledged) assert.deepEqual(rows, [[1]], writeResponse.text);
+      else if (writeResponse.text.includes('"applied":"no"'))
+        assert.deepEqual(rows, [[0]], writeResponse.text);
+      t.diagnostic(`round ${round}: read ${readResponse.status}, write ${writeResponse.status}`);
     } finally {
       process.kill(pid, 'SIGCONT');
     }

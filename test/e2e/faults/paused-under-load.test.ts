@@ -10,7 +10,7 @@ import { treeOf } from '../../../tools/bench/process-tree.ts';
 const pauseMs = 5000;
 
 /** A child process may exit and be replaced in the meantime. */
-const send = (pid: number, signal: NodeJS.Signals): void => {
+const sendSignal = (pid: number, signal: NodeJS.Signals): void => {
   try {
     process.kill(pid, signal);
   } catch {}
@@ -18,11 +18,11 @@ const send = (pid: number, signal: NodeJS.Signals): void => {
 
 /** Pauses these processes and resumes them afterwards, even on failure. */
 const whileStopped = async (pids: readonly number[], action: () => Promise<void>) => {
-  for (const pid of pids) send(pid, 'SIGSTOP');
+  for (const pid of pids) sendSignal(pid, 'SIGSTOP');
   try {
     await action();
   } finally {
-    for (const pid of pids) send(pid, 'SIGCONT');
+    for (const pid of pids) sendSignal(pid, 'SIGCONT');
   }
 };
 
@@ -32,21 +32,21 @@ test('the history stays linearizable when the leader pauses for five seconds und
   const load = await RecordedLoad.start(cluster, 6);
   t.after(() => load.stop());
   // First pause only the node process, so that its API server accepts requests; then all.
-  for (const whole of [false, true]) {
-    await load.progresses('all nodes run', 20);
-    const { at, term } = await cluster.leading();
+  for (const pauseChildren of [false, true]) {
+    await load.waitForProgress('all nodes run', 20);
+    const { at, term } = await cluster.waitForLeader();
     const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
     assert.notEqual(pid, 0);
-    await whileStopped(whole ? treeOf([pid]) : [pid], async () => {
-      const wakesUp = pause(whole ? 0 : pauseMs);
-      await cluster.leading((at + 1) % 3, term);
-      await load.progresses('the leader is paused', 20);
-      await wakesUp;
+    await whileStopped(pauseChildren ? treeOf([pid]) : [pid], async () => {
+      const pauseElapsed = pause(pauseChildren ? 0 : pauseMs);
+      await cluster.waitForLeader((at + 1) % 3, term);
+      await load.waitForProgress('the leader is paused', 20);
+      await pauseElapsed;
     });
     // Wait until the old leader learns of the change.
-    await cluster.leading(at, term);
+    await cluster.waitForLeader(at, term);
   }
-  await load.progresses('all nodes run', 20);
+  await load.waitForProgress('all nodes run', 20);
   await load.verify();
   t.diagnostic(JSON.stringify(load.counts));
 });

@@ -20,13 +20,13 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
   const database = new Database(file, { readonly: true });
   t.after(() => database.close());
   const highest = database.prepare('SELECT coalesce(max(n), 0) FROM counted').pluck();
-  const times = database.prepare('SELECT count(*) FROM counted WHERE n = ?').pluck();
+  const countRows = database.prepare('SELECT count(*) FROM counted WHERE n = ?').pluck();
 
   const responses = { yes: 0, no: 0, unknown: 0, done: 0 };
-  let [next, behindCommit] = [1, 0];
-  const patientUntil = performance.now() + timeoutMs;
-  const isMissed = (): boolean => behindCommit === 0 && performance.now() < patientUntil;
-  for (let round = 0; round < kills || isMissed(); round += 1) {
+  let [next, killsAfterCommit] = [1, 0];
+  const deadline = performance.now() + timeoutMs;
+  const needsAnotherRound = (): boolean => killsAfterCommit === 0 && performance.now() < deadline;
+  for (let round = 0; round < kills || needsAnotherRound(); round += 1) {
     const writer = await eventually('a writer is running', () =>
       Promise.resolve(childOf(node.pid, 'stockade-writer')),
     );
@@ -41,24 +41,24 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
     });
     // Let the requests leave, then block the event loop until the kill.
     for (let turn = 0; turn < 3 + (round % 5); turn += 1) await new Promise(setImmediate);
-    const until = performance.now() + 2000;
-    while (Number(highest.get()) <= before && performance.now() < until) process.hrtime();
-    if (responded === 0 && Number(highest.get()) > before) behindCommit += 1;
+    const spinDeadline = performance.now() + 2000;
+    while (Number(highest.get()) <= before && performance.now() < spinDeadline) process.hrtime();
+    if (responded === 0 && Number(highest.get()) > before) killsAfterCommit += 1;
     process.kill(writer, 'SIGKILL');
     for (const { n, status, text } of await Promise.all(pending)) {
-      const output = /"applied":"(\w+)"/.exec(text)?.[1];
+      const applied = /"applied":"(\w+)"/.exec(text)?.[1];
       if (status === 200) responses[text.includes('"error"') ? 'yes' : 'done'] += 1;
       else {
-        assert.ok(output === 'yes' || output === 'no' || output === 'unknown', text);
-        responses[output] += 1;
+        assert.ok(applied === 'yes' || applied === 'no' || applied === 'unknown', text);
+        responses[applied] += 1;
       }
       // The next writer applies the log before it serves requests.
-      const isApplied = status === 200 || output === 'yes';
+      const isApplied = status === 200 || applied === 'yes';
       await cluster.query(0, 'SELECT 1', 'strong');
-      const found = Number(times.get(n));
-      if (isApplied) assert.equal(found, 1, `${n}: ${status} ${text}`);
-      else if (output === 'no') assert.equal(found, 0, `${n}: ${status} ${text}`);
-      else assert.ok(found <= 1, `${n}: ${status} ${text}`);
+      const rowCount = Number(countRows.get(n));
+      if (isApplied) assert.equal(rowCount, 1, `${n}: ${status} ${text}`);
+      else if (applied === 'no') assert.equal(rowCount, 0, `${n}: ${status} ${text}`);
+      else assert.ok(rowCount <= 1, `${n}: ${status} ${text}`);
     }
   }
   assert.equal(
@@ -68,8 +68,8 @@ test('killing the writer after COMMIT never duplicates a write or reports it as 
       .get(),
     0,
   );
-  assert.ok(behindCommit > 0, 'no kill occurred between a COMMIT and its response');
+  assert.ok(killsAfterCommit > 0, 'no kill occurred between a COMMIT and its response');
   t.diagnostic(
-    `${kills} kills, ${behindCommit} between COMMIT and response; responses: ${JSON.stringify(responses)}`,
+    `${kills} kills, ${killsAfterCommit} between COMMIT and response; responses: ${JSON.stringify(responses)}`,
   );
 });

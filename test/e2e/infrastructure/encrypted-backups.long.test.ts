@@ -18,7 +18,7 @@ import {
   removeDirectory,
   stockade,
 } from '#test/e2e/support/cluster.ts';
-import { ended } from '#test/e2e/support/run-node.ts';
+import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { requires } from './programs.ts';
 
 const credentials = { accessKeyId: 'stockade', secretAccessKey: 'test-secret' };
@@ -55,7 +55,7 @@ test('encrypted backups in S3', requires('age', 'weed'), async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-s3-'));
   const port = await freePortBase(4);
   const seaweed = spawnSeaweed(directory, port);
-  t.after(() => ended(seaweed, 'SIGKILL').then(() => removeDirectory(directory)));
+  t.after(() => killAndWait(seaweed, 'SIGKILL').then(() => removeDirectory(directory)));
   const endpoint = `http://127.0.0.1:${port}`;
   const s3 = new S3Client({
     endpoint,
@@ -140,7 +140,7 @@ test('encrypted backups in S3', requires('age', 'weed'), async (t) => {
   });
 
   await t.test('an unreachable store changes nothing', async () => {
-    await ended(seaweed, 'SIGKILL');
+    await killAndWait(seaweed, 'SIGKILL');
     await assertRefused(/ECONNREFUSED/, '--store', storeFile, '--identity', key);
   });
 

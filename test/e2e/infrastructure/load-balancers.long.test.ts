@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
-import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { root } from '#test/source-text.ts';
 import { requires } from './programs.ts';
 
@@ -28,12 +28,12 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
     writeFileSync(config, readFileSync(config, 'utf8').replace('http:\n', setting));
   }
   const running = nodes.map(({ config }) => startNode(t, config));
-  const ready = (at: number) =>
+  const waitUntilReady = (at: number) =>
     eventually(`node ${at} is ready`, async () => {
       const response = await cluster.request(at, '/readyz').catch(() => undefined);
       return response?.status === 200;
     });
-  for (const at of nodes.keys()) await ready(at);
+  for (const at of nodes.keys()) await waitUntilReady(at);
 
   const port = cluster.portBase + 50;
   const localCopy = (name: string, prefix = ''): string => {
@@ -63,7 +63,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
     await t.test(`${name}: every acknowledged write is stored once`, async (subtest) => {
       const balancer = start();
       const agent = new Agent({ ca: readFileSync(ca), keepAlive: true });
-      subtest.after(() => ended(balancer, 'SIGTERM'));
+      subtest.after(() => killAndWait(balancer, 'SIGTERM'));
       await eventually('the load balancer forwards', async () => {
         assert.equal(balancer.exitCode, null);
         const response = await sendRequest(agent, port, '/readyz', {}).catch(() => undefined);
@@ -87,15 +87,15 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
           await setTimeout(writeIntervalMs);
         }
       });
-      const writesContinue = (wanted = acknowledged.length + 10) =>
-        eventually('writes continue', () => Promise.resolve(acknowledged.length >= wanted));
+      const waitForWrites = (target = acknowledged.length + 10) =>
+        eventually('writes continue', () => Promise.resolve(acknowledged.length >= target));
       try {
         for (const [at, { config }] of nodes.entries()) {
-          await writesContinue();
-          await ended(running[at] ?? assert.fail(), 'SIGTERM');
-          await writesContinue();
+          await waitForWrites();
+          await killAndWait(running[at] ?? assert.fail(), 'SIGTERM');
+          await waitForWrites();
           running[at] = startNode(t, config);
-          await ready(at);
+          await waitUntilReady(at);
         }
       } finally {
         stop.abort();
@@ -113,5 +113,5 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       );
     });
   }
-  await Promise.all(running.map((node) => ended(node, 'SIGKILL')));
+  await Promise.all(running.map((node) => killAndWait(node, 'SIGKILL')));
 });

@@ -5,7 +5,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 test('a node that cannot open its admin socket exits and frees its port', async (t) => {
   const cluster = await Cluster.start(1);
@@ -18,9 +18,9 @@ test('a node that cannot open its admin socket exits and frees its port', async 
   rmSync(join(node.data, 'admin.sock'), { force: true });
   mkdirSync(join(node.data, 'admin.sock'), { mode: 0o700 });
   writeFileSync(join(node.data, 'admin.sock', 'x'), '', { mode: 0o600 });
-  const running = new Running(['run', '--config', node.config]);
+  const running = new RunningCommand(['run', '--config', node.config]);
   t.after(() => running.kill('SIGKILL'));
-  const code = await running.ended();
+  const code = await running.waitForExit();
   assert.notEqual(code, 0);
   assert.notEqual(code, null);
   assert.match(running.stderr + running.stdout, /admin\.sock/);
@@ -47,13 +47,13 @@ test('an API port in use is reported like a peer port in use', async (t) => {
     await new Promise<void>((resolve) => {
       other.listen(port, '127.0.0.1', resolve);
     });
-    const running = new Running(['run', '--config', node.config]);
+    const running = new RunningCommand(['run', '--config', node.config]);
     t.after(() => running.kill('SIGKILL'));
     const code = await Promise.race([
-      running.ended(),
+      running.waitForExit(),
       running.waitForOutput(/serving/).then(
         () => 'it serves',
-        () => running.ended(),
+        () => running.waitForExit(),
       ),
     ]);
     await new Promise((resolve) => {
@@ -73,9 +73,9 @@ test('a node without a usable auth file does not start, and is not elected first
   assert.ok(node !== undefined);
   await cluster.stop();
   writeFileSync(auth, '[{"username":', { mode: 0o600 });
-  const running = new Running(['run', '--config', node.config]);
+  const running = new RunningCommand(['run', '--config', node.config]);
   t.after(() => running.kill('SIGKILL'));
-  assert.equal(await running.ended(), 78);
+  assert.equal(await running.waitForExit(), 78);
   assert.match(running.stderr, /line 1: .*\n {2}Correct the auth file/);
   assert.doesNotMatch(running.stdout + running.stderr, /"role":"leader"/);
 });

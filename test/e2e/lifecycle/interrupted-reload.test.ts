@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 test('a node survives an API server crash during a reload, and a reload during startup or shutdown', async (t) => {
   const cluster = await Cluster.start(1);
@@ -11,7 +11,7 @@ test('a node survives an API server crash during a reload, and a reload during s
   const [node] = cluster.file.nodes;
   assert.ok(node !== undefined);
   await cluster.stop();
-  const running = new Running(['run', '--config', node.config]);
+  const running = new RunningCommand(['run', '--config', node.config]);
   t.after(() => running.kill('SIGKILL'));
   await running.waitForOutput(/serving/);
   const apiServer = childOf(running.pid, 'stockade-api-server');
@@ -28,10 +28,10 @@ test('a node survives an API server crash during a reload, and a reload during s
   });
   running.kill('SIGTERM');
   running.kill('SIGHUP');
-  assert.equal(await running.ended(), 0, running.stdout);
+  assert.equal(await running.waitForExit(), 0, running.stdout);
 
   // The node becomes leader before it listens for clients; the reload is deferred until then.
-  const starting = new Running(['run', '--config', node.config]);
+  const starting = new RunningCommand(['run', '--config', node.config]);
   t.after(() => starting.kill('SIGKILL'));
   await starting.waitForOutput(/"role":"leader"/);
   starting.kill('SIGHUP');

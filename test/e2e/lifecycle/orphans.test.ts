@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { processTreeOf, titleIs } from '#test/e2e/support/process-tree.ts';
+import { hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 
 /** Zombies count as exited, because PID 1 does not reap them in every container. */
-const runs = (pid: number): boolean => {
+const isRunning = (pid: number): boolean => {
   try {
     return !/\) Z [^)]*$/.test(readFileSync(`/proc/${pid}/stat`, 'latin1'));
   } catch {
@@ -32,11 +32,13 @@ for (const killed of ['node', 'api']) {
     const victims =
       killed === 'node'
         ? [node]
-        : processTreeOf(node).filter((pid) => titleIs(pid, 'stockade-api-server'));
-    const family = victims.flatMap(processTreeOf);
-    assert.ok(family.some((pid) => titleIs(pid, 'stockade-reader')));
+        : processTreeOf(node).filter((pid) => hasTitle(pid, 'stockade-api-server'));
+    const processTree = victims.flatMap(processTreeOf);
+    assert.ok(processTree.some((pid) => hasTitle(pid, 'stockade-reader')));
     for (const pid of victims) process.kill(pid, 'SIGKILL');
     await read;
-    await eventually('all child processes have exited', () => Promise.resolve(!family.some(runs)));
+    await eventually('all child processes have exited', () =>
+      Promise.resolve(!processTree.some(isRunning)),
+    );
   });
 }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 let cluster: Cluster;
 
@@ -61,7 +61,7 @@ test('ID-06 a removed node returns with its valid certificate and is refused, le
     before.nodes.map(({ id }) => id),
     ['n1', 'n2'],
   );
-  const third = new Running(['run', '--config', cluster.file.nodes[2]?.config ?? '']);
+  const third = new RunningCommand(['run', '--config', cluster.file.nodes[2]?.config ?? '']);
   await third.waitForOutput(/removed_from_cluster: n3 was removed from this cluster/);
   await third.waitForOutput(
     /the other members removed this node from the cluster, according to n1, n2/,

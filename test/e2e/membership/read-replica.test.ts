@@ -5,11 +5,11 @@ import { after, before, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
 let cluster: FormedCluster;
-let second: Running;
-let replica: Running;
+let second: RunningCommand;
+let replica: RunningCommand;
 
 before(async () => {
   cluster = await FormedCluster.prepare();
@@ -19,7 +19,7 @@ before(async () => {
   const { run, tokens } = await cluster.admit(0, ['r1'], ['--read-replica']);
   replica = cluster.join(2, tokens[0] ?? '');
   await replica.waitForOutput(/^r1 is a member: .*r1 \(read-replica\)/m);
-  assert.equal(await run.ended(), 0);
+  assert.equal(await run.waitForExit(), 0);
   await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
 });
 after(() => cluster.remove());
@@ -41,7 +41,7 @@ const nodesAt = async (at: number) => {
 };
 
 /** Waits until a node knows of these members and no others. */
-const hasRoles = (at: number, roles: Readonly<Record<string, string>>): Promise<unknown> =>
+const waitForRoles = (at: number, roles: Readonly<Record<string, string>>): Promise<unknown> =>
   eventually(`n${at + 1} lists the members ${Object.keys(roles).join()}`, async () => {
     const found = Object.fromEntries((await nodesAt(at)).map(({ name, role }) => [name, role]));
     return isDeepStrictEqual(found, roles);
@@ -52,12 +52,12 @@ test('a read replica forwards writes and serves reads locally', async () => {
   await eventually('the replica has both rows', async () =>
     /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'auto')),
   );
-  const [weak, none] = await Promise.all([
+  const [votersOnly, withNonvoters] = await Promise.all([
     cluster.request(2, '/nodes'),
     cluster.request(2, '/nodes?nonvoters'),
   ]);
-  assert.doesNotMatch(weak.text, /"r1"/);
-  assert.match(none.text, /"r1":\{[^}]*"voter":false/);
+  assert.doesNotMatch(votersOnly.text, /"r1"/);
+  assert.match(withNonvoters.text, /"r1":\{[^}]*"voter":false/);
   assert.match((await cluster.request(0, '/status')).text, /"id":"r1",[^}]*"suffrage":"nonvoter"/i);
 });
 
@@ -80,8 +80,8 @@ test('without voters a read replica serves `auto` reads, but none that need fres
 
 test('status and nodes print tables, and ready sets the exit code', async () => {
   const status = await eventually('the node is ready', async () => {
-    const reported = await runCommand(0, ['status']);
-    return /^node {5}n1: (leader|follower), votes, ready$/m.test(reported.stdout) && reported;
+    const result = await runCommand(0, ['status']);
+    return /^node {5}n1: (leader|follower), votes, ready$/m.test(result.stdout) && result;
   });
   assert.match(status.stdout, /^r1 {4}read-replica {2}up +\d+|-/m);
   const nodes = await runCommand(2, ['nodes']);
@@ -90,8 +90,8 @@ test('status and nodes print tables, and ready sets the exit code', async () => 
     'the replica is ready',
     async () => (await runCommand(2, ['ready'])).stdout === 'r1 is ready\n',
   );
-  const away = await stockade(['ready', '--data', join(cluster.directory, 'nothing')]);
-  assert.equal(away.code, 4);
+  const missingNode = await stockade(['ready', '--data', join(cluster.directory, 'nothing')]);
+  assert.equal(missingNode.code, 4);
 });
 
 test('status --watch refreshes until Ctrl-C and exits with 0', async () => {
@@ -102,7 +102,7 @@ test('status --watch refreshes until Ctrl-C and exits with 0', async () => {
 
 /** Retries the transfer, because the target may be stalled. */
 const transfer = (from: number, to: string, ...args: readonly string[]): Promise<unknown> =>
-  eventually(`${to} leads`, async () => {
+  eventually(`${to} is the leader`, async () => {
     const { code, stdout } = await runCommand(from, ['transfer', ...args]);
     return code === 0 && stdout === `${to} leads\n`;
   });
@@ -127,9 +127,13 @@ test('a voter can promote a replica once, after which it votes and can lead', as
   );
   const unknown = await runCommand(0, ['promote', 'r9']);
   assert.match(unknown.stderr, /there is no member r9/);
-  const done = await runCommand(0, ['promote', 'r1']);
-  assert.deepEqual([done.code, done.stdout], [0, 'r1 is now a voter\n'], done.stderr);
-  await hasRoles(0, { n1: 'voter', n2: 'voter', r1: 'voter' });
+  const promotion = await runCommand(0, ['promote', 'r1']);
+  assert.deepEqual(
+    [promotion.code, promotion.stdout],
+    [0, 'r1 is now a voter\n'],
+    promotion.stderr,
+  );
+  await waitForRoles(0, { n1: 'voter', n2: 'voter', r1: 'voter' });
   const again = await runCommand(0, ['promote', 'r1']);
   assert.equal(again.code, 5);
   assert.match(again.stderr, /r1 is already a voter/);
@@ -144,19 +148,19 @@ test('a node configured to leave on shutdown is removed, even if it was the lead
   await transfer(2, 'r1', 'r1');
   assert.equal(await leaving.stop(), 0);
   assert.match(leaving.stdout + leaving.stderr, /this node left the cluster permanently/);
-  await hasRoles(0, { n1: 'voter', n2: 'voter' });
-  const back = cluster.start(['run', '--config', config]);
-  await back.waitForOutput(/removed_from_cluster: r1 was removed/);
-  await back.stop();
+  await waitForRoles(0, { n1: 'voter', n2: 'voter' });
+  const restarted = cluster.start(['run', '--config', config]);
+  await restarted.waitForOutput(/removed_from_cluster: r1 was removed/);
+  await restarted.stop();
 });
 
 test('one of two voters can leave, but the last voter cannot', async () => {
   await second.stop();
   const config = (at: number): string => join(cluster.data(at), 'node.yaml');
-  const leaves = ['--cluster.leaveOnStop', 'true'];
-  const leaving = cluster.start(['run', '--config', config(1), ...leaves]);
+  const leaveArgs = ['--cluster.leaveOnStop', 'true'];
+  const leaving = cluster.start(['run', '--config', config(1), ...leaveArgs]);
   await leaving.waitForOutput(/"msg":"serving"/);
   assert.equal(await leaving.stop(), 0);
-  await hasRoles(0, { n1: 'voter' });
+  await waitForRoles(0, { n1: 'voter' });
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
 });

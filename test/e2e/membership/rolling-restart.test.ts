@@ -17,12 +17,12 @@ const stallMsMin = 1000;
 
 /** Records when the machine last stalled. */
 class StallMonitor {
-  endedMs = Number.NEGATIVE_INFINITY;
-  #lookedMs = performance.now();
+  lastStallMs = Number.NEGATIVE_INFINITY;
+  #lastTickMs = performance.now();
   readonly #timer = setInterval(() => {
     const nowMs = performance.now();
-    if (nowMs - this.#lookedMs > stallMsMin) this.endedMs = nowMs;
-    this.#lookedMs = nowMs;
+    if (nowMs - this.#lastTickMs > stallMsMin) this.lastStallMs = nowMs;
+    this.#lastTickMs = nowMs;
   }, 100);
 
   stop(): void {
@@ -43,7 +43,7 @@ class Writer {
   readonly latenciesMs: number[] = [];
   readonly failures: string[] = [];
   /** Failures per write. Failures during a machine stall cannot be attributed to the restart. */
-  readonly failuresOfEach: number[] = [];
+  readonly failuresPerWrite: number[] = [];
 
   constructor(nodes: BootstrapNodes, client: number, stallMonitor: StallMonitor) {
     this.#nodes = nodes;
@@ -62,7 +62,7 @@ class Writer {
 
   async run(): Promise<void> {
     for (let row = 0; !this.#stopped; row++) {
-      const since = performance.now();
+      const startMs = performance.now();
       let attempts = 0;
       for (;;) {
         attempts += 1;
@@ -73,8 +73,8 @@ class Writer {
         await pause(retryMs);
         assert.ok(attempts < 20, `a write keeps failing: ${failure}`);
       }
-      if (this.#stallMonitor.endedMs < since) this.failuresOfEach.push(attempts - 1);
-      this.latenciesMs.push(performance.now() - since);
+      if (this.#stallMonitor.lastStallMs < startMs) this.failuresPerWrite.push(attempts - 1);
+      this.latenciesMs.push(performance.now() - startMs);
     }
     this.#agent.destroy();
   }
@@ -118,8 +118,8 @@ test('during a rolling restart no write needs more than one retry, and none is l
   const nodes = await BootstrapNodes.prepare(3);
   context.after(() => nodes.remove());
   // Prevent spurious elections on a busy machine.
-  const all = [...nodes.join([0, 1, 2]), '--raft.electionMs', String(steadyElectionMs)];
-  const runs = [0, 1, 2].map((at) => nodes.run(at, 3, all));
+  const args = [...nodes.join([0, 1, 2]), '--raft.electionMs', String(steadyElectionMs)];
+  const runs = [0, 1, 2].map((at) => nodes.run(at, 3, args));
   for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
   await nodes.request(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');
   const stallMonitor = new StallMonitor();
@@ -132,27 +132,30 @@ test('during a rolling restart no write needs more than one retry, and none is l
   await pause(pauseMs);
   for (const [at, run] of runs.entries()) {
     assert.equal(await run.stop(), 0);
-    const again = nodes.run(at, 3, all);
-    await again.waitForOutput(/"msg":"serving"/);
+    const restarted = nodes.run(at, 3, args);
+    await restarted.waitForOutput(/"msg":"serving"/);
     await pause(pauseMs);
   }
   for (const writer of writers) writer.stop();
   await writing;
   const latencies = writers.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b);
-  const at = (share: number): string =>
-    (latencies[Math.floor(latencies.length * share)] ?? 0).toFixed(1);
+  const percentile = (fraction: number): string =>
+    (latencies[Math.floor(latencies.length * fraction)] ?? 0).toFixed(1);
   const failures = writers.flatMap((writer) => writer.failures);
   context.diagnostic(
     `${latencies.length} writes by ${clientsCount} clients, ${failures.length} sent again; ` +
-      `ms: p50 ${at(0.5)}, p99 ${at(0.99)}, p99.9 ${at(0.999)}, longest ${(latencies.at(-1) ?? 0).toFixed(0)}`,
+      `ms: p50 ${percentile(0.5)}, p99 ${percentile(0.99)}, p99.9 ${percentile(0.999)}, longest ${(latencies.at(-1) ?? 0).toFixed(0)}`,
   );
   for (const failure of failures) context.diagnostic(failure);
   // A stopped node refuses connections. A stopping node still responds, with `Connection: close`,
   // and hides the leader change from clients.
-  const ofEach = writers.flatMap(({ failuresOfEach }) => failuresOfEach);
-  assert.ok(ofEach.length > 0, 'some writes ran without a machine stall');
-  assert.ok(!ofEach.some((count) => count > 1), failures.join('\n'));
-  assert.ok(ofEach.filter((count) => count > 0).length <= 3 * clientsCount, failures.join('\n'));
+  const failureCounts = writers.flatMap(({ failuresPerWrite }) => failuresPerWrite);
+  assert.ok(failureCounts.length > 0, 'some writes ran without a machine stall');
+  assert.ok(!failureCounts.some((count) => count > 1), failures.join('\n'));
+  assert.ok(
+    failureCounts.filter((count) => count > 0).length <= 3 * clientsCount,
+    failures.join('\n'),
+  );
   for (const node of [0, 1, 2]) {
     await eventually(`n${node + 1} has every acknowledged row`, async () => {
       const reply = await nodes.request(

@@ -21,7 +21,7 @@ const outcomesOf = async (cluster: Cluster, at: number): Promise<Outcomes> => {
   return status.store.outcome_chain;
 };
 
-const contentOf = (directory: string): ContentHash => {
+const contentHashOf = (directory: string): ContentHash => {
   const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
   const reader = openReader({ dataDirectory: directory, ...effects });
   try {
@@ -58,9 +58,9 @@ test('three nodes report equal hashes, and a differently configured node does no
   const { nodes } = cluster.file;
   // An election adds an entry, which the nodes apply at different times.
   const contents = await eventually('all databases reach the same index', () => {
-    const found = nodes.map(({ data }) => contentOf(data));
-    const isOne = new Set(found.map(({ appliedIndex }) => appliedIndex)).size === 1;
-    return Promise.resolve(isOne && found);
+    const found = nodes.map(({ data }) => contentHashOf(data));
+    const isSameIndex = new Set(found.map(({ appliedIndex }) => appliedIndex)).size === 1;
+    return Promise.resolve(isSameIndex && found);
   });
   assert.equal(contents[0]?.rows, 30);
   assert.deepEqual(contents[1], contents[0]);
@@ -70,11 +70,11 @@ test('three nodes report equal hashes, and a differently configured node does no
   await cluster.stop();
   // A bare environment: a node refuses one with variables that could weaken it.
   const args = [stockadeProgram, 'run', '--config', config, '--db.foreignKeys', 'true'];
-  const ended = spawnSync(process.execPath, args, {
+  const result = spawnSync(process.execPath, args, {
     env: {},
     encoding: 'utf8',
     timeout: timeoutMs,
   });
-  assert.ok(ended.status !== 0 && ended.status !== null, ended.stderr);
-  assert.match(ended.stderr, /Set db\.foreignKeys to false/);
+  assert.ok(result.status !== 0 && result.status !== null, result.stderr);
+  assert.match(result.stderr, /Set db\.foreignKeys to false/);
 });

@@ -7,14 +7,14 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { documentedArgs, documentedCommands } from '#test/e2e/support/documented-commands.ts';
-import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 
 process.umask(0o077);
 
 const epochTerms = 2 ** 32;
 
 test('recovery from a lost quorum, with recover and with peers.json', async (t) => {
-  const runs = [
+  const testedCommands = [
     'remove-name',
     'admit-again',
     'join-again',
@@ -28,7 +28,7 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
   ];
   assert.deepEqual(
     [...documentedCommands.keys()],
-    runs,
+    testedCommands,
     'every documented command is run by a test',
   );
   const cluster = await Cluster.start(3);
@@ -59,26 +59,26 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
   const rows = () => cluster.query(0, 'SELECT a FROM t', 'linearizable');
 
   await t.test('a dry run describes each directory and changes nothing', async () => {
-    const looked = await stockade(documentedArgs('look', { SURVIVOR: n1.data }));
-    assert.equal(looked.code, 0, looked.stderr);
-    assert.match(looked.stdout, /^node +epoch +last entry .*\nn1 +0 +\d+ .* n1,n2,n3\n$/);
+    const inspection = await stockade(documentedArgs('look', { SURVIVOR: n1.data }));
+    assert.equal(inspection.code, 0, inspection.stderr);
+    assert.match(inspection.stdout, /^node +epoch +last entry .*\nn1 +0 +\d+ .* n1,n2,n3\n$/);
     const [recover, directory, voters, name] = documentedArgs('epoch', { SURVIVOR: n1.data });
-    const dry = await stockade([recover ?? '', directory ?? '', voters ?? '', name ?? '']);
-    assert.equal(dry.code, 0, dry.stderr);
-    assert.match(dry.stdout, /permanently excluded: n2, n3[\s\S]*add --apply/);
+    const dryRun = await stockade([recover ?? '', directory ?? '', voters ?? '', name ?? '']);
+    assert.equal(dryRun.code, 0, dryRun.stderr);
+    assert.match(dryRun.stdout, /permanently excluded: n2, n3[\s\S]*add --apply/);
     const outsider = await stockade(['recover', n1.data, '--voters', 'n1,n9', '--apply']);
     assert.equal(outsider.code, 5, outsider.stdout);
   });
 
   await t.test('one survivor of three accepts writes again in a new epoch', async (s) => {
-    const since = performance.now();
-    const done = await stockade(documentedArgs('epoch', { SURVIVOR: n1.data }));
-    assert.equal(done.code, 0, done.stderr);
-    assert.match(done.stdout, /is in epoch 1/);
+    const startMs = performance.now();
+    const recovery = await stockade(documentedArgs('epoch', { SURVIVOR: n1.data }));
+    assert.equal(recovery.code, 0, recovery.stderr);
+    assert.match(recovery.stdout, /is in epoch 1/);
     survivor = startNode(t, n1.config);
     await eventually('the survivor is ready', isReady);
     await cluster.execute(0, ["INSERT INTO t VALUES ('alone')"]);
-    s.diagnostic(`command to write: ${Math.round(performance.now() - since)} ms`);
+    s.diagnostic(`command to write: ${Math.round(performance.now() - startMs)} ms`);
     assert.deepEqual(await rows(), [['before'], ['alone']]);
     const store = await storeOf(0);
     assert.ok(Math.floor((store?.raft.term ?? 0) / epochTerms) === 1);
@@ -91,7 +91,7 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
   await t.test(
     'the two lost nodes return and elect a leader, but stop on learning of the new epoch',
     async () => {
-      if (survivor !== undefined) await ended(survivor, 'SIGTERM');
+      if (survivor !== undefined) await killAndWait(survivor, 'SIGTERM');
       const others = nodes.slice(1).map(({ config }) => {
         const child = startNode(t, config, 'pipe');
         let log = '';
@@ -123,12 +123,12 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
       await eventually('the survivor is ready', isReady);
       await cluster.execute(0, ["INSERT INTO t VALUES ('still')"]);
       assert.deepEqual(await rows(), [['before'], ['alone'], ['still']]);
-      for (const { child } of others) await ended(child, 'SIGKILL');
+      for (const { child } of others) await killAndWait(child, 'SIGKILL');
     },
   );
 
   await t.test('peers.json triggers the same recovery once, at startup', async () => {
-    if (survivor !== undefined) await ended(survivor, 'SIGTERM');
+    if (survivor !== undefined) await killAndWait(survivor, 'SIGTERM');
     // Use a different address: an unchanged membership needs no recovery.
     const address = n1.peer.replace('127.0.0.1', 'localhost');
     const peers = JSON.stringify([{ id: 'n1', address, non_voter: false }]);

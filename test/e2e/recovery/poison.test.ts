@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { test } from 'node:test';
-import { Cluster, eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
-import { endless, poisonLogs } from '#test/e2e/support/poison-log.ts';
-import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { endlessStatement, poisonLogs } from '#test/e2e/support/poison-log.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 
 interface Status {
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
@@ -28,7 +28,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
   await cluster.stop();
   const index = await poisonLogs(
     nodes.map(({ data }) => data),
-    `CREATE TABLE kept (b); INSERT INTO kept VALUES (random()); ${endless}; DROP TABLE kept`,
+    `CREATE TABLE kept (b); INSERT INTO kept VALUES (random()); ${endlessStatement}; DROP TABLE kept`,
   );
 
   const running: (ChildProcess | undefined)[] = [undefined, undefined, undefined];
@@ -37,23 +37,23 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
   };
   const stop = async (at: number, signal: NodeJS.Signals): Promise<void> => {
     const child = running[at];
-    if (child !== undefined) await ended(child, signal);
+    if (child !== undefined) await killAndWait(child, signal);
   };
   const status = async (at: number): Promise<Status | undefined> =>
     (await cluster.request(at, '/status', { timeoutMs: 5000 }).catch(() => undefined))?.json as
       | Status
       | undefined;
-  const ledBy = (at: number, notBy: number) =>
+  const waitForLeader = (at: number, excluded: number) =>
     eventually(`node ${at} has a leader`, async () => {
       const leader = Number((await status(at))?.store.leader.node_id.slice(1) ?? '0') - 1;
-      return leader >= 0 && leader !== notBy ? { leader } : undefined;
+      return leader >= 0 && leader !== excluded ? { leader } : undefined;
     });
   // On a stalled machine, earlier entries may raise the alarm too.
-  const prints = `entry ${index} is committed and is not applied`;
-  const alarmAt = (at: number) =>
+  const expectedMessage = `entry ${index} is committed and is not applied`;
+  const waitForAlarm = (at: number) =>
     eventually(`node ${at} raises the alarm and names the entry`, async () =>
       (await status(at))?.alarms.some(
-        ({ name, message }) => name === 'apply_stalled' && message.startsWith(prints),
+        ({ name, message }) => name === 'apply_stalled' && message.startsWith(expectedMessage),
       ),
     );
 
@@ -64,7 +64,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
         return ((await status(at))?.store.raft.commit_index ?? 0) >= index;
       });
       const since = performance.now();
-      await alarmAt(at);
+      await waitForAlarm(at);
       const tookMs = performance.now() - since;
       assert.equal((await cluster.request(at, '/readyz')).status, 503);
       return tookMs.toFixed(0);
@@ -78,15 +78,17 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
   await t.test(
     'the cluster refuses writes, but elects a new leader when the old one dies',
     async () => {
-      const { leader } = await ledBy(0, -1);
+      const { leader } = await waitForLeader(0, -1);
       const body = JSON.stringify(["INSERT INTO t VALUES ('while')"]);
-      const response = await waitForLeader(() => cluster.request(leader, '/db/execute', { body }));
+      const response = await retryDuringElection(() =>
+        cluster.request(leader, '/db/execute', { body }),
+      );
       assert.equal(response.status, 503, response.text);
       assert.match(response.text, /"code":"not_ready".*"applied":"no"/);
       const other = (leader + 1) % 3;
       const before = (await status(other))?.store.raft;
       await stop(leader, 'SIGKILL');
-      await ledBy(other, leader);
+      await waitForLeader(other, leader);
       // Committing the new leader's entry shows that both nodes still vote and log.
       await eventually('the new leader commits an entry', async () => {
         const raft = (await status(other))?.store.raft;
@@ -102,7 +104,7 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
   const [first, second, third] = nodes.map(({ data }) => data);
   const directories = [first ?? '', second ?? ''];
   /** The command that `recover` suggests for directories on separate machines. */
-  let printed: readonly string[] = [];
+  let suggestedArgs: readonly string[] = [];
 
   await t.test('recover refuses unsafe requests, and a dry run changes nothing', async () => {
     const busy = await stockade(['recover', third ?? '', '--neutralize', String(index)]);
@@ -119,42 +121,50 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
     const wrong = await stockade(['recover', ...directories, '--neutralize', String(index + 999)]);
     assert.equal(wrong.code, 5);
     assert.match(wrong.stderr, /is not in the log/);
-    const one = await stockade(['recover', first ?? '', '--neutralize', String(index), '--apply']);
-    assert.equal(one.code, 5, one.stdout);
-    assert.match(one.stdout, /less than a majority[\s\S]*--expect [0-9a-f]{64} --apply/);
-    const [, line = ''] = /stockade (recover DIR .*)/.exec(one.stdout) ?? [];
-    printed = line.split(' ').with(1, first ?? '');
-    const dry = await stockade(
+    const minority = await stockade([
+      'recover',
+      first ?? '',
+      '--neutralize',
+      String(index),
+      '--apply',
+    ]);
+    assert.equal(minority.code, 5, minority.stdout);
+    assert.match(minority.stdout, /less than a majority[\s\S]*--expect [0-9a-f]{64} --apply/);
+    const [, line = ''] = /stockade (recover DIR .*)/.exec(minority.stdout) ?? [];
+    suggestedArgs = line.split(' ').with(1, first ?? '');
+    const dryRun = await stockade(
       documentedArgs('look-at-entry', {
         FIRST: first ?? '',
         SECOND: second ?? '',
         INDEX: String(index),
       }),
     );
-    assert.equal(dry.code, 0, dry.stderr);
-    assert.match(dry.stdout, /add --apply/);
-    const lie = await stockade(printed.with(printed.indexOf('--expect') + 1, '0'.repeat(64)));
-    assert.equal(lie.code, 5, lie.stdout);
-    assert.match(lie.stderr, /has another hash/);
+    assert.equal(dryRun.code, 0, dryRun.stderr);
+    assert.match(dryRun.stdout, /add --apply/);
+    const wrongHash = await stockade(
+      suggestedArgs.with(suggestedArgs.indexOf('--expect') + 1, '0'.repeat(64)),
+    );
+    assert.equal(wrongHash.code, 5, wrongHash.stdout);
+    assert.match(wrongHash.stderr, /has another hash/);
   });
 
   await t.test(
     'after neutralizing on a majority all nodes recover, the third from a snapshot',
     async () => {
       // Repair one as if on a separate machine, and the other with all directories available.
-      const alone = await stockade(printed);
-      assert.equal(alone.code, 0, alone.stderr + alone.stdout);
-      assert.match(alone.stdout, /is neutral in/);
+      const singleRepair = await stockade(suggestedArgs);
+      assert.equal(singleRepair.code, 0, singleRepair.stderr + singleRepair.stdout);
+      assert.match(singleRepair.stdout, /is neutral in/);
       const args = documentedArgs('neutralize', {
         FIRST: first ?? '',
         SECOND: second ?? '',
         INDEX: String(index),
       });
-      const done = await stockade(args);
-      assert.equal(done.code, 0, done.stderr + done.stdout);
-      assert.match(done.stdout, /is neutral in/);
-      const twice = await stockade(args);
-      assert.match(twice.stdout, /is neutral already/, twice.stderr);
+      const repair = await stockade(args);
+      assert.equal(repair.code, 0, repair.stderr + repair.stdout);
+      assert.match(repair.stdout, /is neutral in/);
+      const repeated = await stockade(args);
+      assert.match(repeated.stdout, /is neutral already/, repeated.stderr);
       for (const at of [0, 1, 2]) start(at);
       for (const at of [0, 1, 2]) {
         await eventually(`node ${at} is ready`, async () => {
@@ -165,9 +175,9 @@ test('PILL-01 an endless committed write raises an alarm, does not stop election
       await cluster.execute(2, ["INSERT INTO t VALUES ('after')"]);
       const rows = await cluster.query(0, 'SELECT a FROM t', 'linearizable');
       assert.deepEqual(rows, [['before'], ['after']]);
-      const kept = "SELECT name FROM sqlite_schema WHERE name = 'kept'";
-      assert.deepEqual(await cluster.query(2, kept, 'linearizable'), []);
-      const { leader } = await ledBy(0, -1);
+      const tableQuery = "SELECT name FROM sqlite_schema WHERE name = 'kept'";
+      assert.deepEqual(await cluster.query(2, tableQuery, 'linearizable'), []);
+      const { leader } = await waitForLeader(0, -1);
       const report = await eventually('all replicas match', async () => {
         const response = await cluster.request(leader, '/consistency?timeout=10s', {
           method: 'POST',

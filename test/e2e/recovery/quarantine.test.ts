@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { ended, killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 interface Report {
   readonly leader: string;
@@ -32,7 +32,7 @@ interface Report {
 }
 
 /** Modifies the database of a stopped node. */
-const edit = (data: string, sql: string): void => {
+const editDatabase = (data: string, sql: string): void => {
   const generation = readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim();
   const database = new DatabaseSync(join(data, 'db', generation, 'state.sqlite'));
   database.exec(sql);
@@ -47,63 +47,63 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
     'CREATE TABLE other (x)',
     "INSERT INTO t (a) VALUES ('one'), ('two')",
   ]);
-  const { at: leader } = await cluster.leading();
-  const wrong = (leader + 1) % 3;
+  const { at: leader } = await cluster.waitForLeader();
+  const diverged = (leader + 1) % 3;
   const third = (leader + 2) % 3;
-  const name = `n${wrong + 1}`;
-  const { pid, config, data } = cluster.file.nodes[wrong] ?? { pid: 0, config: '', data: '' };
+  const name = `n${diverged + 1}`;
+  const { pid, config, data } = cluster.file.nodes[diverged] ?? { pid: 0, config: '', data: '' };
   let running: ChildProcess | undefined;
 
-  const report = async (at: number, method: 'GET' | 'POST'): Promise<Report> => {
+  const fetchReport = async (at: number, method: 'GET' | 'POST'): Promise<Report> => {
     const response = await cluster.request(at, '/consistency?timeout=25s', { method });
     assert.equal(response.status, 200, response.text);
     return response.json as Report;
   };
   /** Repeats the content check until every node has reported. */
-  const checked = (at: number): Promise<NonNullable<Report['content']>> =>
+  const runContentCheck = (at: number): Promise<NonNullable<Report['content']>> =>
     eventually('the content check covers all nodes', async () => {
-      const { content } = await report(at, 'POST');
+      const { content } = await fetchReport(at, 'POST');
       return content?.nodes.every(({ agrees }) => agrees !== null) === true && content;
     });
-  const read = () => cluster.request(wrong, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
+  const read = () => cluster.request(diverged, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
   const isReady = async (): Promise<boolean> =>
-    (await cluster.request(wrong, '/readyz').catch(() => undefined))?.status === 200;
-  const ready = () => eventually('the node is ready', isReady);
+    (await cluster.request(diverged, '/readyz').catch(() => undefined))?.status === 200;
+  const waitUntilReady = () => eventually('the node is ready', isReady);
   const alarms = async (): Promise<readonly string[]> => {
-    const status = (await cluster.request(wrong, '/status')).json as {
+    const status = (await cluster.request(diverged, '/status')).json as {
       readonly alarms: readonly { readonly name: string }[];
     };
     return status.alarms.map((alarm) => alarm.name);
   };
   const restart = async (sql: string): Promise<void> => {
     if (running === undefined) await killPid(pid, 'SIGTERM');
-    else await ended(running, 'SIGTERM');
-    if (sql !== '') edit(data, sql);
+    else await killAndWait(running, 'SIGTERM');
+    if (sql !== '') editDatabase(data, sql);
     running = startNode(t, config);
   };
 
   await t.test('every node reports the same digest and index for identical replicas', async () => {
-    const content = await checked(third);
+    const content = await runContentCheck(third);
     assert.equal(content.result, 'agree');
     assert.equal(content.nodes.length, 3);
     assert.equal(new Set(content.nodes.map(({ digest }) => digest)).size, 1);
     assert.ok(content.nodes.every(({ agrees }) => agrees === true));
-    const again = await eventually('all chains are compared', async () => {
-      const now = await report(wrong, 'GET');
-      return now.outcomes.nodes.every(({ agrees }) => agrees === true) ? now : undefined;
+    const laterReport = await eventually('all chains are compared', async () => {
+      const current = await fetchReport(diverged, 'GET');
+      return current.outcomes.nodes.every(({ agrees }) => agrees === true) ? current : undefined;
     });
-    assert.equal(again.outcomes.result, 'agree');
-    assert.deepEqual(again.content, content);
+    assert.equal(laterReport.outcomes.result, 'agree');
+    assert.deepEqual(laterReport.content, content);
   });
 
   await t.test(
     'diverged data: a content check names the node and table, and a snapshot repairs it',
     async () => {
       await restart("UPDATE t SET a = 'edited' WHERE id = 2");
-      await ready();
+      await waitUntilReady();
       // The replica serves the modified data until a check runs.
       assert.match((await read()).text, /edited/);
-      const content = await checked(leader);
+      const content = await runContentCheck(leader);
       assert.equal(content.result, 'followers_differ');
       const node = content.nodes.find(({ id }) => id === name);
       assert.equal(node?.agrees, false);
@@ -113,8 +113,8 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
       await eventually('the replica matches the leader', async () =>
         /\["one"\],\["two"\],\["three"\]/.test((await read()).text),
       );
-      await ready();
-      const healed = await checked(leader);
+      await waitUntilReady();
+      const healed = await runContentCheck(leader);
       assert.equal(healed.result, 'agree', JSON.stringify(healed));
     },
   );
@@ -130,7 +130,7 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
       assert.equal(refusal.status, 503);
       assert.match(refusal.text, /replica_differs/);
       await eventually('the leader reports the quarantine', async () => {
-        const { outcomes } = await report(leader, 'GET');
+        const { outcomes } = await fetchReport(leader, 'GET');
         return outcomes.nodes.find(({ id }) => id === name)?.quarantined;
       });
       // It still votes: with the third node paused, the quorum depends on it.
@@ -151,19 +151,19 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
   );
 
   await t.test('an hour later it receives a snapshot, and all replicas match', async () => {
-    if (running !== undefined) await ended(running, 'SIGTERM');
+    if (running !== undefined) await killAndWait(running, 'SIGTERM');
     const path = join(data, 'consistency.json');
-    const remembered = JSON.parse(readFileSync(path, 'utf8')) as { repairedMs: number };
-    remembered.repairedMs -= 3_600_000;
-    writeFileSync(path, JSON.stringify(remembered));
+    const savedState = JSON.parse(readFileSync(path, 'utf8')) as { repairedMs: number };
+    savedState.repairedMs -= 3_600_000;
+    writeFileSync(path, JSON.stringify(savedState));
     running = startNode(t, config);
-    await ready();
+    await waitUntilReady();
     await eventually('no alarm is active', async () => (await alarms()).length === 0);
-    await cluster.execute(wrong, ["INSERT INTO t (a) VALUES ('four')"]);
-    assert.equal((await checked(wrong)).result, 'agree');
+    await cluster.execute(diverged, ["INSERT INTO t (a) VALUES ('four')"]);
+    assert.equal((await runContentCheck(diverged)).result, 'agree');
     const { outcomes } = await eventually('the chains are compared', async () => {
-      const now = await report(third, 'GET');
-      return now.outcomes.nodes.every(({ agrees }) => agrees === true) ? now : undefined;
+      const current = await fetchReport(third, 'GET');
+      return current.outcomes.nodes.every(({ agrees }) => agrees === true) ? current : undefined;
     });
     assert.equal(outcomes.result, 'agree');
   });

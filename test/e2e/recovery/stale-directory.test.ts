@@ -40,8 +40,8 @@ test('a node with a rolled-back directory is not ready, and both it and the lead
   assert.equal(ready.code, 4);
   assert.match(ready.stderr, /history_lost: .*docs\/guides\/recovery\.md$/m);
   const leader = Number(before.leader.node_id.slice(1)) - 1;
-  const reported = await stockade(['status', '--data', cluster.data(leader)]);
-  assert.match(reported.stdout, /^ALARM +history_lost: n3 acknowledged/m);
+  const leaderStatus = await stockade(['status', '--data', cluster.data(leader)]);
+  assert.match(leaderStatus.stdout, /^ALARM +history_lost: n3 acknowledged/m);
   assert.doesNotMatch(await cluster.execute(0, 'INSERT INTO t VALUES (2)'), /error/);
 });
 
@@ -54,33 +54,33 @@ test('the only node with entries that the others lost is not overwritten by thei
   await cluster.execute(0, 'CREATE TABLE t (a)');
   const start = (at: number) =>
     cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
-  const serving = (...all: readonly number[]) =>
+  const startAndWait = (...all: readonly number[]) =>
     Promise.all(all.map((at) => start(at).waitForOutput(/"msg":"serving"/)));
-  const holds = (at: number, what: string) =>
-    eventually(`n${at + 1} holds ${what}`, async () =>
-      (await cluster.query(at, 'SELECT count(*), max(a) FROM t', 'none')).includes(what),
+  const waitForRows = (at: number, expected: string) =>
+    eventually(`n${at + 1} holds ${expected}`, async () =>
+      (await cluster.query(at, 'SELECT count(*), max(a) FROM t', 'none')).includes(expected),
     );
-  for (const at of [0, 1, 2]) await holds(at, '[0,null]');
-  const forgetful = [1, 2].map((at) => cluster.data(at));
+  for (const at of [0, 1, 2]) await waitForRows(at, '[0,null]');
+  const rolledBack = [1, 2].map((at) => cluster.data(at));
   // Both histories begin with an election after the same term.
   await cluster.stopAll();
-  for (const directory of forgetful) execFileSync('cp', ['-a', directory, `${directory}.copy`]);
-  await serving(0, 1, 2);
+  for (const directory of rolledBack) execFileSync('cp', ['-a', directory, `${directory}.copy`]);
+  await startAndWait(0, 1, 2);
   await cluster.execute(0, "INSERT INTO t VALUES ('promised'), ('as well')");
-  await holds(0, 'promised');
-  const used = term((await cluster.status(0)).store.raft.term);
+  await waitForRows(0, 'promised');
+  const lastTerm = term((await cluster.status(0)).store.raft.term);
   await cluster.stopAll();
   // Leadership transfers at shutdown outpace the clock. A real restore takes longer than this.
   await eventually('the clock has passed the used terms', () =>
-    Promise.resolve(termFloorAt(used, Date.now()) > used + 4),
+    Promise.resolve(termFloorAt(lastTerm, Date.now()) > lastTerm + 4),
   );
-  for (const directory of forgetful) {
+  for (const directory of rolledBack) {
     removeDirectory(directory);
     renameSync(`${directory}.copy`, directory);
   }
-  await serving(1, 2);
+  await startAndWait(1, 2);
   for (let row = 0; row < 9; row++) await cluster.execute(1, `INSERT INTO t VALUES (${row})`);
-  assert.ok((await cluster.status(1)).store.raft.term > used + 4, 'no term is reused');
+  assert.ok((await cluster.status(1)).store.raft.term > lastTerm + 4, 'no term is reused');
   start(0);
 
   const alarmsAt = async (at: number): Promise<string> =>

@@ -7,29 +7,29 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { tokenFrom, tokenText } from '#cluster/join/token.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { contentOf, FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 
 const row = 'canary-row-4f1d9c27aa5e';
 let cluster: FormedCluster;
 let token = '';
-let nodes: readonly Running[] = [];
+let nodes: readonly RunningCommand[] = [];
 const openMask = 0;
 let maskBefore = 0;
 
 /** A loopback proxy that records the traffic in both directions. */
-class Tap {
-  readonly kept: Buffer[] = [];
+class RecordingProxy {
+  readonly chunks: Buffer[] = [];
   readonly #server: Server;
 
   constructor(target: number) {
-    this.#server = createServer((near) => {
-      const far = connect(target, '127.0.0.1');
-      near.on('data', (chunk) => this.kept.push(chunk));
-      far.on('data', (chunk) => this.kept.push(chunk));
-      for (const socket of [near, far]) socket.on('error', () => undefined);
-      near.pipe(far).pipe(near);
+    this.#server = createServer((client) => {
+      const upstream = connect(target, '127.0.0.1');
+      client.on('data', (chunk) => this.chunks.push(chunk));
+      upstream.on('data', (chunk) => this.chunks.push(chunk));
+      for (const socket of [client, upstream]) socket.on('error', () => undefined);
+      client.pipe(upstream).pipe(client);
     });
   }
 
@@ -43,13 +43,13 @@ class Tap {
   }
 
   get bytes(): Buffer {
-    return Buffer.concat(this.kept);
+    return Buffer.concat(this.chunks);
   }
 }
 
-const proxies: Tap[] = [];
-const proxyTo = async (port: number): Promise<{ proxy: Tap; address: string }> => {
-  const proxy = new Tap(port);
+const proxies: RecordingProxy[] = [];
+const proxyTo = async (port: number): Promise<{ proxy: RecordingProxy; address: string }> => {
+  const proxy = new RecordingProxy(port);
   proxies.push(proxy);
   return { proxy, address: await proxy.listen() };
 };
@@ -57,7 +57,7 @@ const proxyTo = async (port: number): Promise<{ proxy: Tap; address: string }> =
 const password = (): string => readFileSync(join(cluster.data(0), 'admin.password'), 'utf8').trim();
 
 /** The encodings in which a secret could leak. */
-const formsOf = (secret: Buffer | string): readonly string[] => {
+const encodingsOf = (secret: Buffer | string): readonly string[] => {
   const bytes = Buffer.from(secret);
   return ['latin1', 'hex', 'base64', 'base64url'].map((form) =>
     bytes.toString(form as 'latin1' | 'hex' | 'base64' | 'base64url').replace(/=+$/, ''),
@@ -66,15 +66,15 @@ const formsOf = (secret: Buffer | string): readonly string[] => {
 
 /** The values that must not leak. */
 const secrets = (): readonly string[] => [
-  ...formsOf(Buffer.from(tokenFrom(token).seed)),
+  ...encodingsOf(Buffer.from(tokenFrom(token).seed)),
   token,
-  ...formsOf(password()),
-  ...formsOf(`admin:${password()}`),
+  ...encodingsOf(password()),
+  ...encodingsOf(`admin:${password()}`),
   'PRIVATE KEY',
 ];
 
-const assertNone = (where: string, content: string, wanted: readonly string[]): void => {
-  for (const secret of wanted) assert.ok(!content.includes(secret), `a canary in ${where}`);
+const assertNoCanary = (where: string, content: string, canaries: readonly string[]): void => {
+  for (const secret of canaries) assert.ok(!content.includes(secret), `a canary in ${where}`);
 };
 
 before(async () => {
@@ -82,11 +82,11 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   [token = ''] = await cluster.init(['n2']);
   const { proxy, address } = await proxyTo(cluster.portBase + 2);
-  const through = tokenText({ ...tokenFrom(token), addresses: [address] });
-  await cluster.join(1, through).waitForOutput(/n2 is a member/);
+  const proxiedToken = tokenText({ ...tokenFrom(token), addresses: [address] });
+  await cluster.join(1, proxiedToken).waitForOutput(/n2 is a member/);
   assert.ok(proxy.bytes.length > 1000, 'the join passed through the proxy');
   await cluster.stopAll();
-  const starting: Running[] = [];
+  const starting: RunningCommand[] = [];
   for (const at of [0, 1]) {
     const peer = await proxyTo(cluster.portBase + 10 * at + 1);
     const config = join(cluster.data(at), 'node.yaml');
@@ -102,7 +102,7 @@ after(async () => {
   await cluster.remove();
 });
 
-const filesUnder = (directory: string): readonly string[] =>
+const listFiles = (directory: string): readonly string[] =>
   readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name));
@@ -125,7 +125,10 @@ test('TLS-01 peer and join traffic reveals no row, token or password', async () 
     return received() > before + large.length;
   });
   for (const proxy of proxies) {
-    assertNone('the traffic', proxy.bytes.toString('latin1'), [...secrets(), ...formsOf(row)]);
+    assertNoCanary('the traffic', proxy.bytes.toString('latin1'), [
+      ...secrets(),
+      ...encodingsOf(row),
+    ]);
   }
 });
 
@@ -134,27 +137,27 @@ test('LEAK-06 logs, /status and data files contain no secrets, and logs contain 
     ...nodes.map((node) => node.stderr + node.stdout),
     ...[0, 1].map((at) => readFileSync(join(cluster.data(at), 'node.log'), 'utf8')),
   ];
-  for (const log of logs) assertNone('a log', log, [...secrets(), ...formsOf(row)]);
+  for (const log of logs) assertNoCanary('a log', log, [...secrets(), ...encodingsOf(row)]);
   for (const at of [0, 1]) {
     const { status, text } = await cluster.request(at, '/status');
     assert.equal(status, 200);
-    assertNone('/status', text, [...secrets(), row]);
+    assertNoCanary('/status', text, [...secrets(), row]);
   }
-  const data = [0, 1].flatMap((at) => filesUnder(join(cluster.data(at), 'data')));
-  const contents = data.map(contentOf);
+  const data = [0, 1].flatMap((at) => listFiles(join(cluster.data(at), 'data')));
+  const contents = data.map(readFileIfExists);
   assert.ok(
     contents.some((content) => content.includes(row)),
     'control: the search finds the row in the data files',
   );
   // The only private key in a data directory is the renewal key, which must not be a TLS key.
   const tlsKeys = [0, 1]
-    .flatMap((at) => filesUnder(join(cluster.data(at), 'certs')))
+    .flatMap((at) => listFiles(join(cluster.data(at), 'certs')))
     .filter((path) => path.endsWith('.key'))
-    .map((path) => contentOf(path).split('\n')[2] ?? '');
+    .map((path) => readFileIfExists(path).split('\n')[2] ?? '');
   const allButRenewalKey = [...secrets().filter((one) => one !== 'PRIVATE KEY'), ...tlsKeys];
   for (const [at, path] of data.entries()) {
     const forbidden = path.endsWith('key-history.json') ? allButRenewalKey : secrets();
-    assertNone(path, contents[at] ?? '', forbidden);
+    assertNoCanary(path, contents[at] ?? '', forbidden);
   }
 });
 
@@ -168,11 +171,11 @@ test('LEAK-06 a backup contains rows but no secrets', async () => {
     return response.status === 200;
   });
   assert.ok(text.includes(row));
-  assertNone('the backup', text, secrets());
+  assertNoCanary('the backup', text, secrets());
 });
 
 /** Reads a /proc file. Empty if the process has exited, as short-lived jobs do. */
-const outputOf = (pid: number, name: string): string => {
+const readProcFile = (pid: number, name: string): string => {
   try {
     return readFileSync(`/proc/${pid}/${name}`, 'latin1');
   } catch {
@@ -188,12 +191,12 @@ test('LEAK-06 no process shows a secret or a row in its arguments or environment
   const status = JSON.parse((await cluster.request(0, '/status')).text) as {
     processes: { node: number };
   };
-  const family = processTreeOf(status.processes.node);
-  assert.ok(family.length >= 3, `node, writer and API server at least: ${family.length}`);
-  for (const pid of family) {
+  const processTree = processTreeOf(status.processes.node);
+  assert.ok(processTree.length >= 3, `node, writer and API server at least: ${processTree.length}`);
+  for (const pid of processTree) {
     for (const name of ['cmdline', 'environ']) {
-      const content = outputOf(pid, name);
-      assertNone(`/proc/${pid}/${name}`, content, [...secrets(), row]);
+      const content = readProcFile(pid, name);
+      assertNoCanary(`/proc/${pid}/${name}`, content, [...secrets(), row]);
     }
   }
 });
@@ -206,12 +209,12 @@ test('LEAK-06 PERM-07 every process of a node has core dumps disabled and a priv
   const { processes } = JSON.parse((await cluster.request(0, '/status')).text) as {
     processes: { node: number };
   };
-  const family = processTreeOf(processes.node);
-  assert.ok(family.length >= 3, `node, writer and API server at least: ${family.length}`);
-  for (const pid of family) {
-    const limits = outputOf(pid, 'limits');
+  const processTree = processTreeOf(processes.node);
+  assert.ok(processTree.length >= 3, `node, writer and API server at least: ${processTree.length}`);
+  for (const pid of processTree) {
+    const limits = readProcFile(pid, 'limits');
     if (limits !== '') assert.match(limits, /^Max core file size +0 +0 /m, `process ${pid}`);
-    const status = outputOf(pid, 'status');
+    const status = readProcFile(pid, 'status');
     if (status !== '') assert.match(status, /^Umask:\t0077$/m, `process ${pid}`);
   }
 });
@@ -222,9 +225,9 @@ test('PERM-05 PERM-06 PERM-07 PERM-08 under an open umask every file of a node i
     for (const entry of entries) {
       const path = join(entry.parentPath, entry.name);
       // A running node may have removed the file.
-      const found = statSync(path, { throwIfNoEntry: false });
-      if (found === undefined) continue;
-      const mode = found.mode & 0o777;
+      const stats = statSync(path, { throwIfNoEntry: false });
+      if (stats === undefined) continue;
+      const mode = stats.mode & 0o777;
       const isPublic = entry.isFile() && /\.(?:crt|crl)$/.test(entry.name);
       assert.equal(mode & (isPublic ? 0o022 : 0o077), 0, `${path} has mode ${mode.toString(8)}`);
     }

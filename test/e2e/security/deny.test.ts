@@ -10,8 +10,8 @@ import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { adminDeny } from '#ipc/admin-rpc.ts';
-import { Cluster, eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';
@@ -20,7 +20,7 @@ import type { Transport } from '#transport/transport.ts';
 const evictionMsMax = 1000;
 
 let cluster: Cluster;
-let third: Running | undefined;
+let third: RunningCommand | undefined;
 
 before(async () => {
   cluster = await Cluster.startSteady(['--no-restart']);
@@ -75,7 +75,7 @@ const denyWhenReady = (from: number, name: string): Promise<number> =>
  * Retries an eviction that missed the target time. A stalled machine misses it occasionally; a
  * defect would miss it every time.
  */
-const evictedInTime = (t: TestContext, evict: () => Promise<number>): Promise<boolean> =>
+const assertEvictedInTime = (t: TestContext, evict: () => Promise<number>): Promise<boolean> =>
   eventually(`an eviction in less than ${evictionMsMax} ms`, async () => {
     const tookMs = await evict();
     t.diagnostic(`evicted in ${tookMs.toFixed(0)} ms`);
@@ -97,7 +97,7 @@ const startWrites = (at: number) => {
     while (!stopped) {
       let response = await cluster.request(at, '/db/execute', insert);
       if (response.status !== 200)
-        response = await waitForLeader(() => cluster.request(at, '/db/execute', insert));
+        response = await retryDuringElection(() => cluster.request(at, '/db/execute', insert));
       if (response.status === 200) done += 1;
       else failed.push(response.text);
     }
@@ -113,7 +113,7 @@ const startWrites = (at: number) => {
 };
 
 /** An attacker with the third node's key, store id and address. */
-const thiefOfThird = async (received: string[]): Promise<Transport> => {
+const impersonateN3 = async (received: string[]): Promise<Transport> => {
   const certs = join(dirname(node(2).data), 'certs');
   const read = (name: string): string => readFileSync(join(certs, name), 'utf8');
   const material = {
@@ -125,7 +125,7 @@ const thiefOfThird = async (received: string[]): Promise<Transport> => {
     cluster: string;
     store: string;
   };
-  const thief = await openTransport({
+  const attacker = await openTransport({
     cluster: clusterIdFrom(identity.cluster),
     self: nodeNameFrom('n3'),
     storeId: storeIdFrom(identity.store),
@@ -146,27 +146,27 @@ const thiefOfThird = async (received: string[]): Promise<Transport> => {
     wallMs: () => Date.now(),
     random: () => Math.random(),
   });
-  thief.setPeers(
+  attacker.setPeers(
     new Map([
       [nodeNameFrom('n1'), node(0).peer],
       [nodeNameFrom('n2'), node(1).peer],
     ]),
   );
-  return thief;
+  return attacker;
 };
 
 const startThird = async (): Promise<void> => {
-  third = new Running(['run', '--config', node(2).config]);
+  third = new RunningCommand(['run', '--config', node(2).config]);
   await third.waitForOutput(/serving/);
 };
 
-const reachable = async (from: number, name: string): Promise<boolean> => {
+const isReachable = async (from: number, name: string): Promise<boolean> => {
   const { text } = await cluster.request(from, '/nodes');
   return new RegExp(`"id":"${name}"[^}]*"reachable":true`).test(text);
 };
 
 /** The logged time (epoch ms) at which a node disconnected another. */
-const cutMs = (at: number, name: string): number | undefined => {
+const disconnectTimeOf = (at: number, name: string): number | undefined => {
   const log =
     at === 2 && third !== undefined
       ? third.stderr
@@ -180,8 +180,8 @@ const cutMs = (at: number, name: string): number | undefined => {
 test('REV-01 REV-02 an attacker with a node key is disconnected everywhere within a second, and writes continue', async (t) => {
   process.kill(node(2).pid, 'SIGKILL');
   const received: string[] = [];
-  const thief = await eventually('the port of n3 is free', () =>
-    thiefOfThird(received).catch(() => undefined),
+  const attacker = await eventually('the port of n3 is free', () =>
+    impersonateN3(received).catch(() => undefined),
   );
   try {
     const others = [nodeNameFrom('n1'), nodeNameFrom('n2')];
@@ -189,19 +189,19 @@ test('REV-01 REV-02 an attacker with a node key is disconnected everywhere withi
     t.after(() => load.stop());
     await eventually('writes run', () => Promise.resolve(load.done() > 10));
     let isDenied = false;
-    await evictedInTime(t, async () => {
+    await assertEvictedInTime(t, async () => {
       if (isDenied) await lift(0, 'n3');
       await eventually('the attacker is connected in both directions', () =>
-        Promise.resolve(others.every((name) => thief.isUp(name))),
+        Promise.resolve(others.every((name) => attacker.isUp(name))),
       );
       const startMs = await denyWhenReady(0, 'n3');
       isDenied = true;
       await eventually('all its connections are closed', () =>
-        Promise.resolve(others.every((name) => !thief.isUp(name))),
+        Promise.resolve(others.every((name) => !attacker.isUp(name))),
       );
       return Date.now() - startMs;
     });
-    // The thief keeps reconnecting and is given the reason each time.
+    // The attacker keeps reconnecting and is given the reason each time.
     await eventually('it is refused again', () =>
       Promise.resolve(
         others.every((name) =>
@@ -213,12 +213,12 @@ test('REV-01 REV-02 an attacker with a node key is disconnected everywhere withi
         ),
       ),
     );
-    assert.ok(others.every((name) => !thief.isUp(name)));
+    assert.ok(others.every((name) => !attacker.isUp(name)));
     const before = load.done();
     await eventually('writes continue', () => Promise.resolve(load.done() > before + 10));
     assert.deepEqual(await load.stop(), []);
   } finally {
-    await thief.close();
+    await attacker.close();
   }
 });
 
@@ -249,23 +249,26 @@ test('a node refuses to deny itself, or to deny a node that the quorum needs', a
   ]) {
     assert.match((await deny(0, ...args)).stderr, /n1 is this node itself/);
   }
-  for (const [name, what] of [
+  for (const [name, expectedError] of [
     ['peer-ca.crt', /is the certificate of an authority: denying it would have no effect/],
     ['https.crt', /names no node and no user/],
   ] as const) {
     const refused = await deny(0, '--certificate', join(certs(0), name));
     assert.equal(refused.code, 78, name);
-    assert.match(refused.stderr, what);
+    assert.match(refused.stderr, expectedError);
   }
-  const nothing = await deny(0, '--lift', 'n2');
-  assert.match(nothing.stderr, /n2 is not denied\n {2}List the entries with: stockade deny --list/);
+  const notDenied = await deny(0, '--lift', 'n2');
+  assert.match(
+    notDenied.stderr,
+    /n2 is not denied\n {2}List the entries with: stockade deny --list/,
+  );
 });
 
 test('a denied node is listed, and reconnects when the denial is lifted', async () => {
   const listed = await deny(1, '--list');
   assert.match(listed.stdout, /^n3 {2}\d{4}-\S+Z {2}stolen\n$/);
-  const seen = await stockade(['nodes', '--data', dirname(node(1).data)]);
-  assert.match(seen.stdout, /^n3 +voter +denied /m);
+  const nodeList = await stockade(['nodes', '--data', dirname(node(1).data)]);
+  assert.match(nodeList.stdout, /^n3 +voter +denied /m);
   const status = (await cluster.request(1, '/status')).json as { store: { denied: unknown } };
   assert.match(
     JSON.stringify(status.store.denied),
@@ -274,7 +277,7 @@ test('a denied node is listed, and reconnects when the denial is lifted', async 
   const lifted = await deny(1, 'n3', '--lift');
   assert.equal(lifted.stdout, 'n3 is no longer denied\n', lifted.stderr);
   await startThird();
-  for (const at of [0, 1]) await eventually('n3 has reconnected', () => reachable(at, 'n3'));
+  for (const at of [0, 1]) await eventually('n3 has reconnected', () => isReachable(at, 'n3'));
 });
 
 test("one member's certificate can be denied and restored, but not a second one's", async () => {
@@ -287,12 +290,12 @@ test("one member's certificate can be denied and restored, but not a second one'
     assert.match(refused.stderr, /denying n2 would lose the quorum/, args.join(' '));
   }
   assert.equal((await deny(0, '--certificate', peer(2), '--lift')).code, 0);
-  for (const at of [0, 1]) await eventually('n3 has reconnected', () => reachable(at, 'n3'));
+  for (const at of [0, 1]) await eventually('n3 has reconnected', () => isReachable(at, 'n3'));
 });
 
 /** Denies and restores the leader. Returns how long the others took to disconnect it. */
-const leaderEvicted = async (t: TestContext): Promise<number> => {
-  const leader = await cluster.leading();
+const evictLeader = async (t: TestContext): Promise<number> => {
+  const leader = await cluster.waitForLeader();
   const name = `n${leader.at + 1}`;
   const from = leader.at === 0 ? 1 : 0;
   const rest = [0, 1, 2].filter((at) => at !== leader.at);
@@ -300,24 +303,24 @@ const leaderEvicted = async (t: TestContext): Promise<number> => {
   t.after(() => load.stop());
   await eventually('writes run', () => Promise.resolve(load.done() > 10));
   const startMs = await denyWhenReady(from, name);
-  const cut = await eventually('its connections are closed', () => {
-    const times = rest.map((at) => cutMs(at, name) ?? 0);
+  const disconnectTimes = await eventually('its connections are closed', () => {
+    const times = rest.map((at) => disconnectTimeOf(at, name) ?? 0);
     return Promise.resolve(times.every((time) => time >= startMs) && times);
   });
   const before = load.done();
   await eventually('writes continue', () => Promise.resolve(load.done() > before + 10));
   assert.deepEqual(await load.stop(), []);
   await lift(from, name);
-  for (const at of rest) await eventually('it has reconnected', () => reachable(at, name));
-  return Math.max(...cut) - startMs;
+  for (const at of rest) await eventually('it has reconnected', () => isReachable(at, name));
+  return Math.max(...disconnectTimes) - startMs;
 };
 
 test('REV-04 denying the leader moves leadership within a second, and writes continue', async (t) => {
-  await evictedInTime(t, () => leaderEvicted(t));
+  await assertEvictedInTime(t, () => evictLeader(t));
 });
 
 /** A connection with the administrator's certificate that stays open. */
-const certified = (at: number) => {
+const connectWithCertificate = (at: number) => {
   const { certificate, key } = cluster.file.admin;
   const agent = new Agent({
     ca: readFileSync(cluster.file.ca),
@@ -327,7 +330,7 @@ const certified = (at: number) => {
     maxSockets: 1,
   });
   let open = 0;
-  const ask = (): Promise<number> =>
+  const whoami = (): Promise<number> =>
     new Promise((resolve, reject) => {
       const outgoing = request(
         { agent, host: '127.0.0.1', port: cluster.portBase + 10 * at, path: '/whoami' },
@@ -336,21 +339,21 @@ const certified = (at: number) => {
         },
       );
       outgoing.once('socket', (socket) => {
-        if (socket.listenerCount('close', gone) > 0) return;
+        if (socket.listenerCount('close', onClose) > 0) return;
         open += 1;
-        socket.once('close', gone);
+        socket.once('close', onClose);
       });
       outgoing.on('error', reject);
       outgoing.end();
     });
-  const gone = (): void => {
+  const onClose = (): void => {
     open -= 1;
   };
-  return { request: ask, open: () => open, close: () => agent.destroy() };
+  return { request: whoami, open: () => open, close: () => agent.destroy() };
 };
 
 test("TLS-12 REV-01 REV-02 REV-03 denying a user's certificate closes its connections on every node and rejects new ones", async (t) => {
-  const connections = [0, 1, 2].map(certified);
+  const connections = [0, 1, 2].map(connectWithCertificate);
   for (const connection of connections) assert.equal(await connection.request(), 200);
   const startMs = performance.now();
   const denied = await deny(1, '--certificate', cluster.file.admin.certificate);

@@ -8,15 +8,15 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 import { certsProgram } from '#test/programs.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
 
 /** The initial lifetime of the expiring certificates. */
 const firstLifetimeMs = 4000;
-const three = [0, 1, 2] as const;
+const allNodes = [0, 1, 2] as const;
 
 let cluster: FormedCluster;
 
@@ -30,14 +30,14 @@ before(async () => {
 after(() => cluster.remove());
 
 /** Reissues all certificates with the given expiry time and the same names, keys and CAs. */
-const shorten = (notAfter: Date): void => {
+const reissueCertificates = (notAfter: Date): void => {
   const authorityDirectory = join(cluster.data(0), 'authority');
   const read = (...path: readonly string[]): string => readFileSync(join(...path), 'utf8');
   const authority = (kind: string): Changes['authority'] => ({
     certificate: read(authorityDirectory, `${kind}-ca.crt`),
     key: read(authorityDirectory, `${kind}-ca.g1.key`),
   });
-  for (const at of three) {
+  for (const at of allNodes) {
     const certs = join(cluster.data(at), 'certs');
     const { cluster: id } = JSON.parse(read(cluster.data(at), 'data', 'identity.json')) as {
       cluster: string;
@@ -60,7 +60,7 @@ const shorten = (notAfter: Date): void => {
   }
 };
 
-const run = (at: number): Running =>
+const run = (at: number): RunningCommand =>
   cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
 
 /** A request without certificate verification, because the server's has expired. */
@@ -90,7 +90,7 @@ const requestUnverified = (at: number, path: string, body?: string): Promise<[nu
   });
 
 /** How often node `at` has reloaded a certificate. */
-const takenBy = (at: number, name: string): number =>
+const countReloads = (at: number, name: string): number =>
   readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
     .split('\n')
     .filter((line) => line.includes('reloaded the changed certificate files'))
@@ -100,18 +100,18 @@ const takenBy = (at: number, name: string): number =>
  * Installs short-lived certificates and returns their expiry time. Nodes load only valid
  * certificates, so on a slow machine it retries with a longer lifetime.
  */
-const shortened = async (pids: readonly number[]): Promise<Date> => {
+const installExpiringCertificates = async (pids: readonly number[]): Promise<Date> => {
   let lifetimeMs = firstLifetimeMs;
   return eventually('all nodes use short-lived certificates', async () => {
-    const taken = (): readonly number[] =>
-      three.flatMap((at) => [takenBy(at, 'peer'), takenBy(at, 'https')]);
-    const before = taken();
+    const reloadCounts = (): readonly number[] =>
+      allNodes.flatMap((at) => [countReloads(at, 'peer'), countReloads(at, 'https')]);
+    const before = reloadCounts();
     lifetimeMs *= 2;
-    const end = new Date(Math.ceil((Date.now() + lifetimeMs) / 1000) * 1000);
-    shorten(end);
+    const expiry = new Date(Math.ceil((Date.now() + lifetimeMs) / 1000) * 1000);
+    reissueCertificates(expiry);
     for (const pid of pids) process.kill(pid, 'SIGHUP');
-    while (Date.now() < end.getTime()) {
-      if (taken().every((count, at) => count > (before[at] ?? 0))) return end;
+    while (Date.now() < expiry.getTime()) {
+      if (reloadCounts().every((count, at) => count > (before[at] ?? 0))) return expiry;
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
     return undefined;
@@ -119,7 +119,7 @@ const shortened = async (pids: readonly number[]): Promise<Date> => {
 };
 
 /** Every file of a data directory, as one hash. */
-const contentOf = (directory: string): string => {
+const hashDirectory = (directory: string): string => {
   const hash = createHash('sha256');
   const names = readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
@@ -131,17 +131,17 @@ const contentOf = (directory: string): string => {
 
 test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one command per node recovers', async () => {
   const pids = await Promise.all(
-    three.map(async (at) => (await cluster.status(at)).processes.node),
+    allNodes.map(async (at) => (await cluster.status(at)).processes.node),
   );
-  const end = await shortened(pids);
-  for (const at of three) {
+  const expiry = await installExpiringCertificates(pids);
+  for (const at of allNodes) {
     await eventually('the node reports why it is not ready', async () => {
       const [status, text] = await requestUnverified(at, '/readyz');
-      return status === 503 && text.includes(`certificate peer expired on ${end.toISOString()}`);
+      return status === 503 && text.includes(`certificate peer expired on ${expiry.toISOString()}`);
     });
   }
   await assert.rejects(cluster.request(0, '/readyz'), { code: 'CERT_HAS_EXPIRED' });
-  for (const at of three) {
+  for (const at of allNodes) {
     for (const name of ['peer', 'https']) {
       const output = new RegExp(
         `certificate ${name} expired on .*renew it with stockade-certs renew`,
@@ -153,8 +153,8 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
   }
   // Established connections survive for the grace period.
   const insert = JSON.stringify(['INSERT INTO t VALUES (4)']);
-  for (const at of three) {
-    const { status, text } = await waitForLeader(async () => {
+  for (const at of allNodes) {
+    const { status, text } = await retryDuringElection(async () => {
       const [code, output] = await requestUnverified(at, '/db/execute', insert);
       return { status: code, text: output };
     });
@@ -162,24 +162,24 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and one comma
     assert.doesNotMatch(text, /error/);
   }
   await cluster.stopAll();
-  const starts = three.map(run);
+  const starts = allNodes.map(run);
   for (const refused of starts) {
-    assert.equal(await refused.ended(), 78);
+    assert.equal(await refused.waitForExit(), 78);
     assert.match(
       refused.stderr,
       /the peer certificate expired on .*\n {2}Renew it with `stockade-certs renew`/,
     );
   }
-  for (const at of three) {
+  for (const at of allNodes) {
     const data = join(cluster.data(at), 'data');
-    const before = contentOf(data);
+    const before = hashDirectory(data);
     const authority = join(cluster.data(0), 'authority');
     const renew = ['renew', join(cluster.data(at), 'certs'), '--authority', authority];
     const renewed = spawnSync(process.execPath, [certsProgram, ...renew], { encoding: 'utf8' });
     assert.equal(renewed.status, 0, renewed.stderr);
-    assert.equal(contentOf(data), before, 'data untouched');
+    assert.equal(hashDirectory(data), before, 'data untouched');
   }
-  for (const node of three.map(run)) await node.waitForOutput(/serving/);
+  for (const node of allNodes.map(run)) await node.waitForOutput(/serving/);
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[6\]\]/);
   assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (5)'), /error/);
   await eventually(

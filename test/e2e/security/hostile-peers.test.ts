@@ -21,12 +21,12 @@ import { term } from '#raft/types.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import {
-  claimOf,
-  hostileConnection,
-  hostileKey,
-  signed,
+  createClaim,
+  createHostileKey,
+  openHostileConnection,
+  signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
-import type { Running } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running.ts';
 import { fakePeerOn } from '#test/transport/fake-peer.ts';
 import { heartbeat, openNode, until } from '#test/transport/nodes.ts';
 import { joinAlpn, peerAlpn, peerDialOptions } from '#tls/tls-options.ts';
@@ -37,12 +37,12 @@ import type { CallReply } from '#transport/transport.ts';
 const n1 = nodeNameFrom('n1');
 const host = '127.0.0.1';
 let cluster: FormedCluster;
-let leader: Running;
-let replica: Running;
+let leader: RunningCommand;
+let replica: RunningCommand;
 let tokenLine = '';
 let token: JoinToken;
 
-const fileOf = (at: number, path: string): string =>
+const readNodeFile = (at: number, path: string): string =>
   readFileSync(join(cluster.data(at), path), 'utf8');
 const command = (...args: string[]) => stockade([...args, '--data', cluster.data(0)]);
 const startLeader = async (...settings: string[]): Promise<void> => {
@@ -98,19 +98,19 @@ const flood = (
 };
 
 test('JOIN-01 PEER-07 a joining node cannot choose its hosts, and its text is not logged before the token is proved', async (t) => {
-  const key = hostileKey(token);
+  const key = createHostileKey(token);
   const port = cluster.portBase + 59;
-  const honest = claimOf(token, key.key, `${host}:${port}`);
+  const honest = createClaim(token, key.key, `${host}:${port}`);
   const probe = await serveProbe({ host, port, what: '', option: '' }, honest.probe);
   t.after(() => probe.close());
-  const open = () => hostileConnection(token, key, fileOf(0, 'certs/peer-ca.crt'));
+  const open = () => openHostileConnection(token, key, readNodeFile(0, 'certs/peer-ca.crt'));
   for (const field of ['name', 'storeId', 'cluster', 'peerAddress', 'apiUrl']) {
     await (await open()).send({ ...honest, [field]: 'hunter2', signature: Buffer.alloc(64) });
   }
   const connection = await open();
   const claim = { ...honest, apiUrl: 'https://db.example.com:443' };
   assert.match(
-    await connection.send(signed(token, claim, key.keyPin, connection.binding)),
+    await connection.send(signClaim(token, claim, key.keyPin, connection.binding)),
     /db.example.com, which could not be verified/,
   );
   await leader.waitForOutput(/could not be verified/);
@@ -119,7 +119,7 @@ test('JOIN-01 PEER-07 a joining node cannot choose its hosts, and its text is no
 
 test('PEER-06 PEER-07 a node joins during a flood from its own address, and the log stays short', async (t) => {
   const startedMs = performance.now();
-  const logged = leader.stderr.length;
+  const logOffset = leader.stderr.length;
   for (const [offset, protocol] of [
     [1, peerAlpn],
     [2, joinAlpn],
@@ -131,7 +131,7 @@ test('PEER-06 PEER-07 a node joins during a flood from its own address, and the 
   await leader.waitForOutput(/too many unauthenticated connections/);
   replica = cluster.join(1, tokenLine);
   await replica.waitForOutput(/^r1 is a member/m);
-  const lines = leader.stderr.slice(logged).match(/port was refused/g)?.length ?? 0;
+  const lines = leader.stderr.slice(logOffset).match(/port was refused/g)?.length ?? 0;
   assert.ok(lines <= 3 * (61 + (performance.now() - startedMs) / 10_000), `${lines} lines`);
 });
 
@@ -177,7 +177,7 @@ test('PEER-05 forwarded writes are audited with their node, and refused if repli
   await leader.stop();
   const events = readdirSync(cluster.data(0), { recursive: true, encoding: 'utf8' })
     .filter((path) => /audit[^/]*\.\w+$/.test(path))
-    .flatMap((path) => fileOf(0, path).split('\n'))
+    .flatMap((path) => readNodeFile(0, path).split('\n'))
     .filter((line) =>
       ['"forwarded"', '"by":"node r1"', '"user":"admin"'].every((part) => line.includes(part)),
     );
@@ -202,11 +202,11 @@ test('PEER-03 PEER-04 the key of a replica cannot lead, move the term or crash t
   await replica.stop();
   const before = (await cluster.status(0)).store.raft.term;
   const material = {
-    certificate: fileOf(1, 'certs/peer.crt'),
-    key: fileOf(1, 'certs/peer.key'),
-    ca: fileOf(1, 'certs/peer-ca.crt'),
+    certificate: readNodeFile(1, 'certs/peer.crt'),
+    key: readNodeFile(1, 'certs/peer.key'),
+    ca: readNodeFile(1, 'certs/peer-ca.crt'),
   };
-  const { store } = JSON.parse(fileOf(1, 'data/identity.json')) as { store: string };
+  const { store } = JSON.parse(readNodeFile(1, 'data/identity.json')) as { store: string };
   const { transport } = await openNode('r1', {
     cluster: token.cluster,
     storeId: storeIdFrom(store),

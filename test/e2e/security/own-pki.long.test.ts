@@ -22,7 +22,7 @@ import { newAdministrator } from '#cli/initial-files.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually, freePortBase, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
-import { ended } from '#test/e2e/support/run-node.ts';
+import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { stockadeProgram } from '#test/programs.ts';
 import { keyTypes, opensslPki } from '#test/tls/openssl-pki.ts';
 import { keyPinOf } from '#tls/certificate.ts';
@@ -63,7 +63,7 @@ const client = { ca: pki.root, servername: 'stockade.shop.svc' };
 const agent = new Agent({ ...client, ...pki.issue('/CN=admin', ['extendedKeyUsage=clientAuth']) });
 
 after(async () => {
-  await Promise.all([...running.values()].map((pod) => ended(pod, 'SIGKILL')));
+  await Promise.all([...running.values()].map((pod) => killAndWait(pod, 'SIGKILL')));
   removeDirectory(root);
 });
 
@@ -140,14 +140,14 @@ const startPod = (pod: number, variables: Record<string, string> = fromSecrets):
   running.set(pod, child);
 };
 
-const request = (pod: number, path: string, options: RequestOptions = {}, through = agent) =>
-  sendRequest(through, portBase + 10 * pod, path, options);
+const request = (pod: number, path: string, options: RequestOptions = {}, httpsAgent = agent) =>
+  sendRequest(httpsAgent, portBase + 10 * pod, path, options);
 
-const readiness = (pod: number, status: number, through = agent) =>
-  eventually(`pod ${pod} answers ${status}`, async () => {
+const waitForReadyStatus = (pod: number, status: number, httpsAgent = agent) =>
+  eventually(`pod ${pod} responds with ${status}`, async () => {
     assert.equal(running.get(pod)?.exitCode, null, logs.slice(-2000));
     assert.ok(!logs.includes('not the one the cluster has'), 'a key was refused');
-    const response = await request(pod, '/readyz', {}, through).catch(() => undefined);
+    const response = await request(pod, '/readyz', {}, httpsAgent).catch(() => undefined);
     return response?.status === status && response;
   });
 
@@ -160,8 +160,8 @@ test('a pod that waits for the others serves its state, and three form a cluster
   t.diagnostic(`pods run as user ${user?.uid ?? process.getuid?.()}`);
   publishSecrets(0);
   startPod(0);
-  await eventually('the reason', async () =>
-    /2 of 3 nodes missing/.test((await readiness(0, 503)).text),
+  await eventually('the pod reports why it is waiting', async () =>
+    /2 of 3 nodes missing/.test((await waitForReadyStatus(0, 503)).text),
   );
   assert.match((await request(0, '/status')).text, /"waiting":"2 of 3 nodes missing/);
   assert.match((await request(0, '/metrics')).text, /^stockade_node_ready 0$/m);
@@ -170,7 +170,7 @@ test('a pod that waits for the others serves its state, and three form a cluster
   assert.equal((await request(0, '/status', {}, outsider)).status, 401);
   startPod(1);
   startPod(2);
-  for (const pod of pods) await readiness(pod, 200);
+  for (const pod of pods) await waitForReadyStatus(pod, 200);
   await execute(1, 'CREATE TABLE t(a)');
 });
 
@@ -212,9 +212,9 @@ const leadership = async (pod: number) => {
   return { leader: store.leader.node_id, term: store.raft.term };
 };
 
-const kill = (pod: number) => ended(running.get(pod) ?? assert.fail(), 'SIGKILL');
+const kill = (pod: number) => killAndWait(running.get(pod) ?? assert.fail(), 'SIGKILL');
 
-const onRecord = (pins: readonly string[]) =>
+const waitForRecordedKeys = (pins: readonly string[]) =>
   eventually('the keys are on record', async () => pins.every((pin) => logs.includes(pin)));
 
 test('pods return with keys that were replaced while they were down', async () => {
@@ -222,12 +222,12 @@ test('pods return with keys that were replaced while they were down', async () =
   const pins = publishSecrets(3);
   execFileSync('chmod', ['-R', 'g+rwX', ...pods.map(volume)]);
   for (const pod of pods) startPod(pod);
-  await onRecord(pins);
-  for (const pod of pods) await readiness(pod, 200);
+  await waitForRecordedKeys(pins);
+  for (const pod of pods) await waitForReadyStatus(pod, 200);
   await execute(0, 'INSERT INTO t VALUES(2)');
 });
 
-const voters = (pod: number, count: number) =>
+const waitForVoters = (pod: number, count: number) =>
   eventually(`${count} voters`, async () => {
     const { text } = await request(pod, '/status');
     return text.match(/"suffrage":"voter"/g)?.length === count;
@@ -242,12 +242,15 @@ test('a follower replaces a pod that lost its volume, without a CA key or an ele
   const headers = { 'content-length': String(body.length) };
   const removal = await request(pod, '/remove', { method: 'DELETE', body, headers });
   assert.equal(removal.status, 200, removal.text);
-  await onRecord(publishSecrets(4).toSpliced(lost, 1));
+  await waitForRecordedKeys(publishSecrets(4).toSpliced(lost, 1));
 
-  // A certificate alone admits nobody.
+  // A certificate alone does not grant membership.
   startPod(lost);
   await eventually('the pod exits', async () => running.get(lost)?.exitCode === 78);
-  const node = await eventually('the command', async () => /admit --node '(.+)'/.exec(logs)?.[1]);
+  const node = await eventually(
+    'the admit command is logged',
+    async () => /admit --node '(.+)'/.exec(logs)?.[1],
+  );
   assert.doesNotMatch((await request(pod, '/nodes')).text, new RegExp(`stockade-${lost}`));
 
   const admit = (text: string) =>
@@ -256,8 +259,8 @@ test('a follower replaces a pod that lost its volume, without a CA key or an ele
   const admitted = await admit(node);
   assert.equal(admitted.code, 0, admitted.stderr);
   startPod(lost);
-  await readiness(lost, 200);
-  await voters(lost, 3);
+  await waitForReadyStatus(lost, 200);
+  await waitForVoters(lost, 3);
   await eventually('the pod has the data', async () => {
     const { text } = await request(lost, '/db/query?level=none&q=SELECT+max(a)+FROM+t');
     return text.includes('[[2]]');
@@ -267,7 +270,7 @@ test('a follower replaces a pod that lost its volume, without a CA key or an ele
 
 test("without Secrets, pod 0 issues itself a certificate for the Service's names", async () => {
   startPod(3, { POD_NAME: 'stockade-0' });
-  await readiness(3, 200, new Agent({ rejectUnauthorized: false }));
+  await waitForReadyStatus(3, 200, new Agent({ rejectUnauthorized: false }));
   const ca = readFileSync(join(volume(3), 'certs/client-ca.crt'));
   for (const servername of ['stockade.shop.svc', 'stockade.shop.svc.cluster.local']) {
     assert.equal((await request(3, '/readyz', {}, new Agent({ ca, servername }))).status, 200);

@@ -37,7 +37,7 @@ const storeOf = (name: string): StoreId => {
 const peerPort = (): number => cluster.portBase + 1;
 
 /** The bytes that a connection received before closing, and its error. */
-const outcome = (socket: Socket, hello: Buffer): Promise<{ bytes: Buffer; error: string }> =>
+const sendAndCollect = (socket: Socket, hello: Buffer): Promise<{ bytes: Buffer; error: string }> =>
   new Promise((resolve) => {
     const chunks: Buffer[] = [];
     let error = '';
@@ -58,7 +58,7 @@ const tryConnect = (options: ConnectionOptions): Promise<{ bytes: Buffer; error:
     ALPNProtocols: ['stockade-peer/1'],
     ...options,
   });
-  return outcome(socket, Buffer.from('hello'));
+  return sendAndCollect(socket, Buffer.from('hello'));
 };
 
 /** Asserts that the connection closed without sending protocol data. */
@@ -70,7 +70,7 @@ const assertRefused = async (
   assert.doesNotMatch(error, /still open/);
 };
 
-const member = (): ConnectionOptions => {
+const memberCredentials = (): ConnectionOptions => {
   const certs = join(cluster.directory, 'n2', 'certs');
   return {
     cert: readFileSync(join(certs, 'peer.crt')),
@@ -113,26 +113,33 @@ test('ID-07 the peer CA refuses to issue a user certificate', () => {
 
 test('TLS-01 a plain TCP connection is closed without protocol data', async () => {
   const socket = connectPlain(peerPort(), '127.0.0.1');
-  const { bytes, error } = await outcome(socket, Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'));
+  const { bytes, error } = await sendAndCollect(
+    socket,
+    Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
+  );
   assert.ok(bytes.length === 0 || bytes[0] === 21, 'at most a TLS alert');
   assert.doesNotMatch(error, /still open/);
 });
 
 test("TLS-03 TLS 1.2 is refused, even with a member's certificate", async () => {
-  const { error } = await tryConnect({ ...member(), minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2' });
+  const { error } = await tryConnect({
+    ...memberCredentials(),
+    minVersion: 'TLSv1.2',
+    maxVersion: 'TLSv1.2',
+  });
   assert.match(error, /protocol version/i);
 });
 
 test("TLS-09 a member's certificate without the protocol's ALPN is refused", async () => {
-  await assertRefused(tryConnect({ ...member(), ALPNProtocols: [] }));
-  await assertRefused(tryConnect({ ...member(), ALPNProtocols: ['http/1.1'] }));
+  await assertRefused(tryConnect({ ...memberCredentials(), ALPNProtocols: [] }));
+  await assertRefused(tryConnect({ ...memberCredentials(), ALPNProtocols: ['http/1.1'] }));
 });
 
 test("control: a member's certificate with the correct options is accepted", async () => {
   const socket = connect({
     host: '127.0.0.1',
     port: peerPort(),
-    ...member(),
+    ...memberCredentials(),
     checkServerIdentity: () => undefined,
     ALPNProtocols: ['stockade-peer/1'],
   });

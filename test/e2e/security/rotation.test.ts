@@ -7,13 +7,13 @@ import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { promisify } from 'node:util';
-import { eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { certsProgram } from '#test/programs.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 
-const three = [0, 1, 2] as const;
-const taken = 'reloaded the changed certificate files';
+const allNodes = [0, 1, 2] as const;
+const reloadMessage = 'reloaded the changed certificate files';
 
 let cluster: FormedCluster;
 let pids: readonly number[] = [];
@@ -24,7 +24,7 @@ before(async () => {
   for (const run of [cluster.join(1, second), cluster.join(2, third)]) {
     await run.waitForOutput(/is a member/);
   }
-  pids = await Promise.all(three.map(async (at) => (await cluster.status(at)).processes.node));
+  pids = await Promise.all(allNodes.map(async (at) => (await cluster.status(at)).processes.node));
   await cluster.execute(0, 'CREATE TABLE t (node INTEGER, n INTEGER)');
 });
 after(() => cluster.remove());
@@ -32,55 +32,61 @@ after(() => cluster.remove());
 const certs = (at: number, ...name: readonly string[]): string =>
   join(cluster.data(at), 'certs', ...name);
 
-const tool = async (...args: readonly string[]): Promise<void> => {
+const runCertsTool = async (...args: readonly string[]): Promise<void> => {
   const authority = ['--authority', join(cluster.data(0), 'authority')];
   await promisify(execFile)(process.execPath, [certsProgram, ...args, ...authority]);
 };
 
 /** A CA, the node certificate that it issues, and that certificate's name in the log. */
-type Replaced = { readonly kind: 'peer' | 'client'; readonly leaf: 'peer' | 'https' };
-const peers: Replaced = { kind: 'peer', leaf: 'peer' };
-const clients: Replaced = { kind: 'client', leaf: 'https' };
+type RotatedCa = { readonly kind: 'peer' | 'client'; readonly leaf: 'peer' | 'https' };
+const peerCa: RotatedCa = { kind: 'peer', leaf: 'peer' };
+const clientCa: RotatedCa = { kind: 'client', leaf: 'https' };
 
 const rotate = (kind: string): Promise<void> => {
-  const directories = three.flatMap((at) => ['--directory', certs(at)]);
+  const directories = allNodes.flatMap((at) => ['--directory', certs(at)]);
   // The client CA also issues the administrator's certificate, whose directory has no CA file.
   const confirmed = kind === 'client' ? ['--confirm', 'user:admin'] : [];
-  return tool('rotate', '--kind', kind, ...directories, ...confirmed);
+  return runCertsTool('rotate', '--kind', kind, ...directories, ...confirmed);
 };
 
 /** How often node `at` has reloaded its certificates. */
-const takenBy = (at: number, { leaf }: Replaced): number =>
+const countReloads = (at: number, { leaf }: RotatedCa): number =>
   readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
     .split('\n')
-    .filter((line) => line.includes(taken) && line.includes(`"certificate":"${leaf}"`)).length;
+    .filter((line) => line.includes(reloadMessage) && line.includes(`"certificate":"${leaf}"`))
+    .length;
 
 /** Changes a node's files and waits until they are in use. */
-const change = async (at: number, what: Replaced, make: () => Promise<void>): Promise<void> => {
-  const before = takenBy(at, what);
-  await make();
+const updateFiles = async (
+  at: number,
+  ca: RotatedCa,
+  writeFiles: () => Promise<void>,
+): Promise<void> => {
+  const before = countReloads(at, ca);
+  await writeFiles();
   process.kill(pids[at] ?? 0, 'SIGHUP');
-  await eventually('new files are in use', () => Promise.resolve(takenBy(at, what) > before));
+  await eventually('new files are in use', () => Promise.resolve(countReloads(at, ca) > before));
 };
 
 /**
  * Runs each stage of a rotation on one node at a time. It awaits `settle` before each change, so
  * that the retry of a failed write is not hit by the next change.
  */
-const replaceAuthority = async (what: Replaced, settle: () => Promise<unknown>): Promise<void> => {
-  const next = async (at: number, make: () => Promise<void>): Promise<void> => {
+const replaceAuthority = async (ca: RotatedCa, settle: () => Promise<unknown>): Promise<void> => {
+  const next = async (at: number, writeFiles: () => Promise<void>): Promise<void> => {
     await settle();
-    await change(at, what, make);
+    await updateFiles(at, ca, writeFiles);
   };
-  const trust = `${what.kind}-ca.crt`;
+  const trust = `${ca.kind}-ca.crt`;
   const from = join(cluster.data(0), 'authority', trust);
-  await rotate(what.kind);
-  for (const at of three) await next(at, () => copyFile(from, certs(at, trust)));
-  await rotate(what.kind);
-  for (const at of three) await next(at, () => tool('renew', certs(at, `${what.leaf}.crt`)));
-  if (what === clients) await tool('renew', join(cluster.data(0), 'admin.crt'));
-  await rotate(what.kind);
-  for (const at of three) await next(at, () => copyFile(from, certs(at, trust)));
+  await rotate(ca.kind);
+  for (const at of allNodes) await next(at, () => copyFile(from, certs(at, trust)));
+  await rotate(ca.kind);
+  for (const at of allNodes)
+    await next(at, () => runCertsTool('renew', certs(at, `${ca.leaf}.crt`)));
+  if (ca === clientCa) await runCertsTool('renew', join(cluster.data(0), 'admin.crt'));
+  await rotate(ca.kind);
+  for (const at of allNodes) await next(at, () => copyFile(from, certs(at, trust)));
 };
 
 /** The clients' retry delay. Peers reconnect within 2 s. */
@@ -91,10 +97,10 @@ const startWrites = (at: number) => {
   const failed: string[] = [];
   const count = { done: 0, retried: 0, waiting: false };
   let stopped = false;
-  const write = async (n: number, isSecond: boolean): Promise<string | undefined> => {
+  const write = async (n: number, isRetry: boolean): Promise<string | undefined> => {
     const body = JSON.stringify([`INSERT INTO t VALUES (${at}, ${n})`]);
-    const ask = () => cluster.request(at, '/db/execute', body);
-    const text = await (isSecond ? waitForLeader(ask) : ask()).then(
+    const send = () => cluster.request(at, '/db/execute', body);
+    const text = await (isRetry ? retryDuringElection(send) : send()).then(
       (response) => response.text,
       (error: unknown) => String(error),
     );
@@ -102,16 +108,16 @@ const startWrites = (at: number) => {
   };
   const loop = (async () => {
     for (let n = 0; !stopped; n++) {
-      let fault = await write(n, false);
-      if (fault !== undefined) {
+      let failure = await write(n, false);
+      if (failure !== undefined) {
         count.retried += 1;
         count.waiting = true;
         await new Promise((resolve) => setTimeout(resolve, retryMs));
-        fault = await write(n, true);
+        failure = await write(n, true);
         count.waiting = false;
       }
-      if (fault === undefined) count.done += 1;
-      else failed.push(fault);
+      if (failure === undefined) count.done += 1;
+      else failed.push(failure);
     }
   })();
   const stop = async () => {
@@ -123,17 +129,17 @@ const startWrites = (at: number) => {
 };
 
 /** Rotates a CA twice under load and checks that each write was applied exactly once. */
-const replaceTwice = async (t: TestContext, what: Replaced): Promise<void> => {
+const replaceTwice = async (t: TestContext, ca: RotatedCa): Promise<void> => {
   await cluster.execute(0, 'DELETE FROM t');
   const { raft } = (await cluster.status(0)).store;
-  const loads = three.map(startWrites);
+  const loads = allNodes.map(startWrites);
   t.after(() => Promise.all(loads.map((load) => load.stop())));
   const settle = () =>
     eventually('no retry is pending', () =>
       Promise.resolve(loads.every(({ count }) => !count.waiting)),
     );
-  await replaceAuthority(what, settle);
-  await replaceAuthority(what, settle);
+  await replaceAuthority(ca, settle);
+  await replaceAuthority(ca, settle);
   const failed = await Promise.all(loads.map((load) => load.stop()));
   const counts = loads.map(({ count }) => `${count.done} (${count.retried} tried again)`);
   const { store } = await cluster.status(0);
@@ -145,15 +151,15 @@ const replaceTwice = async (t: TestContext, what: Replaced): Promise<void> => {
     const sql = `SELECT count(DISTINCT n) FROM t WHERE node = ${at}`;
     assert.match(await cluster.query(at, sql), new RegExp(`\\[\\[${count.done}\\]\\]`));
   }
-  const trusted = readFileSync(certs(2, `${what.kind}-ca.crt`), 'utf8');
+  const trusted = readFileSync(certs(2, `${ca.kind}-ca.crt`), 'utf8');
   assert.equal(trusted.match(/BEGIN CERT/g)?.length, 1);
 };
 
 /** The outcome of a connection: an error code, `closed`, or that data was received. */
-const ending = (options: ConnectionOptions): Promise<string> =>
+const tryConnect = (options: ConnectionOptions): Promise<string> =>
   new Promise((resolve) => {
     const socket = connect({ ...options, host: '127.0.0.1' });
-    socket.on('data', () => resolve('let in'));
+    socket.on('data', () => resolve('admitted'));
     socket.on('error', (error: NodeJS.ErrnoException) => resolve(error.code ?? ''));
     socket.on('close', () => resolve('closed'));
   });
@@ -163,23 +169,27 @@ test('ROLL-01 TLS-04 the peer CA is replaced twice in a row under write load: no
     certificate: readFileSync(certs(1, 'peer.crt'), 'utf8'),
     key: readFileSync(certs(1, 'peer.key'), 'utf8'),
   };
-  await replaceTwice(t, peers);
-  for (const at of three) {
+  await replaceTwice(t, peerCa);
+  for (const at of allNodes) {
     const ca = readFileSync(certs(at, 'peer-ca.crt'), 'utf8');
     const port = cluster.portBase + 10 * at + 1;
-    const ended = await ending({ ...peerDialOptions({ ...old, ca }), port });
-    assert.match(ended, /UNKNOWN_CA|ECONNRESET|closed/, `the first CA's certificate at n${at + 1}`);
+    const outcome = await tryConnect({ ...peerDialOptions({ ...old, ca }), port });
+    assert.match(
+      outcome,
+      /UNKNOWN_CA|ECONNRESET|closed/,
+      `the first CA's certificate at n${at + 1}`,
+    );
   }
 });
 
 test('ROLL-01 the client CA is replaced twice under write load with at most one retry per write, and the first CA no longer verifies', async (t) => {
   const first = readFileSync(certs(0, 'client-ca.crt'), 'utf8');
-  await replaceTwice(t, clients);
-  for (const at of three) {
+  await replaceTwice(t, clientCa);
+  for (const at of allNodes) {
     const port = cluster.portBase + 10 * at;
-    const ended = await ending({ ca: first, port, ALPNProtocols: ['http/1.1'] });
+    const outcome = await tryConnect({ ca: first, port, ALPNProtocols: ['http/1.1'] });
     assert.match(
-      ended,
+      outcome,
       /SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_/,
       `n${at + 1} with a client that trusts only the first CA`,
     );

@@ -246,7 +246,7 @@ const applyIn = async (
 };
 
 /** The results of SQLite's built-in functions in this environment. */
-const nativeIn = (environment: Readonly<Record<string, string>>): string => {
+const nativeResultsIn = (environment: Readonly<Record<string, string>>): string => {
   const text = `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 5000)
     SELECT datetime('2026-07-01 12:00', 'localtime') || group_concat(
       printf('%!.17g %!.17g %!.17g', exp(x / 777.7), sin(x * 1.37), pow(x / 3.1, x / 5000.0)))
@@ -278,19 +278,17 @@ test('nondeterministic SQL gives equal results across time zones, locales, CPUs 
   );
   const [expected = ''] = results;
   assert.ok(expected.includes(`\n${contentIn(join(parent, 'leader')).split('\n')[1] ?? '?'}`));
-  for (const [at, found] of results.entries()) {
-    const [one, other] = [expected.split('\n'), found.split('\n')];
-    for (const [line, text] of one.entries()) {
-      assert.equal(other[line], text, `course ${at}: ${text.slice(0, 60)}`);
+  for (const [at, actual] of results.entries()) {
+    const [expectedLines, actualLines] = [expected.split('\n'), actual.split('\n')];
+    for (const [line, text] of expectedLines.entries()) {
+      assert.equal(actualLines[line], text, `plan ${at}: ${text.slice(0, 60)}`);
     }
   }
-  const natives = plans.map(({ environment }) => nativeIn(environment));
+  const natives = plans.map(({ environment }) => nativeResultsIn(environment));
   // SQLite by itself differs in these environments: the time zone always, the CPU where it has FMA.
   assert.equal(new Set(natives.map((native) => native.slice(0, 19))).size, plans.length);
   const mathematics = new Set(natives.map((native) => native.slice(19))).size;
-  t.diagnostic(
-    `${log.entries.length} entries on ${plans.length} courses, ${refused.length} refused`,
-  );
+  t.diagnostic(`${log.entries.length} entries on ${plans.length} plans, ${refused.length} refused`);
   t.diagnostic(
     `SQLite's own mathematics gave ${mathematics} different results under these CPU masks`,
   );

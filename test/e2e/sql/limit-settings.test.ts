@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { eventually, whenReady } from '#test/e2e/support/cluster.ts';
+import { eventually, retryUntilReady } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 let cluster: FormedCluster;
@@ -11,7 +11,7 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   await cluster
     .start(['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)])
-    .ended();
+    .waitForExit();
   await cluster
     .start([
       'run',
@@ -28,22 +28,22 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-const numbers = (count: number): string =>
+const seriesCte = (count: number): string =>
   `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ${count})`;
 
 test('db.readTempBytes', async () => {
-  const sql = `${numbers(1500)}, d AS MATERIALIZED (SELECT randomblob(100000) AS b FROM c)
+  const sql = `${seriesCte(1500)}, d AS MATERIALIZED (SELECT randomblob(100000) AS b FROM c)
     SELECT max(length(b)) FROM d`;
   assert.match(await cluster.query(0, sql), /db\.readTempBytes/);
 });
 
 test('db.readMemoryBytes', async () => {
-  const sql = `${numbers(-1)} SELECT length(group_concat(iif(x < 300, hex(zeroblob(500000)), NULL))) FROM c`;
+  const sql = `${seriesCte(-1)} SELECT length(group_concat(iif(x < 300, hex(zeroblob(500000)), NULL))) FROM c`;
   assert.match(await cluster.query(0, sql), /db\.readMemoryBytes/);
 });
 
 test('db.transactionTotalMs', async () => {
-  const { text } = await whenReady(() => cluster.request(0, '/db/transaction', ''));
+  const { text } = await retryUntilReady(() => cluster.request(0, '/db/transaction', ''));
   assert.match(text, /"idle_ms":60000,"total_ms":50,/);
   const { id } = JSON.parse(text) as { id: string };
   await eventually('the transaction expires', async () => {
@@ -56,21 +56,23 @@ test('INSERT ... SELECT handles more data than db.writeMemoryBytes', async () =>
   // SQLite collects all rows before it inserts the first. Ignoring most keeps the test cheap.
   const body = JSON.stringify([
     'CREATE TABLE copy(id INTEGER PRIMARY KEY, b)',
-    `INSERT OR IGNORE INTO copy ${numbers(1700)} SELECT x % 2, zeroblob(100000) FROM c`,
+    `INSERT OR IGNORE INTO copy ${seriesCte(1700)} SELECT x % 2, zeroblob(100000) FROM c`,
   ]);
-  const { text } = await whenReady(() => cluster.request(0, '/db/execute', body));
+  const { text } = await retryUntilReady(() => cluster.request(0, '/db/execute', body));
   assert.match(text, /"rows_affected":2\}/);
 });
 
 test('db.maxRows applies to RETURNING', async () => {
   const body = '["CREATE TABLE r(a)", "INSERT INTO r VALUES (1), (2), (3) RETURNING a"]';
-  const { text } = await whenReady(() => cluster.request(0, '/db/execute', body));
+  const { text } = await retryUntilReady(() => cluster.request(0, '/db/execute', body));
   assert.match(text, /more than 2 rows.*db\.maxRows/);
 });
 
 test('http.limits.bodyBytes raises the number of statements', async () => {
   const send = (count: number) =>
-    whenReady(() => cluster.request(0, '/db/execute', JSON.stringify(new Array(count).fill(''))));
+    retryUntilReady(() =>
+      cluster.request(0, '/db/execute', JSON.stringify(new Array(count).fill(''))),
+    );
   assert.equal((await send(100_001)).text, '{"results":[]}');
   assert.match((await send(150_001)).text, /more than 150000 .*http\.limits\.bodyBytes/);
 });

@@ -21,7 +21,7 @@ before(async () => {
     })),
     { username: 'limited', write_timeout_ms: 100 },
   ]);
-  leader = (await cluster.leading()).at;
+  leader = (await cluster.waitForLeader()).at;
 });
 
 after(() => cluster.remove());
@@ -43,7 +43,7 @@ const assertStopped = ({ status, text }: HttpResponse, reason: RegExp): void => 
 };
 
 /** The id of the request that the leader's writer is executing. */
-const executing = async (): Promise<string | undefined> => {
+const executingRequestId = async (): Promise<string | undefined> => {
   const { json } = await cluster.request(leader, '/queries');
   const { queries } = json as { queries: readonly { id: string; state: string }[] };
   return queries.find(({ state }) => state === 'executing')?.id;
@@ -71,18 +71,18 @@ test('an ordinary user deletes a subtree, aggregates, and indexes and drops a mi
 });
 
 test('PILL-01 an endless write is stopped at its limit without an election, and reads continue', async () => {
-  const leadership = await cluster.leading();
+  const leadership = await cluster.waitForLeader();
   const stopped = sendWithRetries('endless', endless);
   await eventually('reads succeed while the write runs', async () => {
-    const id = await executing();
+    const id = await executingRequestId();
     for (const level of ['none', 'weak', 'linearizable']) {
       assert.deepEqual(await cluster.query(leader, 'SELECT count(*) FROM a', level), [[2]]);
     }
-    return id !== undefined && id === (await executing());
+    return id !== undefined && id === (await executingRequestId());
   });
   assertStopped(await stopped, /5000 ms \(db\.writeTimeoutMs\)/);
   assert.match((await send('endless', 'INSERT INTO b VALUES (1)')).text, /"rows_affected":1/);
-  assert.deepEqual(await cluster.leading(), leadership);
+  assert.deepEqual(await cluster.waitForLeader(), leadership);
 });
 
 test('a write that takes too much memory is stopped', async () => {
@@ -106,7 +106,7 @@ test('db_timeout and the limit of a user apply through a follower too', async ()
 
 test('DELETE /queries/:id ends a write that is executing, and the write queued after it succeeds', async () => {
   const killed = send('killed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`);
-  const id = await eventually('the write is executing', executing);
+  const id = await eventually('the write is executing', executingRequestId);
   const next = send('app', 'INSERT INTO b VALUES (2)');
   const response = await cluster.request(leader, `/queries/${id}`, { method: 'DELETE' });
   assert.equal(response.status, 200, response.text);
@@ -115,15 +115,15 @@ test('DELETE /queries/:id ends a write that is executing, and the write queued a
 });
 
 test('a leader that steps down stops the write that it is executing', async () => {
-  const { term } = await cluster.leading();
+  const { term } = await cluster.waitForLeader();
   const long = send('deposed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`, '?redirect');
-  await eventually('the write is executing', executing);
+  await eventually('the write is executing', executingRequestId);
   await eventually('the leader steps down', async () => {
     return (await cluster.request(leader, '/leader?wait', { method: 'POST' })).status === 200;
   });
   const { status, text } = await long;
   assert.ok(status === 301 || text.includes('"applied":"no"'), text);
-  leader = (await cluster.leading(0, term)).at;
+  leader = (await cluster.waitForLeader(0, term)).at;
   await cluster.execute(leader, ['INSERT INTO b VALUES (3)']);
   await assertReplicasMatch(cluster);
 });

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
-import { eventually, whenReady } from '#test/e2e/support/cluster.ts';
+import { eventually, retryUntilReady } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 const password = 'a password of the tests';
@@ -15,7 +15,7 @@ const app = `Basic ${btoa(`app:${password}`)}`;
 let cluster: FormedCluster;
 
 const post = (path: string, statements: readonly unknown[]) =>
-  whenReady(() => cluster.request(1, path, JSON.stringify(statements), app));
+  retryUntilReady(() => cluster.request(1, path, JSON.stringify(statements), app));
 
 const execute = async (statements: readonly unknown[], parameters = ''): Promise<void> => {
   const { status, text } = await post(`/db/execute${parameters}`, statements);
@@ -84,7 +84,7 @@ test('a file with FTS4 and with double-quoted strings in its schema loads and wo
     CREATE TRIGGER job_added AFTER INSERT ON job BEGIN INSERT INTO trail VALUES("added"); END;
     CREATE VIEW open_job AS SELECT id FROM job WHERE state = "open"`);
   file.close();
-  const loaded = await whenReady(() => cluster.request(0, '/db/load', readFileSync(path)));
+  const loaded = await retryUntilReady(() => cluster.request(0, '/db/load', readFileSync(path)));
   assert.equal(loaded.status, 200, loaded.text);
   await execute([
     "INSERT INTO job VALUES(2, 'open')",

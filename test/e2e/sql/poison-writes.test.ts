@@ -20,14 +20,14 @@ const unionViews = Array.from({ length: 15 }, (_, at) =>
     : `CREATE VIEW w${at} AS SELECT n FROM w${at - 1} UNION SELECT n + 1 FROM w${at - 1}`,
 );
 
-const fans = Array.from({ length: 6 }, (_, at) => [
+const fanOutTriggers = Array.from({ length: 6 }, (_, at) => [
   `CREATE TABLE fan${at} (n)`,
   `CREATE TRIGGER fans${at} AFTER INSERT ON fan${at} BEGIN
     INSERT INTO ${at === 5 ? 'sink' : `fan${at + 1}`} SELECT n FROM numbers WHERE n < 40; END`,
 ]);
 
 /** Requests that never finish, or take far too long. */
-const poison: readonly (readonly [row: string, ...statements: readonly string[]])[] = [
+const poison: readonly (readonly [caseName: string, ...statements: readonly string[]])[] = [
   ['a recursion that inserts', `INSERT INTO sink ${endless} SELECT x FROM c`],
   ['a recursion that selects nothing', `INSERT INTO sink ${endless} SELECT x FROM c WHERE x < 0`],
   ['a leading recursive CTE', `${endless} INSERT INTO sink SELECT x FROM c`],
@@ -50,7 +50,7 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
   ['a recursion behind a trigger', 'INSERT INTO trap VALUES (1)'],
   ['a trigger that inserts forty, each of which does so again', 'INSERT INTO fan0 VALUES (1)'],
   ...expensiveWrites.map(({ name, statements }) => [name, ...statements] as const),
-  ['a full-text index made again', "INSERT INTO words (words) VALUES ('rebuild')"],
+  ['a full-text index rebuild', "INSERT INTO words (words) VALUES ('rebuild')"],
   [
     'a hundred million rows beside a write',
     'SELECT a.n FROM numbers a, numbers b, numbers c WHERE c.n < 100',
@@ -75,11 +75,11 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
   ['views upon views', ...nestedViews, 'INSERT INTO sink SELECT n FROM v13'],
   ['unions upon unions', ...unionViews, 'INSERT INTO sink SELECT count(*) FROM w14'],
   [
-    'a sort of very much',
+    'a very large sort',
     'INSERT INTO sink SELECT a.n FROM numbers a, numbers b, numbers c ORDER BY random() LIMIT 1',
   ],
   [
-    'a group of very much',
+    'a very large aggregate',
     'INSERT INTO sink SELECT length(json_group_array(a.n)) FROM numbers a, numbers b, numbers c',
   ],
   [
@@ -134,7 +134,7 @@ test('PILL-01..08 no write that would stall nodes reaches the log, and other use
     'CREATE VIEW blobs AS SELECT hex(zeroblob(900000)) AS blob',
     `CREATE VIEW forever AS ${endless} SELECT x FROM c`,
     `CREATE TRIGGER springs AFTER INSERT ON trap BEGIN INSERT INTO sink SELECT x FROM forever; END`,
-    ...fans.toReversed().flat(),
+    ...fanOutTriggers.toReversed().flat(),
     'CREATE TABLE big (n)',
     'CREATE VIEW texts AS SELECT a.rowid * 1000 + b.n AS id, b.n FROM big a, numbers b',
     "CREATE VIRTUAL TABLE words USING fts5(n, content='texts', content_rowid='id')",
@@ -151,13 +151,13 @@ test('PILL-01..08 no write that would stall nodes reaches the log, and other use
     poison.map((_, at) => ({ username: `eve${at}`, write_timeout_ms: 100 })),
   );
 
-  for (const [at, [row, ...statements]] of poison.entries()) {
+  for (const [at, [caseName, ...statements]] of poison.entries()) {
     const body = JSON.stringify(statements);
     const [response] = await Promise.all([
       cluster.request(0, '/db/request', { body, user: login(`eve${at}`) }),
       cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']),
     ]);
-    if (row.startsWith('an upsert whose trigger')) {
+    if (caseName.startsWith('an upsert whose trigger')) {
       // It only looks endless: SQLite reads the ten source rows before the trigger adds any.
       assert.match(response.text, /"rows_affected":10/);
       continue;
@@ -165,7 +165,7 @@ test('PILL-01..08 no write that would stall nodes reaches the log, and other use
     assert.match(
       response.text,
       /"code":"(?:statement_too_expensive|timeout)".*"applied":"no"/,
-      `${row}: ${response.text.slice(0, 500)}`,
+      `${caseName}: ${response.text.slice(0, 500)}`,
     );
   }
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM sink', 'strong'), [[0]]);
@@ -190,6 +190,6 @@ test('a write that randomly causes SQLITE_FULL does not stop a writer permanentl
   }
   for (const text of responses) assert.match(text, /rows_affected|exhausted|"applied":"no"/);
   assert.ok(responses.some((text) => /full/i.test(text)));
-  const done = responses.filter((text) => text.includes('rows_affected')).length;
-  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'strong'), [[done]]);
+  const successCount = responses.filter((text) => text.includes('rows_affected')).length;
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'strong'), [[successCount]]);
 });

@@ -25,14 +25,14 @@ before(async () => {
 after(() => cluster.remove());
 
 /** Retryable errors, caused by an election or a stalled node. */
-const later =
+const retryableErrors =
   /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout|not_ready|queue_full)"/;
 
 const open = (at: number): Promise<string> =>
   eventually('a transaction is open', async () => {
     const response = await cluster.request(at, '/db/transaction', { method: 'POST' });
     if (response.status === 200) return (response.json as { readonly id: string }).id;
-    assert.match(response.text, later);
+    assert.match(response.text, retryableErrors);
     return undefined;
   });
 
@@ -44,7 +44,7 @@ const write = (at: number, statement: string): Promise<unknown> => {
     const response = await cluster.request(at, '/db/execute', { body, headers });
     assert.doesNotMatch(response.text, /"results":.*"error"/);
     const isDone = response.status === 200 || response.text.includes('"applied":"yes"');
-    if (!isDone) assert.match(response.text, later);
+    if (!isDone) assert.match(response.text, retryableErrors);
     return isDone;
   });
 };
@@ -66,18 +66,18 @@ const rollBack = (at: number, id: string): Promise<unknown> =>
   cluster.request(at, `/db/transaction/${id}`, { method: 'DELETE' }).catch(() => undefined);
 
 /** Whether a transaction was lost to a leader change or a stalled process. */
-const isOver = async (response: HttpResponse, at: number, id: string): Promise<boolean> => {
+const wasAborted = async (response: HttpResponse, at: number, id: string): Promise<boolean> => {
   if (response.status === 200) return false;
   // A node that misses the leader's response reports `unknown` for any step.
   const reachedLeader = !/"code":"(?:unreachable|timeout)"/.test(response.text);
   if (reachedLeader) assert.match(response.text, /"applied":"no"/);
   if (response.status === 409) return true;
-  assert.match(response.text, later);
+  assert.match(response.text, retryableErrors);
   await rollBack(at, id);
   return true;
 };
 
-const centsIn = ({ json }: HttpResponse): number => {
+const firstValueOf = ({ json }: HttpResponse): number => {
   const { results } = json as { readonly results: readonly { readonly values: number[][] }[] };
   return results[0]?.values[0]?.[0] ?? Number.NaN;
 };
@@ -88,8 +88,8 @@ const transfer = async (at: number, source: number, target: number): Promise<'do
   const cents: number[] = [];
   for (const account of [source, target]) {
     const read = await run(at, id, ['SELECT cents FROM account WHERE id = ?', account]);
-    if (await isOver(read, at, id)) return 'lost';
-    cents.push(centsIn(read));
+    if (await wasAborted(read, at, id)) return 'lost';
+    cents.push(firstValueOf(read));
   }
   const [before = 0, beforeTarget = 0] = cents;
   const written = await run(
@@ -99,8 +99,8 @@ const transfer = async (at: number, source: number, target: number): Promise<'do
     ['UPDATE account SET cents = ? WHERE id = ?', beforeTarget + 1, target],
     ['INSERT INTO transfer(source, target, cents) VALUES(?, ?, 1)', source, target],
   );
-  if (await isOver(written, at, id)) return 'lost';
-  return (await isOver(await commit(at, id), at, id)) ? 'lost' : 'done';
+  if (await wasAborted(written, at, id)) return 'lost';
+  return (await wasAborted(await commit(at, id), at, id)) ? 'lost' : 'done';
 };
 
 /** Per client; there are six. */
@@ -140,8 +140,8 @@ test('concurrent transfers through all nodes lose no update, and the replicas ma
   await assertReplicasMatch(cluster);
 });
 
-const succeeds = async (asked: Promise<HttpResponse>): Promise<HttpResponse> => {
-  const response = await asked;
+const expectSuccess = async (pending: Promise<HttpResponse>): Promise<HttpResponse> => {
+  const response = await pending;
   assert.doesNotMatch(response.text, /"error"/);
   return response;
 };
@@ -149,13 +149,13 @@ const succeeds = async (asked: Promise<HttpResponse>): Promise<HttpResponse> => 
 test('twenty concurrent read-modify-write transactions all commit without a retry', async () => {
   await cluster.execute(0, ['CREATE TABLE hot(n INTEGER)', 'INSERT INTO hot VALUES(0)']);
   const post = (at: number, path: string) =>
-    succeeds(cluster.request(at, `/db/transaction${path}`, { method: 'POST' }));
+    expectSuccess(cluster.request(at, `/db/transaction${path}`, { method: 'POST' }));
   await Promise.all(
     Array.from({ length: 20 }, async (_, client) => {
       const at = client % 3;
       const { id } = (await post(at, '')).json as { readonly id: string };
-      const read = await succeeds(run(at, id, 'SELECT n FROM hot'));
-      await succeeds(run(at, id, ['UPDATE hot SET n = ?', centsIn(read) + 1]));
+      const read = await expectSuccess(run(at, id, 'SELECT n FROM hot'));
+      await expectSuccess(run(at, id, ['UPDATE hot SET n = ?', firstValueOf(read) + 1]));
       await post(at, `/${id}/commit`);
     }),
   );
@@ -163,14 +163,14 @@ test('twenty concurrent read-modify-write transactions all commit without a retr
 });
 
 test('an entry appended during a transaction neither ends it nor delays reads', async () => {
-  const { at } = await cluster.leading();
+  const { at } = await cluster.waitForLeader();
   const commitIndex = async () =>
     /"commit_index":(\d+)/.exec((await cluster.request(at, '/status')).text)?.[1];
   const id = await open(at);
-  await succeeds(run(0, id, 'CREATE TABLE drawn(v)', 'SAVEPOINT s'));
-  await succeeds(run(1, id, 'INSERT INTO drawn VALUES(random())', 'SELECT random()'));
-  await succeeds(run(2, id, 'ROLLBACK TO s'));
-  const drawn = await succeeds(
+  await expectSuccess(run(0, id, 'CREATE TABLE drawn(v)', 'SAVEPOINT s'));
+  await expectSuccess(run(1, id, 'INSERT INTO drawn VALUES(random())', 'SELECT random()'));
+  await expectSuccess(run(2, id, 'ROLLBACK TO s'));
+  const drawn = await expectSuccess(
     run(0, id, 'INSERT INTO drawn VALUES(random() % 1000000000) RETURNING v'),
   );
   const before = await commitIndex();
@@ -178,15 +178,15 @@ test('an entry appended during a transaction neither ends it nor delays reads', 
   const checked = assertReplicasMatch(cluster);
   await eventually('its entry is committed', async () => (await commitIndex()) !== before);
   assert.deepEqual(await cluster.query(at, 'SELECT n FROM hot', 'linearizable'), [[20]]);
-  await succeeds(commit(1, id));
+  await expectSuccess(commit(1, id));
   await checked;
-  assert.deepEqual(await cluster.query(at, 'SELECT v FROM drawn'), [[centsIn(drawn)]]);
+  assert.deepEqual(await cluster.query(at, 'SELECT v FROM drawn'), [[firstValueOf(drawn)]]);
   await assertReplicasMatch(cluster);
 });
 
 test('an abandoned transaction is rolled back when it has kept another write waiting', async () => {
   const id = await open(0);
-  await succeeds(run(0, id, 'UPDATE hot SET n = -1'));
+  await expectSuccess(run(0, id, 'UPDATE hot SET n = -1'));
   await write(1, 'UPDATE hot SET n = n + 1');
   for (const { text } of [await run(0, id, 'UPDATE hot SET n = -1'), await commit(0, id)]) {
     assert.match(text, /db\.transactionBlockMs.*"code":"transaction_ended".*"applied":"no"/);
@@ -196,20 +196,20 @@ test('an abandoned transaction is rolled back when it has kept another write wai
 
 test('a transaction ends with its writer process, and its later statements do not run', async () => {
   const id = await open(0);
-  await succeeds(run(0, id, 'UPDATE hot SET n = -1'));
-  process.kill(await writerPid(cluster, (await cluster.leading()).at), 'SIGKILL');
+  await expectSuccess(run(0, id, 'UPDATE hot SET n = -1'));
+  process.kill(await writerPid(cluster, (await cluster.waitForLeader()).at), 'SIGKILL');
   assert.equal(codeOf(await run(0, id, 'UPDATE hot SET n = -2')), 'transaction_ended');
   assert.equal(codeOf(await commit(0, id)), 'transaction_ended');
   assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot', 'strong'), [[21]]);
 });
 
 test('a leader change aborts open transactions, and a retried commit gets the same response', async () => {
-  const { at: before } = await cluster.leading();
+  const { at: before } = await cluster.waitForLeader();
   const done = await open(before);
-  await succeeds(run(before, done, 'INSERT INTO transfer(cents) VALUES(5)'));
-  const committed = await succeeds(commit(before, done));
-  const left = await open(before);
-  await succeeds(run(before, left, 'INSERT INTO transfer(cents) VALUES(5)'));
+  await expectSuccess(run(before, done, 'INSERT INTO transfer(cents) VALUES(5)'));
+  const committed = await expectSuccess(commit(before, done));
+  const uncommitted = await open(before);
+  await expectSuccess(run(before, uncommitted, 'INSERT INTO transfer(cents) VALUES(5)'));
   const leader = await eventually('a new leader is elected', async () => {
     const now = await cluster.leader(before);
     if (now !== before) return now;
@@ -219,10 +219,10 @@ test('a leader change aborts open transactions, and a retried commit gets the sa
   for (const at of [before, leader]) {
     assert.equal((await commit(at, done)).text, committed.text);
     const read = await eventually('the state of the open transaction is known', async () => {
-      const reported = await run(at, left, 'SELECT 1');
-      return reported.status < 500 && reported;
+      const reply = await run(at, uncommitted, 'SELECT 1');
+      return reply.status < 500 && reply;
     });
-    for (const response of [read, await commit(at, left)]) {
+    for (const response of [read, await commit(at, uncommitted)]) {
       assert.equal(response.status, 409, response.text);
       assert.match(response.text, /"code":"transaction_ended".*"applied":"no"/);
     }
@@ -245,7 +245,7 @@ test('when leaders are killed, a retried commit is applied at most once and repo
     'INSERT INTO counter VALUES(0)',
   ]);
   const committed: string[] = [];
-  let [refusals, asked, working] = [0, 0, true];
+  let [refusals, commitAttempts, working] = [0, 0, true];
   /** Runs one transaction. Returns undefined if its statements were refused. */
   const attempt = async (
     at: number,
@@ -257,7 +257,7 @@ test('when leaders are killed, a retried commit is applied at most once and repo
       await rollBack(at, id);
       return undefined;
     }
-    const next = centsIn(read) + 1;
+    const next = firstValueOf(read) + 1;
     const statements = [
       ['UPDATE counter SET n = ?', next],
       ['INSERT INTO done VALUES(?)', name],
@@ -267,11 +267,11 @@ test('when leaders are killed, a retried commit is applied at most once and repo
       return undefined;
     }
     return eventually('the commit gets a response', async () => {
-      asked += 1;
+      commitAttempts += 1;
       // Rotate through the nodes, because the previous one may be dead.
       const path = `/db/transaction/${id}/commit`;
       const response = await cluster
-        .request((at + asked) % 3, path, { method: 'POST' })
+        .request((at + commitAttempts) % 3, path, { method: 'POST' })
         .catch(() => undefined);
       return response !== undefined && response.status !== 429 && response.status < 500 && response;
     });
@@ -284,7 +284,7 @@ test('when leaders are killed, a retried commit is applied at most once and repo
       if (response?.status === 200) committed.push(name);
       else refusals += 1;
       if (response !== undefined && response.status !== 200) {
-        assert.ok(await isOver(response, at, id));
+        assert.ok(await wasAborted(response, at, id));
       }
     }
   };
@@ -292,9 +292,9 @@ test('when leaders are killed, a retried commit is applied at most once and repo
   for (let round = 0; round < kills; round++) {
     const before = committed.length;
     await eventually('commits', () => Promise.resolve(committed.length > before + 5));
-    const leader = await cluster.leading(round % 3);
+    const leader = await cluster.waitForLeader(round % 3);
     process.kill(cluster.file.nodes[leader.at]?.pid ?? 0, 'SIGKILL');
-    await cluster.leading((leader.at + 1) % 3, leader.term);
+    await cluster.waitForLeader((leader.at + 1) % 3, leader.term);
     await eventually('the killed node serves again', async () => {
       const response = await cluster.request(leader.at, '/readyz').catch(() => undefined);
       return response?.status === 200;
@@ -308,7 +308,9 @@ test('when leaders are killed, a retried commit is applied at most once and repo
     const counted = await cluster.query(at, 'SELECT n FROM counter', 'linearizable');
     assert.deepEqual(counted, [[committed.length]]);
   }
-  t.diagnostic(`${committed.length} committed, ${refusals} refused, ${asked} commits asked`);
+  t.diagnostic(
+    `${committed.length} committed, ${refusals} refused, ${commitAttempts} commit attempts`,
+  );
 });
 
 test('a statement that runs too long aborts its transaction, and other writes continue', async () => {
@@ -319,10 +321,10 @@ test('a statement that runs too long aborts its transaction, and other writes co
   ).join(', ')})`;
   const killed = eventually('the statement runs', async () => {
     id = await open(0);
-    const reported = await cluster.request(0, `/db/transaction/${id}?db_timeout=200ms`, {
+    const reply = await cluster.request(0, `/db/transaction/${id}?db_timeout=200ms`, {
       body: JSON.stringify([long]),
     });
-    if (reported.status < 500) return reported;
+    if (reply.status < 500) return reply;
     await rollBack(0, id);
     return undefined;
   });
@@ -333,8 +335,8 @@ test('a statement that runs too long aborts its transaction, and other writes co
   assert.equal(response.status, 422, response.text);
   assert.match(response.text, /"code":"statement_too_expensive".*"applied":"no"/);
   await eventually('the transaction has ended', async () => {
-    const ended = await run(0, id, 'SELECT 1');
-    return codeOf(ended) === 'transaction_ended';
+    const probe = await run(0, id, 'SELECT 1');
+    return codeOf(probe) === 'transaction_ended';
   });
   await write(1, 'INSERT INTO transfer(cents) VALUES(0)');
 });

@@ -6,11 +6,11 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 
 /** Overwrites the first page of table `t` on a stopped or idle node. */
-const rot = (data: string): void => {
+const corruptPage = (data: string): void => {
   const path = currentDatabaseFiles(data, systemFiles).database;
   const database = new DatabaseSync(path);
   const root = database.prepare("SELECT rootpage FROM sqlite_schema WHERE name = 't'").get();
@@ -25,27 +25,27 @@ test('a replica with a damaged page', async (t) => {
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
-  const { at: leader } = await cluster.leading();
+  const { at: leader } = await cluster.waitForLeader();
   const read = async (at: number): Promise<string> =>
     (
       await cluster
         .request(at, '/db/query?level=none&q=SELECT+sum(a)+FROM+t')
         .catch(() => undefined)
     )?.text ?? '';
-  const reads = (at: number, what: RegExp) =>
-    eventually(`node ${at} returns ${what}`, async () => what.test(await read(at)));
-  const damaged = async (at: number): Promise<number> => {
+  const waitForRead = (at: number, pattern: RegExp) =>
+    eventually(`node ${at} returns ${pattern}`, async () => pattern.test(await read(at)));
+  const restartWithDamage = async (at: number): Promise<number> => {
     const { pid, config, data } = cluster.file.nodes[at] ?? assert.fail();
-    await reads(at, /\[\[1\]\]/);
+    await waitForRead(at, /\[\[1\]\]/);
     await killPid(pid, 'SIGTERM');
-    rot(data);
+    corruptPage(data);
     startNode(t, config);
-    await reads(at, /malformed \(SQLITE_CORRUPT\).*"storage_failed"/);
+    await waitForRead(at, /malformed \(SQLITE_CORRUPT\).*"storage_failed"/);
     return at;
   };
 
   await t.test('refuses a backup, and receives a snapshot after a content check', async () => {
-    const at = await damaged((leader + 1) % 3);
+    const at = await restartWithDamage((leader + 1) % 3);
     const backup = await cluster.request(at, '/db/backup?noleader');
     assert.match(backup.text, /damaged.*"storage_failed"/);
     await eventually('a content check detects the damage', async () => {
@@ -54,14 +54,14 @@ test('a replica with a damaged page', async (t) => {
       });
       return text.includes('followers_differ');
     });
-    await reads(at, /\[\[1\]\]/);
+    await waitForRead(at, /\[\[1\]\]/);
   });
 
   await t.test('receives a snapshot when a write hits the page', async () => {
-    const at = await damaged((leader + 2) % 3);
+    const at = await restartWithDamage((leader + 2) % 3);
     const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
-    await waitForLeader(() => cluster.request(leader, '/db/execute', { body }));
-    await reads(at, /\[\[3\]\]/);
+    await retryDuringElection(() => cluster.request(leader, '/db/execute', { body }));
+    await waitForRead(at, /\[\[3\]\]/);
   });
 });
 
@@ -69,9 +69,9 @@ test('a leader too damaged to send a snapshot steps down, and both nodes are rep
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
-  const { at: leader } = await cluster.leading();
-  const away = cluster.file.nodes[(leader + 1) % 3] ?? assert.fail();
-  await killPid(away.pid, 'SIGTERM');
+  const { at: leader } = await cluster.waitForLeader();
+  const stoppedNode = cluster.file.nodes[(leader + 1) % 3] ?? assert.fail();
+  await killPid(stoppedNode.pid, 'SIGTERM');
   for (const name of 'uvw') await cluster.execute(leader, [`CREATE TABLE ${name} (a)`]);
   await eventually('the leader compacts the entries that the follower lacks', async () => {
     await cluster.request(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
@@ -79,26 +79,28 @@ test('a leader too damaged to send a snapshot steps down, and both nodes are rep
     const indexOf = (name: string) => Number(new RegExp(`"${name}": ?"?(\\d+)`).exec(text)?.[1]);
     return indexOf('last_snapshot_index') >= indexOf('last_log_index') - 1;
   });
-  rot(cluster.file.nodes[leader]?.data ?? assert.fail());
-  startNode(t, away.config);
+  corruptPage(cluster.file.nodes[leader]?.data ?? assert.fail());
+  startNode(t, stoppedNode.config);
   const query = '/db/query?level=none&q=SELECT+sum(a),(SELECT+count(*)+FROM+w)+FROM+t';
-  const isWhole = async (at: number): Promise<boolean> =>
+  const hasAllData = async (at: number): Promise<boolean> =>
     (await cluster.request(at, query).catch(() => undefined))?.text.includes('[[1,0]]') === true;
-  await eventually('the follower has caught up', () => isWhole((leader + 1) % 3));
-  assert.notEqual((await cluster.leading()).at, leader);
-  await eventually('the old leader has a snapshot', () => isWhole(leader));
+  await eventually('the follower has caught up', () => hasAllData((leader + 1) % 3));
+  assert.notEqual((await cluster.waitForLeader()).at, leader);
+  await eventually('the old leader has a snapshot', () => hasAllData(leader));
 });
 
 test('a leader that hits a damaged page during a write steps down and is repaired', async (t) => {
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
-  const { at: leader, term } = await cluster.leading();
-  rot(cluster.file.nodes[leader]?.data ?? assert.fail());
+  const { at: leader, term } = await cluster.waitForLeader();
+  corruptPage(cluster.file.nodes[leader]?.data ?? assert.fail());
   const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
   const { text } = await cluster.request(leader, '/db/execute', { body });
   assert.match(text, /"code":"storage_failed".*"applied":"no"/);
-  await cluster.execute((await cluster.leading(leader, term)).at, ['INSERT INTO t VALUES (2)']);
+  await cluster.execute((await cluster.waitForLeader(leader, term)).at, [
+    'INSERT INTO t VALUES (2)',
+  ]);
   await eventually('the old leader has a snapshot', async () => {
     const response = await cluster.request(leader, '/db/query?level=none&q=SELECT+sum(a)+FROM+t');
     return response.text.includes('[[3]]');

@@ -2,31 +2,31 @@
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { Cluster, eventually, whenReady } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryUntilReady } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 test('a single node and its data directory', async (t) => {
-  const made = await Cluster.start(1);
-  const { nodes } = made.file;
-  await made.stop();
+  const initial = await Cluster.start(1);
+  const { nodes } = initial.file;
+  await initial.stop();
   appendFileSync(nodes[0]?.config ?? '', 'db:\n  quotaBytes: 2000000\n');
-  const cluster = await Cluster.resume(made.directory, made.portBase, 1);
+  const cluster = await Cluster.resume(initial.directory, initial.portBase, 1);
   t.after(() => cluster.remove());
   const node = cluster.file.nodes[0] ?? assert.fail();
   const write = (...statements: readonly unknown[]) =>
-    whenReady(() => cluster.request(0, '/db/execute', { body: JSON.stringify(statements) }));
+    retryUntilReady(() => cluster.request(0, '/db/execute', { body: JSON.stringify(statements) }));
 
   await t.test('all tables of a migration are usable despite concurrent reads', async () => {
     const tables = Array.from({ length: 40 }, (_, at) => `m${at}`);
-    const migration = { isOver: false };
+    const migration = { isFinished: false };
     const polling = (async () => {
-      while (!migration.isOver)
+      while (!migration.isFinished)
         await cluster.request(0, '/db/query?level=none&q=SELECT+*+FROM+m39');
     })();
     await write(...tables.map((name) => `CREATE TABLE ${name} (a)`));
-    migration.isOver = true;
+    migration.isFinished = true;
     await polling;
     assert.doesNotMatch((await write('INSERT INTO m39 VALUES (1)')).text, /error/);
     assert.deepEqual(await cluster.query(0, 'SELECT * FROM m39'), [[1]]);
@@ -52,21 +52,21 @@ test('a single node and its data directory', async (t) => {
       const writer = childOf(node.pid, 'stockade-writer') ?? assert.fail();
       // A paused node starts no new writer, and the dead one holds no lock.
       process.kill(node.pid, 'SIGSTOP');
-      const gone = killPid(writer, 'SIGKILL');
+      const writerExited = killPid(writer, 'SIGKILL');
       try {
         for (const args of [
           ['recover', node.data],
           ['run', '--config', node.config],
         ]) {
-          const other = new Running(args);
+          const other = new RunningCommand(args);
           t.after(() => other.kill('SIGKILL'));
-          assert.equal(await other.ended(), 5, other.stderr);
+          assert.equal(await other.waitForExit(), 5, other.stderr);
           assert.match(other.stderr, /another server holds .*node-lock/);
         }
       } finally {
         process.kill(node.pid, 'SIGCONT');
       }
-      await gone;
+      await writerExited;
       assert.equal((await write('INSERT INTO m1 VALUES (1)')).status, 200);
     },
   );

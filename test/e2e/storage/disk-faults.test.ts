@@ -5,9 +5,9 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { Cluster, eventually, waitForLeader } from '#test/e2e/support/cluster.ts';
-import { ended, startNode } from '#test/e2e/support/run-node.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
 
@@ -67,7 +67,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
       return response?.status === 200;
     });
   };
-  const allHaveAll = async (): Promise<void> => {
+  const waitForReplication = async (): Promise<void> => {
     for (const at of [0, 1, 2]) {
       await eventually(`node ${at} is ready and has all rows`, async () => {
         const ready = await cluster.request(at, '/readyz').catch(() => undefined);
@@ -77,16 +77,16 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     }
   };
   const leader = async () => {
-    await allHaveAll();
+    await waitForReplication();
     const at = await eventually('there is a leader', () => cluster.leader());
     return { at, other: (at + 1) % 3, child: running[at] ?? assert.fail() };
   };
 
-  for (const [what, calls, code] of [
+  for (const [scenario, calls, code] of [
     ['a sync of its log fails once', 'fdatasync', 'EIO:when=1'],
-    ['its log can be written no more', 'pwrite64,pwritev', 'EROFS'],
+    ['its log becomes read-only', 'pwrite64,pwritev', 'EROFS'],
   ] as const) {
-    await t.test(`${what}: the node exits, and catches up after a restart`, async () => {
+    await t.test(`${scenario}: the node exits, and catches up after a restart`, async () => {
       const { at, other, child } = await leader();
       const closed = once(child, 'close');
       await inject(child.pid ?? 0, calls, `error=${code}`);
@@ -95,7 +95,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
       assert.match(output[at] ?? '', new RegExp(`${code.split(':')[0]}.*the node is exiting`));
       await write(other);
       running[at] = start(at);
-      await allHaveAll();
+      await waitForReplication();
     });
   }
 
@@ -105,7 +105,7 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
     const { database } = currentDatabaseFiles(nodes[at]?.data ?? '', systemFiles);
     await inject(writer, 'pwrite64', 'error=EROFS', `${database}-wal`);
     await write(at);
-    await allHaveAll();
+    await waitForReplication();
     assert.match(output[at] ?? '', /SQLITE_IOERR_WRITE.*the writer exited/);
   });
 
@@ -119,13 +119,13 @@ test('a cluster of three survives disk faults on its leader', async (t) => {
       async () => ((await cluster.leader(other)) ?? at) !== at,
     );
     await eventually('it raises the alarm', async () => {
-      const { text } = await waitForLeader(() => cluster.request(at, '/status'));
+      const { text } = await retryDuringElection(() => cluster.request(at, '/status'));
       return text.includes('log_stalled');
     });
     assert.equal((await cluster.request(at, '/readyz')).status, 503);
     await write(other);
-    await ended(strace ?? assert.fail(), 'SIGKILL');
-    await allHaveAll();
+    await killAndWait(strace ?? assert.fail(), 'SIGKILL');
+    await waitForReplication();
   });
 });
 
@@ -138,9 +138,9 @@ test('a node does not start on a read-only file system, and says why', async (t)
   await eventually('the file system is read-only', () =>
     Promise.resolve(spawnSync('/bin/mount', ['-o', 'remount,ro', disk]).status === 0),
   );
-  const node = new Running(['run', '--config', config]);
+  const node = new RunningCommand(['run', '--config', config]);
   t.after(() => node.kill('SIGKILL'));
-  assert.equal(await node.ended(), 1);
+  assert.equal(await node.waitForExit(), 1);
   assert.match(node.stderr, /cannot be opened.*\n.*not read-only/);
   assert.doesNotMatch(node.stderr, /^\s+at /m);
 });

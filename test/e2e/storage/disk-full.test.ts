@@ -1,30 +1,21 @@
 // Fills a real, small file system. Mounting it requires root.
 import assert from 'node:assert/strict';
-import {
-  appendFileSync,
-  existsSync,
-  readFileSync,
-  rmSync,
-  statfsSync,
-  statSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { startNode, killAndWait } from '#test/e2e/support/run-node.ts';
+import { mountSmallDisk } from '#test/small-disk.ts';
+import { appendFileSync, existsSync, readFileSync, rmSync, statfsSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { ended, startNode } from '#test/e2e/support/run-node.ts';
-import { mountSmallDisk } from '#test/small-disk.ts';
 
 const mib = 1024 * 1024;
 
 /** Fills the disk with an unrelated file, leaving the given number of bytes. */
-const leave = (directory: string, freeBytes: number): void => {
+const fillDisk = (directory: string, freeBytes: number): void => {
   const ballast = join(directory, 'ballast');
   const { bavail, bsize } = statfsSync(directory);
-  const more = bavail * bsize - freeBytes;
-  appendFileSync(ballast, Buffer.alloc(Math.max(0, more)));
-  if (more < 0) truncateSync(ballast, Math.max(0, statSync(ballast).size + more));
+  const excessBytes = bavail * bsize - freeBytes;
+  appendFileSync(ballast, Buffer.alloc(Math.max(0, excessBytes)));
+  if (excessBytes < 0) truncateSync(ballast, Math.max(0, statSync(ballast).size + excessBytes));
 };
 
 const levelOf = async (cluster: Cluster): Promise<string> => {
@@ -38,13 +29,13 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   let cluster = await Cluster.start(1, [], disk);
   t.after(() => cluster.stop());
   const write = (sql: string) => cluster.request(0, '/db/execute', { body: JSON.stringify([sql]) });
-  const level = (wanted: string): Promise<boolean> =>
-    eventually(`the disk is ${wanted}`, async () => (await levelOf(cluster)) === wanted);
+  const waitForLevel = (expected: string): Promise<boolean> =>
+    eventually(`the disk is ${expected}`, async () => (await levelOf(cluster)) === expected);
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   await cluster.execute(0, ["INSERT INTO t(v) VALUES('a'),('b'),('c')"]);
 
-  leave(disk, 30 * mib);
-  await level('low');
+  fillDisk(disk, 30 * mib);
+  await waitForLevel('low');
   const refused = await write("INSERT INTO t(v) VALUES('d')");
   assert.equal(refused.status, 507, refused.text);
   assert.match(refused.text, /"code":"disk_full".*"applied":"no"/);
@@ -54,8 +45,8 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   });
   assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t'), [[2]]);
 
-  leave(disk, 5 * mib);
-  await level('critical');
+  fillDisk(disk, 5 * mib);
+  await waitForLevel('critical');
   assert.equal((await write('DELETE FROM t WHERE id = 1')).status, 507);
   assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t', 'none'), [[2]]);
 
@@ -63,7 +54,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   const reserve = join(cluster.file.nodes[0]?.data ?? '', 'reserve');
   assert.equal(await cluster.stop(), 0);
   assert.ok(existsSync(reserve));
-  leave(disk, 0);
+  fillDisk(disk, 0);
   const resumed = Cluster.resume(join(disk, 'cluster'), cluster.portBase, 1);
   await eventually('the reserve is freed', () => Promise.resolve(!existsSync(reserve)));
   await eventually('the node listens again', () =>
@@ -74,7 +65,7 @@ test('DOS-20 a full disk refuses writes, allows reads, deletes and restarts, and
   );
   rmSync(join(disk, 'ballast'));
   cluster = await resumed;
-  await level('ok');
+  await waitForLevel('ok');
   await cluster.execute(0, ["INSERT INTO t(v) VALUES('d')"]);
   assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t'), [[3]]);
 });
@@ -93,7 +84,7 @@ test('a database that filled its disk accepts writes and shrinks after rows are 
   const insert = 'INSERT INTO kept VALUES (1)';
   // Free space varies by tens of MiB as the WAL is truncated and segments are allocated.
   const statusWhenLow = (sql: string): Promise<number> => {
-    leave(disk, 30 * mib);
+    fillDisk(disk, 30 * mib);
     return status(sql).catch(() => 0);
   };
   await eventually('writes are refused', async () => (await statusWhenLow(insert)) === 507);
@@ -104,22 +95,22 @@ test('a database that filled its disk accepts writes and shrinks after rows are 
   assert.equal(await cluster.stop(), 0);
   // The disk is too small for more segments of the default size.
   appendFileSync(config, `raft:\n  segmentBytes: ${mib}\n`);
-  leave(disk, 30 * mib);
+  fillDisk(disk, 30 * mib);
   const first = startNode(t, config);
   await eventually(
     'writes are accepted while disk space is low',
     async () => (await statusWhenLow(insert)) === 200 && (await levelOf(cluster)) === 'low',
   );
-  await ended(first, 'SIGTERM');
+  await killAndWait(first, 'SIGTERM');
   writeFileSync(
     config,
     readFileSync(config, 'utf8').replace(/raft:\n.*\n$/, 'db:\n  autoVacuum: 24h\n'),
   );
-  leave(disk, 30 * mib);
+  fillDisk(disk, 30 * mib);
   const node = startNode(t, config);
   await eventually(
     'the space is reclaimed',
     async () => (await levelOf(cluster).catch(() => '')) === 'ok',
   );
-  await ended(node, 'SIGTERM');
+  await killAndWait(node, 'SIGTERM');
 });

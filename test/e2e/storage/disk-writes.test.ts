@@ -24,7 +24,7 @@ const writtenBytes = (pids: readonly number[]): number =>
   }, 0);
 
 /** Calls by name, from the summary that `strace -c` prints at its end. */
-const countsFrom = (summary: string): ReadonlyMap<string, number> =>
+const parseCallCounts = (summary: string): ReadonlyMap<string, number> =>
   new Map(
     summary
       .split('\n')
@@ -34,7 +34,7 @@ const countsFrom = (summary: string): ReadonlyMap<string, number> =>
   );
 
 test('a small write of one client costs one fdatasync and less than 16 KiB', async (t) => {
-  if (process.platform !== 'linux') return t.skip('/proc is of Linux');
+  if (process.platform !== 'linux') return t.skip('needs /proc');
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const pid = cluster.file.nodes[0]?.pid ?? 0;
@@ -49,14 +49,14 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   // The log's first spare and the reserve are made in the background after the start.
   await insert(warmUpWrites);
-  let [before, quiet] = [-1, 0];
+  let [before, idlePolls] = [-1, 0];
   await eventually('background disk writes have stopped', async () => {
     const now = writtenBytes(pids);
-    quiet = now === before ? quiet + 1 : 0;
+    idlePolls = now === before ? idlePolls + 1 : 0;
     before = now;
     await new Promise((resolve) => setTimeout(resolve, 300));
     // The writing process may have stalled.
-    return quiet >= 10;
+    return idlePolls >= 10;
   });
   await insert(writes);
   const bytesPerWrite = (writtenBytes(pids) - before) / writes;
@@ -90,10 +90,10 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   const sinceMs = performance.now();
   await insert(writes);
   // strace prints its summary last, so wait for the end of the stream.
-  const ended = new Promise((resolve) => strace.once('close', resolve));
+  const closed = new Promise((resolve) => strace.once('close', resolve));
   strace.kill('SIGINT');
-  await ended;
-  const counts = countsFrom(output);
+  await closed;
+  const counts = parseCallCounts(output);
   t.diagnostic(JSON.stringify([...counts]));
   // A checkpoint follows every mebibyte of the WAL.
   const checkpointsMax = Math.floor((2.5 * (warmUpWrites + 2 * writes)) / 200);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, stockade } from '#test/e2e/support/cluster.ts';
-import { Running } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running.ts';
 
 const cluster = await Cluster.start(1);
 after(() => cluster.remove());
@@ -31,9 +31,9 @@ for (const version of [1, 3]) {
       ['run', '--config', node.config],
       ['recover', node.data],
     ]) {
-      const running = new Running(args);
+      const running = new RunningCommand(args);
       t.after(() => running.kill('SIGKILL'));
-      assert.equal(await running.ended(), 5, running.stderr);
+      assert.equal(await running.waitForExit(), 5, running.stderr);
       assert.match(running.stderr, new RegExp(`has format version ${version}, .* only version 2`));
     }
     assert.deepEqual(checksums(node.data), before);

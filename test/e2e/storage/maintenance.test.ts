@@ -5,7 +5,7 @@ import { basename, dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { eventually, stockade, waitForLeader } from '#test/e2e/support/cluster.ts';
+import { eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 process.umask(0o077);
@@ -19,7 +19,7 @@ const vacuumedAt = (directory: string): number => {
   return Number(/v(\d+)t\d+/.exec(basename(dirname(database)))?.[1] ?? 0);
 };
 
-const numberIn = (text: string, name: string): number =>
+const metricValue = (text: string, name: string): number =>
   Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1] ?? Number.NaN);
 
 test('three nodes run VACUUM and ANALYZE at the same entries and stay identical', async (t) => {
@@ -40,13 +40,15 @@ test('three nodes run VACUUM and ANALYZE at the same entries and stay identical'
     at,
     'x'.repeat(4000),
   ]);
-  await waitForLeader(() => cluster.request(0, '/db/execute?transaction', JSON.stringify(rows)));
+  await retryDuringElection(() =>
+    cluster.request(0, '/db/execute?transaction', JSON.stringify(rows)),
+  );
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /200/);
   await eventually('most rows are gone', async () => {
     await cluster.execute(0, 'DELETE FROM t WHERE a > 3');
     return /\[\[4\]\]/.test(await cluster.query(0, 'SELECT count(*) FROM t'));
   });
-  const emptied = (await cluster.status(0)).store.raft.commit_index;
+  const deleteIndex = (await cluster.status(0)).store.raft.commit_index;
   const metrics = async (at: number): Promise<string> =>
     (await cluster.request(at, '/metrics')).text;
   for (const at of [0, 1, 2]) {
@@ -55,20 +57,20 @@ test('three nodes run VACUUM and ANALYZE at the same entries and stay identical'
       const { leader } = (await cluster.status(0)).store;
       if (leader.node_id !== 'n1') await stockade(['transfer', 'n1', '--data', cluster.data(0)]);
       const stats = await cluster.query(at, 'SELECT count(*) FROM sqlite_stat1', 'none');
-      return vacuumedAt(cluster.data(at)) > emptied && /"values":\[\[[1-9]/.test(stats);
+      return vacuumedAt(cluster.data(at)) > deleteIndex && /"values":\[\[[1-9]/.test(stats);
     });
     await eventually(`node ${at} reports the maintenance`, async () => {
       const text = await metrics(at);
       const dates = ['vacuum', 'optimize'].map((kind) =>
-        numberIn(text, `stockade_maintenance_last_timestamp_seconds\\{kind="${kind}"\\}`),
+        metricValue(text, `stockade_maintenance_last_timestamp_seconds\\{kind="${kind}"\\}`),
       );
-      const isCompact = numberIn(text, 'stockade_database_bytes') < compactBytes;
+      const isCompact = metricValue(text, 'stockade_database_bytes') < compactBytes;
       return isCompact && dates.every((date) => date > 1.7e9);
     });
   }
   const text = await metrics(0);
-  const took = 'stockade_maintenance_last_duration_seconds\\{kind="vacuum"\\}';
-  assert.ok(numberIn(text, took) >= 0);
+  const durationMetric = 'stockade_maintenance_last_duration_seconds\\{kind="vacuum"\\}';
+  assert.ok(metricValue(text, durationMetric) >= 0);
   await cluster.execute(0, "INSERT INTO t VALUES(1, 'behind')");
   const digests = await cluster.digests(3);
   assert.equal(new Set(digests).size, 1, JSON.stringify(digests));

@@ -5,7 +5,7 @@ import { cpSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 
 // Copies of a data directory must be private too.
 process.umask(0o077);
@@ -41,8 +41,6 @@ const bytesIn = (directory: string): number =>
     0,
   );
 
-const killAndWait = (child: ChildProcess): Promise<void> => ended(child, 'SIGKILL');
-
 /** Lists a directory; a missing one counts as empty. */
 const list = (directory: string): readonly string[] => {
   try {
@@ -52,7 +50,7 @@ const list = (directory: string): readonly string[] => {
   }
 };
 
-const currentOf = (data: string): string =>
+const currentGeneration = (data: string): string =>
   readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim();
 
 /** Whether the data directory is free of leftover files. */
@@ -68,10 +66,10 @@ test('a node that missed compacted entries catches up through a snapshot', async
     'CREATE TABLE bulk (id INTEGER PRIMARY KEY, body TEXT)',
     'CREATE TABLE marks (mark TEXT)',
   ]);
-  const leader = (await cluster.leading()).at;
-  const away = (leader + 1) % 3;
-  const node = nodes[away] ?? { pid: 0, config: '', data: '' };
-  const live = nodes.filter((_, at) => at !== away);
+  const leader = (await cluster.waitForLeader()).at;
+  const lagging = (leader + 1) % 3;
+  const node = nodes[lagging] ?? { pid: 0, config: '', data: '' };
+  const live = nodes.filter((_, at) => at !== lagging);
   let round = 0;
   let marks = 0;
   const write = async (requests: number): Promise<void> => {
@@ -85,7 +83,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
     );
   const everyRow = (at: number) =>
     cluster.query(at, 'SELECT id, substr(body, 1, 12) FROM bulk', 'none');
-  const catchesUp = async (): Promise<void> => {
+  const assertCatchesUp = async (): Promise<void> => {
     const mark = `mark ${marks++}`;
     await cluster.execute(leader, [['INSERT INTO marks VALUES (?)', mark]]);
     for (const at of [0, 1, 2]) {
@@ -108,7 +106,7 @@ test('a node that missed compacted entries catches up through a snapshot', async
   await t.test('the log stays bounded under a load of many times its size', async () => {
     await write(40);
     let bytesMax = 0;
-    for (let more = 0; more < 10; more++) {
+    for (let check = 0; check < 10; check++) {
       // A stalled node keeps more until it has caught up.
       await eventually('the logs are short again', async () => {
         await write(2);
@@ -123,73 +121,74 @@ test('a node that missed compacted entries catches up through a snapshot', async
   });
 
   await t.test('it installs a snapshot under load and ends with the same content', async () => {
-    const since = performance.now();
+    const startMs = performance.now();
     running = startNode(t, node.config);
     await eventually('a snapshot is installed', async () => {
       await cluster.execute(leader, ["INSERT INTO marks VALUES ('meanwhile')"]);
-      return currentOf(node.data).startsWith('i');
+      return currentGeneration(node.data).startsWith('i');
     });
-    await catchesUp();
-    t.diagnostic(`caught up ${Math.round(performance.now() - since)} ms after its start`);
+    await assertCatchesUp();
+    t.diagnostic(`caught up ${Math.round(performance.now() - startMs)} ms after its start`);
     const rows = await everyRow(leader);
     assert.equal(rows.length, round * rowsPerRequest);
-    assert.deepEqual(await everyRow(away), rows);
+    assert.deepEqual(await everyRow(lagging), rows);
     // Reads through the new database see writes through this node.
-    await cluster.execute(away, ["INSERT INTO marks VALUES ('from here')"]);
+    await cluster.execute(lagging, ["INSERT INTO marks VALUES ('from here')"]);
     const sql = "SELECT count(*) FROM marks WHERE mark = 'from here'";
-    assert.deepEqual(await cluster.query(away, sql, 'linearizable'), [[1]]);
+    assert.deepEqual(await cluster.query(lagging, sql, 'linearizable'), [[1]]);
     for (const { data } of nodes) {
       await eventually('no leftover files remain', () => Promise.resolve(isClean(data)));
     }
   });
 
   await t.test('a short absence needs no snapshot', async () => {
-    const generation = currentOf(node.data);
-    if (running !== undefined) await killAndWait(running);
+    const generation = currentGeneration(node.data);
+    if (running !== undefined) await killAndWait(running, 'SIGKILL');
     await cluster.execute(leader, ["INSERT INTO marks VALUES ('short')"]);
     running = startNode(t, node.config);
-    await catchesUp();
-    assert.equal(currentOf(node.data), generation);
+    await assertCatchesUp();
+    assert.equal(currentGeneration(node.data), generation);
   });
 
-  const isReceived = (): boolean => list(join(node.data, 'incoming')).length > 0;
+  const isReceiving = (): boolean => list(join(node.data, 'incoming')).length > 0;
 
   /**
    * Starts a node that needs a snapshot and returns it at the given stage. The receiving stage can
    * pass unobserved and is then retried. Retries are limited by count, not time, because each can
    * take 30 s on a busy machine.
    */
-  const startUntil = async (moment: string, hasArrived: (before: string) => boolean) => {
+  const startUntil = async (stage: string, hasReachedStage: (before: string) => boolean) => {
     for (let tries = 0; tries < 30; tries++) {
-      if (running !== undefined) await killAndWait(running);
+      if (running !== undefined) await killAndWait(running, 'SIGKILL');
       await write(12);
-      const before = currentOf(node.data);
+      const before = currentGeneration(node.data);
       running = startNode(t, node.config);
-      const seen = await eventually(`${moment}, or the transfer has finished`, () => {
-        if (hasArrived(before)) return Promise.resolve('seen');
-        const isOver = hasArrived === isReceived && currentOf(node.data) !== before;
-        return Promise.resolve(isOver && 'missed');
+      const seen = await eventually(`${stage}, or the transfer has finished`, () => {
+        if (hasReachedStage(before)) return Promise.resolve('seen');
+        const isFinished =
+          hasReachedStage === isReceiving && currentGeneration(node.data) !== before;
+        return Promise.resolve(isFinished && 'missed');
       });
       if (seen === 'seen') return { started: running, before };
     }
-    return assert.fail(`never seen: ${moment}`);
+    return assert.fail(`never seen: ${stage}`);
   };
 
-  const moments: Readonly<Record<string, (before: string) => boolean>> = {
-    'while it is received': isReceived,
-    'when it is a generation': (before) =>
+  const stages: Readonly<Record<string, (before: string) => boolean>> = {
+    'while receiving the snapshot': isReceiving,
+    'after the snapshot becomes a generation': (before) =>
       list(join(node.data, 'db')).some((name) => name !== 'CURRENT' && name !== before),
-    'when CURRENT names it': (before) => currentOf(node.data) !== before,
+    'after CURRENT is updated': (before) => currentGeneration(node.data) !== before,
     'when the old generation is gone': (before) => !list(join(node.data, 'db')).includes(before),
   };
-  for (const [moment, hasArrived] of Object.entries(moments)) {
-    await t.test(`a node killed ${moment} starts again and catches up`, async () => {
-      const { started, before } = await startUntil(moment, hasArrived);
-      await killAndWait(started);
-      t.diagnostic(`killed ${moment}: ${list(join(node.data, 'db')).join(' ')}`);
+  for (const [stage, hasReachedStage] of Object.entries(stages)) {
+    await t.test(`a node killed ${stage} starts again and catches up`, async () => {
+      const { started, before } = await startUntil(stage, hasReachedStage);
+      await killAndWait(started, 'SIGKILL');
+      t.diagnostic(`killed ${stage}: ${list(join(node.data, 'db')).join(' ')}`);
       running = startNode(t, node.config);
-      await catchesUp();
-      assert.notEqual(currentOf(node.data), before);
+      await assertCatchesUp();
+      assert.notEqual(currentGeneration(node.data), before);
       await eventually('no leftover files remain', () => Promise.resolve(isClean(node.data)));
     });
   }
@@ -197,9 +196,9 @@ test('a node that missed compacted entries catches up through a snapshot', async
   await t.test(
     'the node catches up even if the leader pauses during the snapshot transfer',
     async () => {
-      await startUntil('a snapshot is under way', isReceived);
+      await startUntil('a snapshot is under way', isReceiving);
       // Long enough for the connection to time out and for the other two nodes to hold an election.
-      const { at } = await cluster.leading(leader);
+      const { at } = await cluster.waitForLeader(leader);
       const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
       process.kill(pid, 'SIGSTOP');
       await new Promise((resolve) => setTimeout(resolve, 7000));
@@ -209,17 +208,17 @@ test('a node that missed compacted entries catches up through a snapshot', async
         const response = await cluster.request(at, '/db/execute', { body });
         return response.status === 200;
       });
-      await catchesUp();
+      await assertCatchesUp();
     },
   );
 
   await t.test('a node that lost its stored state does not start and is sent nothing', async () => {
     // Not killed: its children would still be closing files while they are copied.
-    if (running !== undefined) await ended(running, 'SIGTERM');
-    const [data, kept] = [node.data, join(cluster.directory, 'kept')];
-    cpSync(data, kept, { recursive: true });
-    const refusedBy = async (gone: readonly string[]): Promise<string> => {
-      for (const name of gone) rmSync(join(data, name), { recursive: true });
+    if (running !== undefined) await killAndWait(running, 'SIGTERM');
+    const [data, savedCopy] = [node.data, join(cluster.directory, 'kept')];
+    cpSync(data, savedCopy, { recursive: true });
+    const startWithout = async (removedPaths: readonly string[]): Promise<string> => {
+      for (const name of removedPaths) rmSync(join(data, name), { recursive: true });
       const child = startNode(t, node.config, 'pipe');
       let stderr = '';
       child.stderr?.on('data', (chunk: Buffer) => {
@@ -230,12 +229,12 @@ test('a node that missed compacted entries catches up through a snapshot', async
       return stderr;
     };
     // The log shows that the database should not be empty.
-    assert.match(await refusedBy(['db']), /the log begins after entry/);
+    assert.match(await startWithout(['db']), /the log begins after entry/);
     // Without the log its votes are lost, whether or not the database exists.
-    assert.match(await refusedBy(['db', 'raft']), /has lost its votes/);
+    assert.match(await startWithout(['db', 'raft']), /has lost its votes/);
     rmSync(data, { recursive: true });
-    cpSync(kept, data, { recursive: true });
-    assert.match(await refusedBy(['raft']), /has lost its votes/);
+    cpSync(savedCopy, data, { recursive: true });
+    assert.match(await startWithout(['raft']), /has lost its votes/);
     assert.deepEqual(list(join(data, 'incoming')), []);
     await cluster.execute(leader, ["INSERT INTO marks VALUES ('two are enough')"]);
   });

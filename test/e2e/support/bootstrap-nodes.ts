@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { freePortBase, removeDirectory, waitForLeader } from './cluster.ts';
-import { Running } from './running.ts';
+import { freePortBase, removeDirectory, retryDuringElection } from './cluster.ts';
+import { RunningCommand } from './running.ts';
 
 interface NodeResponse {
   readonly status: number;
@@ -19,7 +19,7 @@ interface NodeResponse {
 export class BootstrapNodes {
   readonly directory: string;
   readonly portBase: number;
-  readonly #running: Running[] = [];
+  readonly #running: RunningCommand[] = [];
 
   private constructor(directory: string, portBase: number) {
     this.directory = directory;
@@ -40,55 +40,60 @@ export class BootstrapNodes {
     });
     const nodes = new BootstrapNodes(directory, portBase);
     rmSync(join(nodes.data(0), 'bootstrap.json'));
-    for (let at = 1; at < count; at++) rmSync(join(nodes.data(at), 'seeds.json'));
+    for (let nodeIndex = 1; nodeIndex < count; nodeIndex++)
+      rmSync(join(nodes.data(nodeIndex), 'seeds.json'));
     return nodes;
   }
 
-  directoryOf(at: number): string {
-    return join(this.directory, `n${at + 1}`);
+  directoryOf(nodeIndex: number): string {
+    return join(this.directory, `n${nodeIndex + 1}`);
   }
 
-  data(at: number): string {
-    return join(this.directoryOf(at), 'data');
+  data(nodeIndex: number): string {
+    return join(this.directoryOf(nodeIndex), 'data');
   }
 
-  peer(at: number): string {
-    return `127.0.0.1:${this.portBase + 10 * at + 1}`;
+  peer(nodeIndex: number): string {
+    return `127.0.0.1:${this.portBase + 10 * nodeIndex + 1}`;
   }
 
-  /** Replaces the data directory of node `at` with an empty one. */
-  emptyDisk(at: number): void {
-    const path = join(this.data(at), 'identity.json');
+  /** Replaces the data directory of node `nodeIndex` with an empty one. */
+  emptyDisk(nodeIndex: number): void {
+    const path = join(this.data(nodeIndex), 'identity.json');
     const identity = JSON.parse(readFileSync(path, 'utf8')) as object;
-    rmSync(this.data(at), { recursive: true });
-    mkdirSync(this.data(at), { mode: 0o700 });
+    rmSync(this.data(nodeIndex), { recursive: true });
+    mkdirSync(this.data(nodeIndex), { mode: 0o700 });
     const store = randomBytes(16).toString('hex');
     const text = JSON.stringify({ ...identity, hasLog: false, store });
     writeFileSync(path, text, { mode: 0o600 });
   }
 
-  /** The peer addresses of the nodes `all`. */
-  join(all: readonly number[]): readonly string[] {
-    return ['--cluster.join', all.map((at) => this.peer(at)).join(',')];
+  /** The `--cluster.join` flag with the peer addresses of these nodes. */
+  join(nodeIndexes: readonly number[]): readonly string[] {
+    return ['--cluster.join', nodeIndexes.map((nodeIndex) => this.peer(nodeIndex)).join(',')];
   }
 
-  /** Runs node `at` as one of `expect`. */
-  run(at: number, expect: number, more: readonly string[]): Running {
-    const config = join(this.directoryOf(at), 'node.yaml');
-    return this.runConfig(config, ['--cluster.bootstrapExpect', String(expect), ...more]);
+  /** Runs node `nodeIndex` as one of `expectedCount`. */
+  run(nodeIndex: number, expectedCount: number, extraArgs: readonly string[]): RunningCommand {
+    const config = join(this.directoryOf(nodeIndex), 'node.yaml');
+    return this.runConfig(config, [
+      '--cluster.bootstrapExpect',
+      String(expectedCount),
+      ...extraArgs,
+    ]);
   }
 
   /** Runs a configuration, to be stopped with the others. */
-  runConfig(config: string, more: readonly string[]): Running {
-    const run = new Running(['run', '--config', config, ...more]);
+  runConfig(config: string, extraArgs: readonly string[]): RunningCommand {
+    const run = new RunningCommand(['run', '--config', config, ...extraArgs]);
     this.#running.push(run);
     return run;
   }
 
-  /** Sends a request as the administrator to node `at` or another port, waiting for a leader. */
-  async request(at: number, path: string, body?: string, port?: number): Promise<string> {
-    const there = port ?? this.portBase + 10 * at;
-    return (await waitForLeader(() => this.#requestOnce(there, path, body))).text;
+  /** Sends a request as the administrator, retrying during elections. Returns the body. */
+  async request(nodeIndex: number, path: string, body?: string, port?: number): Promise<string> {
+    const targetPort = port ?? this.portBase + 10 * nodeIndex;
+    return (await retryDuringElection(() => this.#requestOnce(targetPort, path, body))).text;
   }
 
   #requestOnce(port: number, path: string, body?: string): Promise<NodeResponse> {

@@ -39,14 +39,14 @@ export interface ClusterFile {
 }
 
 /** The exit code and output of a command. */
-export interface Ended {
+export interface CommandResult {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
 /** Runs `stockade` to completion in `cwd`. */
-export const stockade = (args: readonly string[], cwd = process.cwd()): Promise<Ended> =>
+export const stockade = (args: readonly string[], cwd = process.cwd()): Promise<CommandResult> =>
   new Promise((resolve) => {
     const child = spawn(process.execPath, [stockadeProgram, ...args], {
       cwd,
@@ -88,15 +88,15 @@ const isFree = async (port: number): Promise<boolean> => {
 export const freePortBase = async (nodes: number): Promise<number> => {
   for (let attempt = 0; attempt < 1000; attempt++) {
     const base = 10_000 + 100 * Math.floor(Math.random() * 200);
-    const sign = await listen(base + 99);
-    if (sign === undefined) continue;
-    sign.unref();
-    const ports = Array.from({ length: nodes }, (_, at) =>
-      [0, 1, 2].map((by) => base + 10 * at + by),
+    const reservation = await listen(base + 99);
+    if (reservation === undefined) continue;
+    reservation.unref();
+    const ports = Array.from({ length: nodes }, (_, nodeIndex) =>
+      [0, 1, 2].map((offset) => base + 10 * nodeIndex + offset),
     );
     const free = await Promise.all(ports.flat().map(isFree));
     if (free.every(Boolean)) return base;
-    sign.close();
+    reservation.close();
   }
   throw new Error('no free ports on this machine');
 };
@@ -107,11 +107,11 @@ export const removeDirectory = (path: string): void =>
 
 /** Polls until `condition` returns a value. Fails after `timeoutMs`. */
 export const eventually = async <T>(
-  what: string,
+  description: string,
   condition: () => Promise<T | undefined | false>,
 ): Promise<T> => {
-  const until = performance.now() + timeoutMs;
-  while (performance.now() < until) {
+  const deadline = performance.now() + timeoutMs;
+  while (performance.now() < deadline) {
     const since = performance.now();
     const value = await condition();
     if (value !== undefined && value !== false) return value;
@@ -119,39 +119,40 @@ export const eventually = async <T>(
     const pauseMs = Math.min(200, 20 + 2 * (performance.now() - since));
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
-  throw new Error(`waited in vain: ${what}`);
+  throw new Error(`timed out waiting until: ${description}`);
 };
 
 /** Transient error codes, caused by elections or overload rather than by the request. */
-const notNow = /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout)"/;
+const transientErrors = /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout)"/;
 
 /** The errors of a linearizable read that no quorum confirmed. */
-export const unanswered =
+export const unconfirmedReadErrors =
   /"code":"(?:not_leader|no_leader|timeout|unreachable|stale_read)"|"error":"[^"]*timeout/;
 
 /**
  * Retries a request that was not applied because of a leader change. A node waits three seconds for
  * a leader, and an election on a busy machine may take longer.
  */
-export const waitForLeader = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
+export const retryDuringElection = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
   request: () => Promise<Result>,
 ): Promise<Result> =>
   eventually('a leader accepts the request', async () => {
     const response = await request();
-    const isReported = response.status < 503 || !notNow.test(response.text);
-    return isReported || /"applied":"(?:yes|unknown)"/.test(response.text) ? response : undefined;
+    const isFinal = response.status < 503 || !transientErrors.test(response.text);
+    return isFinal || /"applied":"(?:yes|unknown)"/.test(response.text) ? response : undefined;
   });
 
 /** The errors of a node whose database lags after a writer restart or a machine stall. */
-const isLate = /"code":"not_ready".*"applied":"no"|"error":"index \d+: timeout waiting for fsm"/;
+const laggingErrors =
+  /"code":"not_ready".*"applied":"no"|"error":"index \d+: timeout waiting for fsm"/;
 
-/** Like `waitForLeader`, but also retries while the database lags. */
-export const whenReady = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
+/** Like `retryDuringElection`, but also retries while the database lags. */
+export const retryUntilReady = <Result extends Pick<HttpResponse, 'status' | 'text'>>(
   request: () => Promise<Result>,
 ): Promise<Result> =>
   eventually('the database keeps up', async () => {
-    const response = await waitForLeader(request);
-    return isLate.test(response.text) ? undefined : response;
+    const response = await retryDuringElection(request);
+    return laggingErrors.test(response.text) ? undefined : response;
   });
 
 /** An election timeout long enough to keep the leader through short stalls. */
@@ -159,6 +160,7 @@ export const steadyElectionMs = 4000;
 
 /** The leader and its term. */
 export interface Leadership {
+  /** The leader's node index, from 0. */
   readonly at: number;
   readonly term: number;
 }
@@ -219,7 +221,7 @@ export class Cluster {
     return Cluster.resume(newDirectory(), portBase, nodes, options);
   }
 
-  /** Nodes with more settings, in YAML, for each. */
+  /** Starts a cluster with `settings` (YAML) appended to the configuration of each node. */
   static async startWith(
     settings: string,
     options: readonly string[] = [],
@@ -255,8 +257,8 @@ export class Cluster {
     up.stderr.on('data', (chunk: Buffer) => {
       stderr += chunk.toString();
     });
-    await eventually('stockade up serves', () => {
-      if (up.exitCode !== null) throw new Error(`stockade up ended: ${stderr}`);
+    await eventually('stockade up is ready', () => {
+      if (up.exitCode !== null) throw new Error(`stockade up exited: ${stderr}`);
       return Promise.resolve(stdout.includes('Ctrl-C stops everything'));
     }).catch((error: unknown) => {
       // This also stops its nodes, which would slow down later tests.
@@ -271,25 +273,31 @@ export class Cluster {
     return JSON.parse(readFileSync(join(this.directory, 'cluster.json'), 'utf8')) as ClusterFile;
   }
 
-  /** Sends a request to node `at` (from 0), by default as the administrator. */
-  request(at: number, path: string, options: RequestOptions = {}): Promise<HttpResponse> {
+  /** Sends a request to node `nodeIndex` (from 0), by default as the administrator. */
+  request(nodeIndex: number, path: string, options: RequestOptions = {}): Promise<HttpResponse> {
     const user = 'user' in options ? options.user : { name: 'admin', password: this.password };
-    return sendRequest(this.#agent, this.portBase + 10 * at, path, { ...options, user });
+    return sendRequest(this.#agent, this.portBase + 10 * nodeIndex, path, { ...options, user });
   }
 
-  /** Executes statements on node `at` and asserts that all succeed. */
-  async execute(at: number, statements: readonly unknown[], query = ''): Promise<unknown> {
+  /** Executes statements on node `nodeIndex` and asserts that all succeed. */
+  async execute(nodeIndex: number, statements: readonly unknown[], query = ''): Promise<unknown> {
     const body = JSON.stringify(statements);
-    const response = await whenReady(() => this.request(at, `/db/execute${query}`, { body }));
+    const response = await retryUntilReady(() =>
+      this.request(nodeIndex, `/db/execute${query}`, { body }),
+    );
     assert.equal(response.status, 200, response.text);
     assert.doesNotMatch(response.text, /"error"/);
     return response.json;
   }
 
-  /** Runs one query on node `at` and returns the rows. */
-  async query(at: number, sql: string, level = 'weak'): Promise<readonly (readonly unknown[])[]> {
+  /** Runs one query on node `nodeIndex` and returns the rows. */
+  async query(
+    nodeIndex: number,
+    sql: string,
+    level = 'weak',
+  ): Promise<readonly (readonly unknown[])[]> {
     const path = `/db/query?level=${level}&q=${encodeURIComponent(sql)}`;
-    const response = await whenReady(() => this.request(at, path));
+    const response = await retryUntilReady(() => this.request(nodeIndex, path));
     assert.equal(response.status, 200, response.text);
     const body = response.json as { results: { values?: unknown[][]; error?: string }[] };
     assert.equal(body.results[0]?.error, undefined, response.text);
@@ -319,7 +327,7 @@ export class Cluster {
   }
 
   /** Waits until the given node knows a leader elected after the term `since`. */
-  leading(observer = 0, since = 0): Promise<Leadership> {
+  waitForLeader(observer = 0, since = 0): Promise<Leadership> {
     return eventually('there is a leader', async () => {
       const leadership = await this.leadership(observer);
       return leadership !== undefined && leadership.term > since ? leadership : undefined;
@@ -331,9 +339,9 @@ export class Cluster {
     this.#agent.destroy();
     const { exitCode, signalCode } = this.#up;
     if (exitCode !== null || signalCode !== null) return exitCode;
-    const ended = new Promise<number | null>((resolve) => this.#up.once('exit', resolve));
+    const exited = new Promise<number | null>((resolve) => this.#up.once('exit', resolve));
     this.#up.kill('SIGINT');
-    return ended;
+    return exited;
   }
 
   /** Stops everything and removes the directory. */

@@ -23,5 +23,5 @@ export const documentedArgs = (
 ): readonly string[] => {
   const [program, ...args] = documentedCommands.get(name)?.split(' ') ?? [];
   assert.equal(program, 'stockade', `the page has a command ${name}`);
-  return args.map((word) => values[word] ?? word);
+  return args.map((arg) => values[arg] ?? arg);
 };

@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { eventually, freePortBase, removeDirectory, whenReady } from './cluster.ts';
-import { Running } from './running.ts';
+import { eventually, freePortBase, removeDirectory, retryUntilReady } from './cluster.ts';
+import { RunningCommand } from './running.ts';
 
 interface FormedResponse {
   readonly status: number;
@@ -25,7 +25,7 @@ export interface FormedStatus {
 export class FormedCluster {
   readonly directory: string;
   readonly portBase: number;
-  readonly #running: Running[] = [];
+  readonly #running: RunningCommand[] = [];
 
   private constructor(directory: string, portBase: number) {
     this.directory = directory;
@@ -39,50 +39,58 @@ export class FormedCluster {
   }
 
   /** Starts the first node and admits `names`. Returns their tokens in order. */
-  async init(names: readonly string[], more: readonly string[] = []): Promise<readonly string[]> {
+  async init(
+    names: readonly string[],
+    extraArgs: readonly string[] = [],
+  ): Promise<readonly string[]> {
     const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
-    const run = this.start([...args, '--admit', names.join(','), ...more, ...this.options(0)]);
-    return tokensOf(run, names.length);
+    const run = this.start([...args, '--admit', names.join(','), ...extraArgs, ...this.options(0)]);
+    return waitForTokens(run, names.length);
   }
 
-  /** The options of node `at`: directory and ports. */
-  options(at: number, data = this.data(at)): readonly string[] {
-    const port = this.portBase + 10 * at;
+  /** The options of node `nodeIndex`: directory and ports. */
+  options(nodeIndex: number, data = this.data(nodeIndex)): readonly string[] {
+    const port = this.portBase + 10 * nodeIndex;
     return ['--data', data, '--http-port', String(port), '--peer-port', String(port + 1)];
   }
 
-  data(at: number): string {
-    return join(this.directory, `n${at + 1}`);
+  data(nodeIndex: number): string {
+    return join(this.directory, `n${nodeIndex + 1}`);
   }
 
   /** Starts a long-running command that is stopped with the cluster. */
-  start(args: readonly string[], input?: string): Running {
-    const run = new Running(args, input === undefined ? {} : { input });
+  start(args: readonly string[], input?: string): RunningCommand {
+    const run = new RunningCommand(args, input === undefined ? {} : { input });
     this.#running.push(run);
     return run;
   }
 
-  /** Joins as node `at` with a token on standard input. */
-  join(at: number, token: string, more: readonly string[] = [], data?: string): Running {
-    return this.start(['join', '-', ...more, ...this.options(at, data)], `${token}\n`);
+  /** Joins as node `nodeIndex` with a token on standard input. */
+  join(
+    nodeIndex: number,
+    token: string,
+    extraArgs: readonly string[] = [],
+    data?: string,
+  ): RunningCommand {
+    return this.start(['join', '-', ...extraArgs, ...this.options(nodeIndex, data)], `${token}\n`);
   }
 
   /** Opens grants on node `from`. Returns the running command and its tokens. */
   async admit(
     from: number,
     names: readonly string[],
-    more: readonly string[] = [],
+    extraArgs: readonly string[] = [],
     input?: string,
-  ): Promise<{ readonly run: Running; readonly tokens: readonly string[] }> {
+  ): Promise<{ readonly run: RunningCommand; readonly tokens: readonly string[] }> {
     const authority = join(this.data(0), 'authority');
-    const where = ['--data', this.data(from), '--authority', authority];
-    const run = this.start(['admit', ...names, ...where, ...more], input);
-    return { run, tokens: await tokensOf(run, names.length) };
+    const locationArgs = ['--data', this.data(from), '--authority', authority];
+    const run = this.start(['admit', ...names, ...locationArgs, ...extraArgs], input);
+    return { run, tokens: await waitForTokens(run, names.length) };
   }
 
-  /** One request to node `at` as the administrator, unless `authorization` is given. */
+  /** One request to node `nodeIndex` as the administrator, unless `authorization` is given. */
   request(
-    at: number,
+    nodeIndex: number,
     path: string,
     body?: string | Buffer,
     authorization?: string,
@@ -92,7 +100,7 @@ export class FormedCluster {
       const outgoing = request(
         {
           host: '127.0.0.1',
-          port: this.portBase + 10 * at,
+          port: this.portBase + 10 * nodeIndex,
           path,
           method: body === undefined ? 'GET' : 'POST',
           // All nodes have the same CA certificate.
@@ -126,19 +134,19 @@ export class FormedCluster {
   }
 
   /** Executes statements, waiting for a leader, and returns the response body. */
-  async execute(at: number, ...statements: readonly string[]): Promise<string> {
+  async execute(nodeIndex: number, ...statements: readonly string[]): Promise<string> {
     const body = JSON.stringify(statements);
-    return (await whenReady(() => this.request(at, '/db/execute', body))).text;
+    return (await retryUntilReady(() => this.request(nodeIndex, '/db/execute', body))).text;
   }
 
   /** Runs a query, waiting for a leader, and returns the response body. */
-  async query(at: number, sql: string, level = 'linearizable'): Promise<string> {
+  async query(nodeIndex: number, sql: string, level = 'linearizable'): Promise<string> {
     const path = `/db/query?level=${level}&q=${encodeURIComponent(sql)}`;
-    return (await whenReady(() => this.request(at, path))).text;
+    return (await retryUntilReady(() => this.request(nodeIndex, path))).text;
   }
 
-  async status(at: number): Promise<FormedStatus> {
-    return JSON.parse((await this.request(at, '/status')).text) as FormedStatus;
+  async status(nodeIndex: number): Promise<FormedStatus> {
+    return JSON.parse((await this.request(nodeIndex, '/status')).text) as FormedStatus;
   }
 
   /** The content hashes, once the given number of nodes have reported. */
@@ -165,7 +173,7 @@ export class FormedCluster {
 }
 
 /** Reads a file of a running node. Empty if it has disappeared. */
-export const contentOf = (path: string): string => {
+export const readFileIfExists = (path: string): string => {
   try {
     return readFileSync(path, 'latin1');
   } catch (error) {
@@ -175,7 +183,7 @@ export const contentOf = (path: string): string => {
 };
 
 /** Waits for a command to print its join lines, and returns their tokens. */
-const tokensOf = async (run: Running, count: number): Promise<readonly string[]> => {
+const waitForTokens = async (run: RunningCommand, count: number): Promise<readonly string[]> => {
   await run.waitForOutput(/waiting for /);
   // That message is on standard error, which may be read before standard output.
   await run.waitForOutput(new RegExp(`(?:^stockade join STK1-[^\\n]+\\n){${count}}`, 'm'));

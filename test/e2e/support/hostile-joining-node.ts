@@ -29,7 +29,7 @@ export interface HostileKey {
   readonly keyPin: string;
 }
 
-export const hostileKey = ({ cluster, name }: JoinToken): HostileKey => {
+export const createHostileKey = ({ cluster, name }: JoinToken): HostileKey => {
   const { key } = newKeyPair();
   const identity = { kind: 'node', cluster, name } as const;
   const certificate = selfSignedCertificate({
@@ -42,7 +42,7 @@ export const hostileKey = ({ cluster, name }: JoinToken): HostileKey => {
 };
 
 /** The claim that a legitimate node with this key would send. */
-export const claimOf = (token: JoinToken, key: string, peerAddress: string): JoinClaim => {
+export const createClaim = (token: JoinToken, key: string, peerAddress: string): JoinClaim => {
   const { cluster, name } = token;
   const hosts = ['127.0.0.1'];
   return {
@@ -61,19 +61,19 @@ export const claimOf = (token: JoinToken, key: string, peerAddress: string): Joi
 /** An open connection to a join listener. */
 export interface HostileConnection {
   readonly binding: Buffer;
-  /** Sends a request and returns the error message, or `let in` on success. */
+  /** Sends a request and returns the error message, or `admitted` on success. */
   send(request: JoinRequest): Promise<string>;
 }
 
 /** Connects as a joining node with this key. */
-export const hostileConnection = (
+export const openHostileConnection = (
   token: JoinToken,
   { key, certificate }: HostileKey,
   ca: string,
 ): Promise<HostileConnection> =>
   new Promise((resolve, reject) => {
-    const place = hostPortFrom(token.addresses[0] ?? '');
-    const socket = connect({ ...joinDialOptions({ key, certificate, ca }), ...place });
+    const address = hostPortFrom(token.addresses[0] ?? '');
+    const socket = connect({ ...joinDialOptions({ key, certificate, ca }), ...address });
     socket.once('error', reject);
     socket.once('secureConnect', () => {
       resolve({
@@ -92,7 +92,7 @@ const exchange = (socket: TLSSocket, request: JoinRequest): Promise<string> =>
       const refusal = bytes[4] === joinFrame.refusal ? decodeRefusal(bytes.subarray(5)) : undefined;
       resolve(
         bytes[4] === joinFrame.response
-          ? 'let in'
+          ? 'admitted'
           : refusal?.kind === 'ok'
             ? refusal.value.message
             : 'closed without a response',
@@ -102,7 +102,7 @@ const exchange = (socket: TLSSocket, request: JoinRequest): Promise<string> =>
   });
 
 /** Signs a claim for one connection with the token's key. */
-export const signed = (
+export const signClaim = (
   token: JoinToken,
   claim: JoinClaim,
   keyPin: string,

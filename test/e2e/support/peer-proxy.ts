@@ -31,16 +31,16 @@ class Pump {
   readonly #rule: Rule;
   readonly #chunks: Chunk[] = [];
   #bytes = 0;
-  #ended = false;
+  #sourceClosed = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(source: Socket, target: Socket, rule: Rule) {
     this.#source = source;
     this.#target = target;
     this.#rule = rule;
-    source.on('data', (bytes: Buffer) => this.#take(bytes));
+    source.on('data', (bytes: Buffer) => this.#enqueue(bytes));
     source.on('close', () => {
-      this.#ended = true;
+      this.#sourceClosed = true;
       this.flush();
     });
     target.on('drain', () => this.flush());
@@ -61,14 +61,14 @@ class Pump {
       this.#bytes -= chunk.bytes.length;
       this.#target.write(chunk.bytes);
     }
-    if (this.#ended) this.#target.destroySoon();
+    if (this.#sourceClosed) this.#target.destroySoon();
     else this.#source.resume();
   }
 
-  #take(bytes: Buffer): void {
+  #enqueue(bytes: Buffer): void {
     const { delayMsMax } = this.#rule;
-    const before = this.#chunks.at(-1)?.dueMs ?? 0;
-    const dueMs = Math.max(before, performance.now() + Math.random() * delayMsMax);
+    const previousDueMs = this.#chunks.at(-1)?.dueMs ?? 0;
+    const dueMs = Math.max(previousDueMs, performance.now() + Math.random() * delayMsMax);
     this.#chunks.push({ bytes, dueMs });
     this.#bytes += bytes.length;
     if (this.#bytes > waitingBytesMax) this.#source.pause();
@@ -122,9 +122,10 @@ export class PeerProxy {
   }
 
   /** The proxy port for a node. */
-  portOf(at: number): number {
-    const address = this.#servers[at]?.address();
-    if (typeof address !== 'object' || address === null) throw new Error(`no proxy for node ${at}`);
+  portOf(nodeIndex: number): number {
+    const address = this.#servers[nodeIndex]?.address();
+    if (typeof address !== 'object' || address === null)
+      throw new Error(`no proxy for node ${nodeIndex}`);
     return address.port;
   }
 
@@ -204,17 +205,17 @@ export class PeerProxy {
       ],
     };
     this.#connections.add(connection);
-    const forget = (): void => {
+    const untrack = (): void => {
       if (dialed.destroyed && target.destroyed) this.#connections.delete(connection);
     };
-    for (const socket of connection.sockets) socket.on('close', forget);
+    for (const socket of connection.sockets) socket.on('close', untrack);
   }
 
   #dialerOf({ remotePort, localPort }: Socket): number | undefined {
     const inode = inodeOf(remotePort ?? 0, localPort ?? 0);
     if (inode === undefined) return undefined;
-    const at = this.#pids().findIndex((pid) => holdsSocket(pid, inode));
-    return at < 0 ? undefined : at;
+    const nodeIndex = this.#pids().findIndex((pid) => holdsSocket(pid, inode));
+    return nodeIndex < 0 ? undefined : nodeIndex;
   }
 }
 

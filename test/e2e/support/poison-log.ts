@@ -7,7 +7,7 @@ import { type Entry, indexAfter, term } from '#raft/types.ts';
 import { openStoppedNode } from '#server/recovery/stopped-node.ts';
 
 /** A statement that never finishes and writes nothing. */
-export const endless =
+export const endlessStatement =
   'INSERT INTO t (a) WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 
 /**
@@ -37,17 +37,17 @@ export const poisonLogs = async (directories: readonly string[], text: string): 
     };
     for (const { stopped, lastIndex } of nodes) {
       const next = indexAfter(lastIndex);
-      const found =
+      const entries =
         lastIndex < longest.lastIndex ? await longest.stopped.log.read(next, 1024 * 1024) : [];
       // The longest log may already contain the poison entry.
-      const missing = found.filter(({ index }) => index <= longest.lastIndex);
+      const missing = entries.filter(({ index }) => index <= longest.lastIndex);
       const { hardState } = stopped.log.recovered;
-      const newest = term(Math.max(hardState.term, poison.term));
+      const latestTerm = term(Math.max(hardState.term, poison.term));
       await stopped.append({
         snapshot: undefined,
         truncateFrom: undefined,
         entries: [...missing, poison],
-        hardState: { ...hardState, term: newest },
+        hardState: { ...hardState, term: latestTerm },
       });
     }
     return poison.index;

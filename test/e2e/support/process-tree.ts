@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 
 /** All processes with their parents. Not every kernel provides a list of children. */
-const all = (): readonly { readonly pid: number; readonly parent: number }[] =>
+const listProcesses = (): readonly { readonly pid: number; readonly parent: number }[] =>
   readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
     .flatMap((name) => {
@@ -17,16 +17,16 @@ const all = (): readonly { readonly pid: number; readonly parent: number }[] =>
 
 /** A process and its descendants. */
 export const processTreeOf = (root: number): readonly number[] => {
-  const processes = all();
-  const found = [root];
-  for (let at = 0; at < found.length; at++) {
-    found.push(...processes.filter(({ parent }) => parent === found[at]).map(({ pid }) => pid));
+  const processes = listProcesses();
+  const tree = [root];
+  for (let at = 0; at < tree.length; at++) {
+    tree.push(...processes.filter(({ parent }) => parent === tree[at]).map(({ pid }) => pid));
   }
-  return found;
+  return tree;
 };
 
 /** Whether a process has this title. */
-export const titleIs = (pid: number, title: string): boolean => {
+export const hasTitle = (pid: number, title: string): boolean => {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(title);
   } catch {
@@ -36,4 +36,4 @@ export const titleIs = (pid: number, title: string): boolean => {
 
 /** The node's child process with this title. */
 export const childOf = (pid: number, title: string): number | undefined =>
-  all().find((child) => child.parent === pid && titleIs(child.pid, title))?.pid;
+  listProcesses().find((child) => child.parent === pid && hasTitle(child.pid, title))?.pid;

@@ -20,23 +20,23 @@ export interface ProxiedCluster {
 export const startProxiedCluster = async (count: number): Promise<ProxiedCluster> => {
   const directory = join(mkdtempSync(join(tmpdir(), 'stockade-proxied-')), 'cluster');
   const portBase = await freePortBase(count);
-  const nodes = Array.from({ length: count }, (_, at) => at);
-  const peerPort = (at: number): number => portBase + 10 * at + 1;
+  const nodes = Array.from({ length: count }, (_, nodeIndex) => nodeIndex);
+  const peerPort = (nodeIndex: number): number => portBase + 10 * nodeIndex + 1;
   const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
   prepareDirectory({ root: directory, count, portBase, ...effects });
 
-  const configs = nodes.map((at) => join(directory, `n${at + 1}`, 'node.yaml'));
-  const proxy = await PeerProxy.listen(nodes.map(peerPort), () => configs.map(pidWith));
+  const configs = nodes.map((nodeIndex) => join(directory, `n${nodeIndex + 1}`, 'node.yaml'));
+  const proxy = await PeerProxy.listen(nodes.map(peerPort), () => configs.map(findPidByArgument));
 
   const bootstrap = join(directory, 'n1', 'data', 'bootstrap.json');
   let members = readFileSync(bootstrap, 'utf8');
-  for (const at of nodes) {
-    const address = `127.0.0.1:${proxy.portOf(at)}`;
-    members = members.replace(`"127.0.0.1:${peerPort(at)}"`, `"${address}"`);
-    const config = configs[at] ?? '';
-    const listens = `  listen: '127.0.0.1:${peerPort(at)}'\n`;
+  for (const nodeIndex of nodes) {
+    const address = `127.0.0.1:${proxy.portOf(nodeIndex)}`;
+    members = members.replace(`"127.0.0.1:${peerPort(nodeIndex)}"`, `"${address}"`);
+    const config = configs[nodeIndex] ?? '';
+    const listenLine = `  listen: '127.0.0.1:${peerPort(nodeIndex)}'\n`;
     const text = readFileSync(config, 'utf8');
-    writeFileSync(config, text.replace(listens, `${listens}  advertise: '${address}'\n`));
+    writeFileSync(config, text.replace(listenLine, `${listenLine}  advertise: '${address}'\n`));
   }
   writeFileSync(bootstrap, members);
 
@@ -59,12 +59,12 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
 };
 
 /** The ID of the process with this argument, or 0. */
-const pidWith = (word: string): number => {
+const findPidByArgument = (arg: string): number => {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   const found = pids.find((pid) => {
     // A process may exit between being listed and being read.
     try {
-      return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(word);
+      return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(arg);
     } catch {
       return false;
     }

@@ -16,12 +16,12 @@ const responseMsMax = 30_000;
 /** The pause between operations keeps the history small enough to check quickly. */
 const pauseMs = 15;
 
-interface Written {
+interface WriteRecord {
   readonly id: string;
   readonly outcome: 'acknowledged' | 'refused' | 'unknown';
 }
 
-interface Recorded {
+interface HistoryRecord {
   readonly key: string;
   readonly operation: Operation<Input, string>;
   /** Writes only. */
@@ -40,8 +40,8 @@ export interface LoadCounts {
 export class RecordedLoad {
   readonly counts: LoadCounts = { acknowledged: 0, read: 0, refused: 0, unknown: 0 };
   readonly #cluster: Cluster;
-  readonly #recorded: Recorded[] = [];
-  readonly #written: Written[] = [];
+  readonly #history: HistoryRecord[] = [];
+  readonly #writes: WriteRecord[] = [];
   readonly #clients: Promise<void>[];
   #clock = 0;
   #ids = 0;
@@ -50,7 +50,7 @@ export class RecordedLoad {
   private constructor(cluster: Cluster, clientsPerNode: number) {
     this.#cluster = cluster;
     const clients = Array.from({ length: clientsPerNode * cluster.nodeCount }, (_, at) => at);
-    this.#clients = clients.map((at) => this.#client(at % cluster.nodeCount));
+    this.#clients = clients.map((at) => this.#runClient(at % cluster.nodeCount));
   }
 
   /** Creates the tables and starts the same number of clients on every node. */
@@ -64,11 +64,11 @@ export class RecordedLoad {
   }
 
   /** Waits until this many more writes and reads have completed. */
-  async progresses(what: string, more: number): Promise<void> {
+  async waitForProgress(phase: string, count: number): Promise<void> {
     const { acknowledged, read } = this.counts;
-    await eventually(`operations complete while ${what}`, () =>
+    await eventually(`operations complete while ${phase}`, () =>
       Promise.resolve(
-        this.counts.acknowledged >= acknowledged + more && this.counts.read >= read + more,
+        this.counts.acknowledged >= acknowledged + count && this.counts.read >= read + count,
       ),
     );
   }
@@ -82,38 +82,38 @@ export class RecordedLoad {
   /** Stops the clients and asserts that the history is linearizable. */
   async verify(): Promise<void> {
     await this.stop();
-    const done = await this.#idsDone();
-    const wasDone = new Set(done);
-    assert.equal(wasDone.size, done.length, 'no write took effect twice');
-    const ids = (outcome: Written['outcome']): readonly string[] =>
-      this.#written.filter((one) => one.outcome === outcome).map(({ id }) => id);
-    const lost = ids('acknowledged').filter((id) => !wasDone.has(id));
-    const refusedAndDone = ids('refused').filter((id) => wasDone.has(id));
-    assert.deepEqual({ lost, refusedAndDone }, { lost: [], refusedAndDone: [] });
+    const appliedIds = await this.#readAppliedIds();
+    const applied = new Set(appliedIds);
+    assert.equal(applied.size, appliedIds.length, 'no write took effect twice');
+    const ids = (outcome: WriteRecord['outcome']): readonly string[] =>
+      this.#writes.filter((record) => record.outcome === outcome).map(({ id }) => id);
+    const lost = ids('acknowledged').filter((id) => !applied.has(id));
+    const refusedButApplied = ids('refused').filter((id) => applied.has(id));
+    assert.deepEqual({ lost, refusedButApplied }, { lost: [], refusedButApplied: [] });
     for (const key of keys) {
-      const history = this.#historyOf(key, wasDone);
+      const history = this.#historyOf(key, applied);
       assert.ok(isLinearizable(modelFor(history), history), `${key} is not linearizable`);
     }
   }
 
   /** The applied writes, in order. */
-  async #idsDone(): Promise<readonly string[]> {
+  async #readAppliedIds(): Promise<readonly string[]> {
     const rows = await this.#cluster.query(0, 'SELECT id FROM done ORDER BY rowid', 'linearizable');
     return rows.map(([id]) => String(id));
   }
 
-  #historyOf(key: string, wasDone: ReadonlySet<string>): Operation<Input, string>[] {
+  #historyOf(key: string, applied: ReadonlySet<string>): Operation<Input, string>[] {
     const end = this.#clock + 1;
-    return this.#recorded
-      .filter((one) => one.key === key)
+    return this.#history
+      .filter((record) => record.key === key)
       .flatMap(({ operation, id }) => {
         if (operation.returned !== undefined || id === undefined) return [operation];
         // The outcome was unknown. By now the write has been applied or never will be.
-        return wasDone.has(id) ? [{ ...operation, returned: { at: end, output: undefined } }] : [];
+        return applied.has(id) ? [{ ...operation, returned: { at: end, output: undefined } }] : [];
       });
   }
 
-  async #client(at: number): Promise<void> {
+  async #runClient(at: number): Promise<void> {
     while (this.#running) {
       const key = keys[Math.floor(Math.random() * keys.length)] ?? keys[0];
       if (Math.random() < 0.5) await this.#read(at, key);
@@ -132,7 +132,7 @@ export class RecordedLoad {
     this.counts.read += 1;
     const returned = { at: ++this.#clock, output };
     const operation = { input: { kind: 'read', value: '' }, calledAt, returned } as const;
-    this.#recorded.push({ key, id: undefined, operation });
+    this.#history.push({ key, id: undefined, operation });
   }
 
   async #write(at: number, key: string): Promise<void> {
@@ -148,10 +148,10 @@ export class RecordedLoad {
     const response = await this.#request(at, '/db/execute?transaction', body);
     const outcome = outcomeOf(response);
     this.counts[outcome] += 1;
-    this.#written.push({ id, outcome });
+    this.#writes.push({ id, outcome });
     if (outcome === 'refused') return;
     const returned = outcome === 'unknown' ? undefined : { at: ++this.#clock, output: '' };
-    this.#recorded.push({ key, id, operation: { input: { kind, value }, calledAt, returned } });
+    this.#history.push({ key, id, operation: { input: { kind, value }, calledAt, returned } });
   }
 
   async #request(
@@ -168,7 +168,7 @@ export class RecordedLoad {
   }
 }
 
-const outcomeOf = (response: HttpResponse | 'not-sent' | undefined): Written['outcome'] => {
+const outcomeOf = (response: HttpResponse | 'not-sent' | undefined): WriteRecord['outcome'] => {
   if (response === undefined) return 'unknown';
   if (response === 'not-sent' || response.text.includes('"applied":"no"')) return 'refused';
   return response.status === 200 && !response.text.includes('"error"') ? 'acknowledged' : 'unknown';

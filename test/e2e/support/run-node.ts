@@ -20,11 +20,11 @@ export const startNode = (
 };
 
 /** Signals a child process and waits for it to exit. */
-export const ended = async (child: ChildProcess, signal: NodeJS.Signals): Promise<void> => {
+export const killAndWait = async (child: ChildProcess, signal: NodeJS.Signals): Promise<void> => {
   if (child.exitCode !== null || child.signalCode !== null) return;
-  const gone = new Promise((resolve) => child.once('exit', resolve));
+  const exited = new Promise((resolve) => child.once('exit', resolve));
   child.kill(signal);
-  await gone;
+  await exited;
 };
 
 /** Signals a process by ID and waits for it to exit. */

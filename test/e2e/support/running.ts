@@ -3,10 +3,10 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { stockadeProgram } from '#test/programs.ts';
 import { eventually } from './cluster.ts';
 
-export class Running {
+export class RunningCommand {
   readonly #child: ChildProcess;
-  readonly #ended: Promise<number | null>;
-  #isOver = false;
+  readonly #exitCode: Promise<number | null>;
+  #hasExited = false;
   #stdout = '';
   #stderr = '';
 
@@ -36,9 +36,9 @@ export class Running {
     });
     this.#child.stdin?.on('error', () => undefined);
     this.#child.stdin?.end(options.input ?? '');
-    this.#ended = new Promise((resolve) => {
+    this.#exitCode = new Promise((resolve) => {
       this.#child.once('close', (code) => {
-        this.#isOver = true;
+        this.#hasExited = true;
         resolve(code);
       });
     });
@@ -58,25 +58,25 @@ export class Running {
 
   /** Undefined until the process has exited and all its output has been read. */
   get code(): number | null | undefined {
-    return this.#isOver ? this.#child.exitCode : undefined;
+    return this.#hasExited ? this.#child.exitCode : undefined;
   }
 
   /** Waits for matching output. Fails if the process exits first. */
   waitForOutput(pattern: RegExp): Promise<RegExpExecArray> {
     return eventually(`the output matches ${String(pattern)}`, () => {
-      const found = pattern.exec(this.#stdout) ?? pattern.exec(this.#stderr);
-      if (found === null && this.#isOver) {
+      const match = pattern.exec(this.#stdout) ?? pattern.exec(this.#stderr);
+      if (match === null && this.#hasExited) {
         throw new Error(
-          `it ended without saying ${String(pattern)}:\n${this.#stdout}${this.#stderr}`,
+          `the process exited without printing ${String(pattern)}:\n${this.#stdout}${this.#stderr}`,
         );
       }
-      return Promise.resolve(found ?? undefined);
+      return Promise.resolve(match ?? undefined);
     });
   }
 
   /** Waits for the exit code. */
-  ended(): Promise<number | null> {
-    return this.#ended;
+  waitForExit(): Promise<number | null> {
+    return this.#exitCode;
   }
 
   kill(signal: NodeJS.Signals): void {
@@ -86,6 +86,6 @@ export class Running {
   /** Stops the process and returns its exit code. */
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
     if (this.#child.exitCode === null && this.#child.signalCode === null) this.#child.kill(signal);
-    return this.#ended;
+    return this.#exitCode;
   }
 }

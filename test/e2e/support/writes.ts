@@ -18,16 +18,16 @@ export const addUsers = async (
   const file = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as unknown[];
   for (const user of users) file.push({ ...user, password: hash, perms: ['query', 'execute'] });
   writeFileSync(cluster.file.auth, JSON.stringify(file));
-  for (const at of cluster.file.nodes.keys()) {
-    const { status, text } = await cluster.request(at, '/auth/reload', { method: 'POST' });
+  for (const nodeIndex of cluster.file.nodes.keys()) {
+    const { status, text } = await cluster.request(nodeIndex, '/auth/reload', { method: 'POST' });
     assert.equal(status, 200, text);
   }
 };
 
 /** The process id of a node's active writer, ignoring the spare. */
-export const writerPid = (cluster: Cluster, at: number): Promise<number> =>
+export const writerPid = (cluster: Cluster, nodeIndex: number): Promise<number> =>
   eventually('the node has a writer', async () => {
-    const { text } = await cluster.request(at, '/status');
+    const { text } = await cluster.request(nodeIndex, '/status');
     return Number(/"writer":\{"pid":(\d+)/.exec(text)?.[1]) || undefined;
   });
 
@@ -44,9 +44,9 @@ export const assertReplicasMatch = async (cluster: Cluster): Promise<void> => {
     return content?.nodes.every(({ agrees }) => agrees !== null) === true && content.result;
   });
   assert.equal(verification, 'agree');
-  for (const at of cluster.file.nodes.keys()) {
+  for (const nodeIndex of cluster.file.nodes.keys()) {
     assert.match(
-      (await cluster.request(at, '/metrics')).text,
+      (await cluster.request(nodeIndex, '/metrics')).text,
       /^stockade_digest_mismatches_total 0$/m,
     );
   }

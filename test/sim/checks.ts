@@ -24,13 +24,13 @@ export class SimulationFailure extends Error {
   override readonly name = 'SimulationFailure';
 }
 
-const must = (condition: boolean, sentence: string | (() => string)): void => {
+const check = (condition: boolean, reason: string | (() => string)): void => {
   if (condition) return;
-  throw new SimulationFailure(typeof sentence === 'string' ? sentence : sentence());
+  throw new SimulationFailure(typeof reason === 'string' ? reason : reason());
 };
 
 /** A node's last observed state in its current incarnation. */
-interface Seen {
+interface ObservedState {
   commitIndex: LogIndex;
   term: Term;
   isLeader: boolean;
@@ -41,13 +41,13 @@ export interface Checks {
   /** Terms that had a leader. */
   readonly leaders: ReadonlyMap<Term, NodeId>;
   readonly commitIndex: number;
-  started(node: TestNode): void;
+  onStart(node: TestNode): void;
   /** Called before a Ready is processed. */
   onReady(node: TestNode, ready: Ready): void;
   onSend(node: TestNode, message: Message): void;
   onApplied(node: TestNode, entry: Entry): void;
   /** Called right after a node has processed its Readys. */
-  afterTurn(node: TestNode, turn?: { readonly isCutShort: boolean }): void;
+  afterTurn(node: TestNode, turn?: { readonly isMidTurn: boolean }): void;
   /** Called when a disk's durable contents change. */
   onSynced(id: NodeId, before: HardState, contents: DiskContents): void;
 }
@@ -55,10 +55,10 @@ export interface Checks {
 /** @param diskOf returns a node's durable state, whether or not it is running */
 export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): Checks => {
   const leaders = new Map<Term, NodeId>();
-  const seen = new Map<TestNode, Seen>();
+  const observed = new Map<TestNode, ObservedState>();
   const entries = new Map<string, { readonly entry: Entry; readonly prevTerm: Term | undefined }>();
-  const committed: (Term | undefined)[] = [termZero];
-  const committedIn: (Term | undefined)[] = [termZero];
+  const committedTerms: (Term | undefined)[] = [termZero];
+  const committedInTerm: (Term | undefined)[] = [termZero];
   const applied = new Map<LogIndex, Entry>();
   const appliedCommands = new Map<string, LogIndex>();
   let commitIndex = 0;
@@ -76,8 +76,8 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
       if (known === undefined) entries.set(key, { entry, prevTerm });
       else {
         const isSame = known.entry.kind === entry.kind && known.entry.data === entry.data;
-        must(isSame, `log matching: ${node.id} holds another entry ${key}`);
-        must(
+        check(isSame, `log matching: ${node.id} holds another entry ${key}`);
+        check(
           known.prevTerm === undefined || prevTerm === undefined || known.prevTerm === prevTerm,
           `log matching: ${node.id} holds another entry before ${key}`,
         );
@@ -90,47 +90,49 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
   const checkReady = (node: TestNode, ready: Ready): void => {
     const { role } = ready.softState;
     if (role === 'leader') {
-      must(ready.truncateFrom === undefined, `leader append-only: ${node.id} truncates its log`);
-      must(ready.snapshot === undefined, `leader append-only: ${node.id} replaces its log`);
+      check(ready.truncateFrom === undefined, `leader append-only: ${node.id} truncates its log`);
+      check(ready.snapshot === undefined, `leader append-only: ${node.id} replaces its log`);
     }
-    must(
+    check(
       ready.mustSync ===
         (ready.entries.length > 0 ||
           ready.hardState !== undefined ||
           ready.truncateFrom !== undefined ||
           ready.snapshot !== undefined),
-      `${node.id} asks for a sync exactly when there is something to write`,
+      `${node.id} must request a sync exactly when there is something to write`,
     );
-    must(ready.commitIndex <= node.raft.commitIndex, `${node.id} applies what is not committed`);
+    check(ready.commitIndex <= node.raft.commitIndex, `${node.id} applies an uncommitted entry`);
   };
 
-  const holds = (id: NodeId, index: LogIndex, term: Term): boolean => {
+  const hasDurableEntry = (id: NodeId, index: LogIndex, term: Term): boolean => {
     const contents = diskOf(id);
     if (contents === undefined) return false;
     return contents.compactedIndex >= index || termOn(contents, index) === term;
   };
 
   /** Commit never passes what a quorum has on disk (3.5, 10.2.1); only leaders commit first. */
-  const checkNewCommit = (node: TestNode, before: Seen): void => {
+  const checkNewCommit = (node: TestNode, before: ObservedState): void => {
     const { raft, disk } = node;
-    must(
+    check(
       // A removed leader commits its removal and steps down in one turn.
       raft.softState.role === 'leader' || (before.isLeader && raft.softState.term === before.term),
       () => `${node.id} commits ${raft.commitIndex} before any leader does`,
     );
     for (let index = indexAfter(raft.commitIndex, 0); index > commitIndex; ) {
       const term = termOn(disk.written, index);
-      if (committed[index] === undefined) committed[index] = term;
-      committedIn[index] ??= raft.softState.term;
+      if (committedTerms[index] === undefined) committedTerms[index] = term;
+      committedInTerm[index] ??= raft.softState.term;
       index = indexAfter(index, -1);
     }
     commitIndex = raft.commitIndex;
     const term = termOn(disk.written, raft.commitIndex);
-    must(term === raft.softState.term, `${node.id} commits an entry of another term by counting`);
+    check(term === raft.softState.term, `${node.id} commits an entry of another term by counting`);
     if (term === undefined) return;
-    const result = quorumVote(raft.membership, (id) => holds(id, raft.commitIndex, term));
-    must(result === 'won', () => {
-      const names = membersOf(raft.membership).filter((id) => holds(id, raft.commitIndex, term));
+    const result = quorumVote(raft.membership, (id) => hasDurableEntry(id, raft.commitIndex, term));
+    check(result === 'won', () => {
+      const names = membersOf(raft.membership).filter((id) =>
+        hasDurableEntry(id, raft.commitIndex, term),
+      );
       return `${node.id} commits ${raft.commitIndex} that only ${names.join(' ')} have on disk`;
     });
   };
@@ -139,9 +141,9 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
   const checkNewLeader = (node: TestNode): void => {
     const { term } = node.raft.softState;
     const other = leaders.get(term);
-    must(
+    check(
       other === undefined || other === node.id,
-      `election safety: ${node.id} and ${other} lead in term ${term}`,
+      `election safety: ${node.id} and ${other} are both leaders of term ${term}`,
     );
     if (other !== undefined) return;
     leaders.set(term, node.id);
@@ -149,27 +151,27 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     const last = logIndex(
       Math.max(
         0,
-        committedIn.findLastIndex((inTerm) => (inTerm ?? 0) < term),
+        committedInTerm.findLastIndex((inTerm) => (inTerm ?? 0) < term),
       ),
     );
-    must(
+    check(
       node.disk.written.compactedIndex > last ||
-        termOn(node.disk.written, last) === committed[last],
-      `leader completeness: ${node.id} leads in term ${term} without committed entry ${last}`,
+        termOn(node.disk.written, last) === committedTerms[last],
+      `leader completeness: ${node.id} is the leader of term ${term} without committed entry ${last}`,
     );
   };
 
-  const checkCommit = (node: TestNode, before: Seen, isCutShort: boolean): void => {
+  const checkCommit = (node: TestNode, before: ObservedState, isMidTurn: boolean): void => {
     const { raft, disk } = node;
-    must(raft.commitIndex >= before.commitIndex, `the commit index of ${node.id} went back`);
+    check(raft.commitIndex >= before.commitIndex, `the commit index of ${node.id} decreased`);
     if (raft.commitIndex > commitIndex) checkNewCommit(node, before);
     const { compactedIndex } = disk.written;
     if (raft.commitIndex === before.commitIndex || raft.commitIndex < compactedIndex) return;
     // In mid-turn, a node may not yet have written entries that it knows are committed.
-    if (isCutShort) return;
-    must(
-      termOn(disk.written, raft.commitIndex) === committed[raft.commitIndex],
-      () => `${node.id} takes another entry ${raft.commitIndex} for committed`,
+    if (isMidTurn) return;
+    check(
+      termOn(disk.written, raft.commitIndex) === committedTerms[raft.commitIndex],
+      () => `${node.id} commits a different entry at ${raft.commitIndex}`,
     );
   };
 
@@ -177,23 +179,24 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
   const checkDurable = (node: TestNode, message: Message): void => {
     const { durable } = node.disk;
     const { term, votedFor } = durable.hardState;
-    const needs = (condition: boolean, what: string): void =>
-      must(
+    const requireDurable = (condition: boolean, dependency: string): void =>
+      check(
         condition,
-        () => `${describeMessage(message)} left before ${what} was on disk (${term}/${votedFor})`,
+        () =>
+          `${describeMessage(message)} was sent before ${dependency} was on disk (${term}/${votedFor})`,
       );
-    const isPromise =
+    const isBinding =
       message.kind === 'append-reply' || (message.kind === 'vote-reply' && !message.preVote);
-    if (isPromise || message.kind === 'append' || message.kind === 'heartbeat-reply') {
-      needs(term >= message.term, 'its term');
+    if (isBinding || message.kind === 'append' || message.kind === 'heartbeat-reply') {
+      requireDurable(term >= message.term, 'its term');
     }
     // A response from an earlier term may acknowledge an entry that has since been replaced, even
     // by the write that the response waited for.
-    const isLate = node.raft.softState.term > message.term;
-    if (message.kind === 'append-reply' && message.accepted && !isLate) {
-      needs(lastIndexOf(durable) >= message.matchIndex, 'what it acknowledges');
+    const isFromEarlierTerm = node.raft.softState.term > message.term;
+    if (message.kind === 'append-reply' && message.accepted && !isFromEarlierTerm) {
+      requireDurable(lastIndexOf(durable) >= message.matchIndex, 'what it acknowledges');
       const { matchIndex } = message;
-      needs(
+      requireDurable(
         durable.compactedIndex >= matchIndex ||
           termOn(durable, matchIndex) === termOn(node.disk.written, matchIndex) ||
           termOn(node.disk.written, matchIndex) === undefined,
@@ -201,10 +204,13 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
       );
     }
     if (message.kind === 'vote-reply' && message.granted && !message.preVote) {
-      needs(term > message.term || votedFor === message.to, 'its vote');
+      requireDurable(term > message.term || votedFor === message.to, 'its vote');
     }
     if (message.kind === 'vote-request' && !message.preVote) {
-      needs(term > message.term || (term === message.term && votedFor === node.id), 'its vote');
+      requireDurable(
+        term > message.term || (term === message.term && votedFor === node.id),
+        'its vote',
+      );
     }
   };
 
@@ -213,12 +219,12 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     get commitIndex() {
       return commitIndex;
     },
-    started(node) {
+    onStart(node) {
       const { commitIndex: commit, softState } = node.raft;
-      seen.set(node, { commitIndex: commit, term: softState.term, isLeader: false });
-      must(
+      observed.set(node, { commitIndex: commit, term: softState.term, isLeader: false });
+      check(
         softState.term >= node.disk.durable.hardState.term,
-        `the term of ${node.id} went back over a restart`,
+        `the term of ${node.id} decreased after a restart`,
       );
     },
     onReady(node, ready) {
@@ -227,40 +233,43 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     },
     onSend: checkDurable,
     onApplied(node, entry) {
-      must(
-        (committed[entry.index] ?? entry.term) === entry.term,
+      check(
+        (committedTerms[entry.index] ?? entry.term) === entry.term,
         () => `state machine safety: ${node.id} applies another entry ${entry.index}`,
       );
       const other = applied.get(entry.index);
-      must(
+      check(
         other === undefined || (other.term === entry.term && other.data === entry.data),
         () => `state machine safety: ${node.id} applies another entry ${entry.index}`,
       );
-      must(entry.index <= lastIndexOf(node.disk.durable), `${node.id} applies what is not on disk`);
+      check(
+        entry.index <= lastIndexOf(node.disk.durable),
+        `${node.id} applies an entry that is not durable`,
+      );
       applied.set(entry.index, entry);
       const id = commandOf(entry)?.id;
       if (id === undefined) return;
       const before = appliedCommands.get(id);
-      must(
+      check(
         before === undefined || before === entry.index,
         `command ${id} is applied at ${before} and at ${entry.index}`,
       );
       appliedCommands.set(id, entry.index);
     },
-    afterTurn(node, { isCutShort } = { isCutShort: false }) {
-      const before = seen.get(node);
+    afterTurn(node, { isMidTurn } = { isMidTurn: false }) {
+      const before = observed.get(node);
       if (before === undefined) return;
       const { softState } = node.raft;
-      must(softState.term >= before.term, `the term of ${node.id} went back`);
+      check(softState.term >= before.term, `the term of ${node.id} decreased`);
       if (softState.role === 'leader') checkNewLeader(node);
-      checkCommit(node, before, isCutShort);
-      if (!isCutShort) before.commitIndex = node.raft.commitIndex;
+      checkCommit(node, before, isMidTurn);
+      if (!isMidTurn) before.commitIndex = node.raft.commitIndex;
       before.term = softState.term;
       before.isLeader = softState.role === 'leader';
     },
     onSynced(id, before, { hardState }) {
-      must(hardState.term >= before.term, `the term on the disk of ${id} went back`);
-      must(
+      check(hardState.term >= before.term, `the term on the disk of ${id} decreased`);
+      check(
         hardState.term > before.term ||
           before.votedFor === undefined ||
           hardState.votedFor === before.votedFor,

@@ -33,7 +33,7 @@ export const createEventQueue = (): EventQueue => {
     return true;
   };
 
-  const sink = (start: number): void => {
+  const siftDown = (start: number): void => {
     let parent = start;
     for (;;) {
       const left = parent * 2 + 1;
@@ -62,7 +62,7 @@ export const createEventQueue = (): EventQueue => {
       if (next === undefined || last === undefined) return false;
       if (heap.length > 0) {
         heap[0] = last;
-        sink(0);
+        siftDown(0);
       }
       now = next.time;
       next.action();

@@ -25,7 +25,7 @@ export interface FaultProfile {
   readonly pauseEveryMs: number;
   readonly clockJumpEveryMs: number;
   /** How often a leader is suspended and partitioned; see sim-operator.ts. */
-  readonly leaderSleepsEveryMs: number;
+  readonly suspendLeaderEveryMs: number;
   readonly diskLossEveryMs: number;
   readonly diskReplacementEveryMs: number;
   readonly backUpEveryMs: number;
@@ -58,7 +58,7 @@ export const drawFaultProfile = (random: Random): FaultProfile => {
     compactEveryMs: every(100),
     pauseEveryMs: every(600),
     clockJumpEveryMs: every(500),
-    leaderSleepsEveryMs: Number.POSITIVE_INFINITY,
+    suspendLeaderEveryMs: Number.POSITIVE_INFINITY,
     diskLossEveryMs: every(3000),
     diskReplacementEveryMs: every(1500),
     backUpEveryMs: 100,
@@ -87,7 +87,7 @@ export const noFaults: FaultProfile = {
   compactEveryMs: Number.POSITIVE_INFINITY,
   pauseEveryMs: Number.POSITIVE_INFINITY,
   clockJumpEveryMs: Number.POSITIVE_INFINITY,
-  leaderSleepsEveryMs: Number.POSITIVE_INFINITY,
+  suspendLeaderEveryMs: Number.POSITIVE_INFINITY,
   diskLossEveryMs: Number.POSITIVE_INFINITY,
   diskReplacementEveryMs: Number.POSITIVE_INFINITY,
   backUpEveryMs: Number.POSITIVE_INFINITY,

@@ -7,7 +7,7 @@ import { type Input, modelFor } from './workload.ts';
 type History = readonly Operation<Input, string>[];
 
 /** `write 1 @ 1-4` ran from time 1 to 4, `@ 1-` never returned, and `read 1` returned 1. */
-const operationFrom = (line: string): Operation<Input, string> => {
+const parseOperation = (line: string): Operation<Input, string> => {
   const [, kind, value = '', from, to] = /^(\w+) (\S*) ?@ (\d+)-(\d*)$/.exec(line) ?? [];
   assert.ok(kind === 'read' || kind === 'write' || kind === 'append', line);
   const output = kind === 'read' ? value : '';
@@ -16,7 +16,7 @@ const operationFrom = (line: string): Operation<Input, string> => {
 };
 
 const checkHistory = (...lines: readonly string[]): boolean => {
-  const history: History = lines.map(operationFrom);
+  const history: History = lines.map(parseOperation);
   return isLinearizable(modelFor(history), history);
 };
 
@@ -66,10 +66,13 @@ test('sequential appends keep their order', () => {
 
 test('a write without a response cannot be ordered after its known completion time', () => {
   const lost = { input: { kind: 'write', value: '1' }, calledAt: 1 } as const;
-  const read = operationFrom('read  @ 8-9');
-  const by = (at: number): History => [{ ...lost, returned: { at, output: undefined } }, read];
-  assert.ok(isLinearizable(modelFor(by(10)), by(10)));
-  assert.ok(!isLinearizable(modelFor(by(5)), by(5)));
+  const read = parseOperation('read  @ 8-9');
+  const completedBy = (at: number): History => [
+    { ...lost, returned: { at, output: undefined } },
+    read,
+  ];
+  assert.ok(isLinearizable(modelFor(completedBy(10)), completedBy(10)));
+  assert.ok(!isLinearizable(modelFor(completedBy(5)), completedBy(5)));
 });
 
 test('a long history of concurrent appends can be checked', () => {

@@ -43,19 +43,19 @@ export const isLinearizable = <State extends string, Input, Output>(
   history: readonly Operation<Input, Output>[],
 ): boolean => {
   const events = eventsOf(history);
-  const tried = new Set<string>();
+  const visited = new Set<string>();
   const placed: { readonly operation: number; readonly before: State; readonly at: number }[] = [];
   const isPlaced = new Array<boolean>(history.length).fill(false);
-  let open = history.filter(({ returned }) => returned !== undefined).length;
-  let bits = 0n;
+  let unplacedCount = history.filter(({ returned }) => returned !== undefined).length;
+  let placedBits = 0n;
   let state = model.initial;
   let position = 0;
 
   const place = (operation: number, next: State): void => {
     placed.push({ operation, before: state, at: position });
     isPlaced[operation] = true;
-    if (history[operation]?.returned !== undefined) open -= 1;
-    bits |= 1n << BigInt(operation);
+    if (history[operation]?.returned !== undefined) unplacedCount -= 1;
+    placedBits |= 1n << BigInt(operation);
     state = next;
     position = 0;
   };
@@ -64,14 +64,14 @@ export const isLinearizable = <State extends string, Input, Output>(
     const last = placed.pop();
     if (last === undefined) return false;
     isPlaced[last.operation] = false;
-    if (history[last.operation]?.returned !== undefined) open += 1;
-    bits &= ~(1n << BigInt(last.operation));
+    if (history[last.operation]?.returned !== undefined) unplacedCount += 1;
+    placedBits &= ~(1n << BigInt(last.operation));
     state = last.before;
     position = last.at + 1;
     return true;
   };
 
-  while (open > 0) {
+  while (unplacedCount > 0) {
     const event = events[position];
     if (event === undefined) {
       if (!backtrack()) return false;
@@ -88,13 +88,13 @@ export const isLinearizable = <State extends string, Input, Output>(
       continue;
     }
     const next = model.step(state, operation.input, operation.returned?.output);
-    const key = `${bits | (1n << BigInt(event.operation))}:${next}`;
-    if (next === undefined || tried.has(key)) {
+    const key = `${placedBits | (1n << BigInt(event.operation))}:${next}`;
+    if (next === undefined || visited.has(key)) {
       position += 1;
       continue;
     }
-    if (tried.size >= attemptsMax) throw new RangeError('the history is too complex to check');
-    tried.add(key);
+    if (visited.size >= attemptsMax) throw new RangeError('the history is too complex to check');
+    visited.add(key);
     place(event.operation, next);
   }
   return true;

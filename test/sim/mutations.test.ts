@@ -17,6 +17,6 @@ test('MUTATIONS.md lists every mutation as caught', () => {
   for (const { name, file } of mutations) {
     const row = table.split('\n').find((line) => line.startsWith(`| ${name} | ${file} |`));
     assert.ok(row, `${name}: run mutations-main.ts`);
-    assert.ok(!row.endsWith('| - | - |'), `${name} is caught by nothing`);
+    assert.ok(!row.endsWith('| - | - |'), `${name} is not caught`);
   }
 });

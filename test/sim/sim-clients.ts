@@ -4,7 +4,7 @@ import type { ProposeResult } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { SimulationFailure } from './checks.ts';
 import { isLinearizable, type Operation } from './linearizability.ts';
-import { type Incarnation, type NodeListener, runIn, type SimNode } from './sim-node.ts';
+import { type Incarnation, type NodeListener, runOnNode, type SimNode } from './sim-node.ts';
 import { commandOf, encodeCommand, type Input, modelFor } from './workload.ts';
 import type { World } from './world.ts';
 
@@ -14,13 +14,13 @@ const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 const clientTimeoutMs = 150;
 const clientCount = 3;
 
-const staleRead = ({ node }: Incarnation, index: LogIndex, committed: number): string =>
+const describeStaleRead = ({ node }: Incarnation, index: LogIndex, committed: number): string =>
   `${node.id} reads at ${index} although ${committed} was committed when the read began`;
 
 /** A unique command ID. The client's logical clock never repeats. */
 const idOf = (calledAt: number): string => `c${calledAt}`;
 
-interface Open {
+interface PendingOperation {
   readonly key: string;
   readonly input: Input;
   readonly calledAt: number;
@@ -32,7 +32,7 @@ interface Open {
   /** Reads by read index: the index to wait for, once it is known. */
   readAt: LogIndex | undefined;
   readContext: number | undefined;
-  isOver: boolean;
+  isFinished: boolean;
   readonly proceed: () => void;
 }
 
@@ -53,82 +53,83 @@ export interface Workload {
 export const createSimClients = (): Workload => {
   const histories = new Map<string, Operation<Input, string>[]>();
   const appliedAt = new Map<string, number>();
-  let open: Open[] = [];
+  let pending: PendingOperation[] = [];
   let clock = 0;
-  let numbers = 0;
+  let counter = 0;
   let completed = 0;
   let isStopped = false;
 
-  const record = (one: Open, output: string | undefined): void => {
-    const history = histories.get(one.key) ?? [];
-    histories.set(one.key, history);
+  const record = (op: PendingOperation, output: string | undefined): void => {
+    const history = histories.get(op.key) ?? [];
+    histories.set(op.key, history);
     clock += 1;
     const returned = output === undefined ? undefined : { at: clock, output };
-    history.push({ input: one.input, calledAt: one.calledAt, returned });
+    history.push({ input: op.input, calledAt: op.calledAt, returned });
   };
 
-  const end = (one: Open, outcome: { readonly output: string } | 'failed' | 'unknown'): void => {
-    if (one.isOver) return;
-    one.isOver = true;
-    open = open.filter((other) => other !== one);
+  const finish = (
+    op: PendingOperation,
+    outcome: { readonly output: string } | 'failed' | 'unknown',
+  ): void => {
+    if (op.isFinished) return;
+    op.isFinished = true;
+    pending = pending.filter((other) => other !== op);
     if (outcome === 'unknown') {
       // A read without a response does not constrain the history.
-      if (one.input.kind !== 'read') record(one, undefined);
+      if (op.input.kind !== 'read') record(op, undefined);
     } else if (outcome !== 'failed') {
       completed += 1;
-      record(one, outcome.output);
+      record(op, outcome.output);
     }
-    one.proceed();
+    op.proceed();
   };
 
-  const outputOf = (one: Open): string =>
-    one.input.kind === 'read' ? (one.incarnation.values.get(one.key) ?? '') : '';
+  const outputOf = (op: PendingOperation): string =>
+    op.input.kind === 'read' ? (op.incarnation.values.get(op.key) ?? '') : '';
 
   const inputFor = (world: World, key: string): Input => {
-    numbers += 1;
+    counter += 1;
     if (world.random.chance(0.4)) return { kind: 'read', value: '' };
-    return { kind: key.startsWith('list') ? 'append' : 'write', value: String(numbers) };
+    return { kind: key.startsWith('list') ? 'append' : 'write', value: String(counter) };
   };
 
-  const begin = (world: World, one: Open, { node }: Incarnation): boolean => {
-    if (one.input.kind === 'read' && world.random.chance(0.7)) {
-      numbers += 1;
-      one.readContext = numbers;
-      return node.raft.readIndex(numbers) === undefined;
+  const begin = (world: World, op: PendingOperation, { node }: Incarnation): boolean => {
+    if (op.input.kind === 'read' && world.random.chance(0.7)) {
+      counter += 1;
+      op.readContext = counter;
+      return node.raft.readIndex(counter) === undefined;
     }
     const proposed: ProposeResult =
-      one.input.kind === 'read'
+      op.input.kind === 'read'
         ? node.raft.proposeBarrier()
-        : node.raft.propose(
-            encodeCommand({ id: idOf(one.calledAt), key: one.key, input: one.input }),
-          );
-    if (proposed.kind === 'accepted') one.proposed = proposed;
+        : node.raft.propose(encodeCommand({ id: idOf(op.calledAt), key: op.key, input: op.input }));
+    if (proposed.kind === 'accepted') op.proposed = proposed;
     return proposed.kind === 'accepted';
   };
 
   const targetOf = (world: World): SimNode => {
-    const leading = world.nodes.filter(
+    const leaders = world.nodes.filter(
       (sim) =>
         sim.incarnation?.node.raft.softState.role === 'leader' &&
         sim.pausedUntil <= world.queue.now,
     );
     return world.random.pick(
-      leading.length > 0 && world.random.chance(0.9) ? leading : world.nodes,
+      leaders.length > 0 && world.random.chance(0.9) ? leaders : world.nodes,
     );
   };
 
-  const next = (world: World): void => {
+  const scheduleNext = (world: World): void => {
     if (isStopped) return;
     world.queue.schedule(1 + world.random.below(25), () => {
       const target = targetOf(world);
       const { incarnation } = target;
       const key = world.random.pick(keys);
       if (incarnation === undefined) {
-        next(world);
+        scheduleNext(world);
         return;
       }
       clock += 1;
-      const one: Open = {
+      const op: PendingOperation = {
         key,
         input: inputFor(world, key),
         calledAt: clock,
@@ -137,19 +138,19 @@ export const createSimClients = (): Workload => {
         proposed: undefined,
         readAt: undefined,
         readContext: undefined,
-        isOver: false,
-        proceed: () => next(world),
+        isFinished: false,
+        proceed: () => scheduleNext(world),
       };
-      if (one.input.kind === 'read') world.counts.reads += 1;
+      if (op.input.kind === 'read') world.counts.reads += 1;
       else world.counts.writes += 1;
-      open.push(one);
-      runIn(world, target, (running) => {
-        if (running === incarnation && !one.isOver && !begin(world, one, incarnation))
-          end(one, 'failed');
+      pending.push(op);
+      runOnNode(world, target, (running) => {
+        if (running === incarnation && !op.isFinished && !begin(world, op, incarnation))
+          finish(op, 'failed');
       });
       world.queue.schedule(clientTimeoutMs, () => {
-        if (!one.isOver) world.counts.unknownOutcomes += 1;
-        end(one, 'unknown');
+        if (!op.isFinished) world.counts.unknownOutcomes += 1;
+        finish(op, 'unknown');
       });
     });
   };
@@ -164,44 +165,44 @@ export const createSimClients = (): Workload => {
         const id = commandOf(entry)?.id;
         clock += 1;
         if (id !== undefined && !appliedAt.has(id)) appliedAt.set(id, clock);
-        for (const one of open) {
-          if (one.incarnation !== incarnation || one.proposed?.index !== entry.index) continue;
+        for (const op of pending) {
+          if (op.incarnation !== incarnation || op.proposed?.index !== entry.index) continue;
           // Another entry has this index, so the proposal can never commit.
-          if (one.proposed.term !== entry.term) end(one, 'failed');
-          else end(one, { output: outputOf(one) });
+          if (op.proposed.term !== entry.term) finish(op, 'failed');
+          else finish(op, { output: outputOf(op) });
         }
       },
       onReadState(incarnation, { context, index, refused }) {
-        for (const one of open) {
-          if (one.incarnation !== incarnation || one.readContext !== context) continue;
-          if (refused) end(one, 'failed');
-          else if (index >= one.committed) one.readAt = index;
-          else throw new SimulationFailure(staleRead(incarnation, index, one.committed));
+        for (const op of pending) {
+          if (op.incarnation !== incarnation || op.readContext !== context) continue;
+          if (refused) finish(op, 'failed');
+          else if (index >= op.committed) op.readAt = index;
+          else throw new SimulationFailure(describeStaleRead(incarnation, index, op.committed));
         }
       },
       afterTurn(incarnation) {
-        for (const one of open) {
-          if (one.incarnation !== incarnation || one.readAt === undefined) continue;
-          if (incarnation.node.database.appliedIndex >= one.readAt)
-            end(one, { output: outputOf(one) });
+        for (const op of pending) {
+          if (op.incarnation !== incarnation || op.readAt === undefined) continue;
+          if (incarnation.node.database.appliedIndex >= op.readAt)
+            finish(op, { output: outputOf(op) });
         }
       },
     },
     start(world) {
-      for (let client = 0; client < clientCount; client += 1) next(world);
+      for (let client = 0; client < clientCount; client += 1) scheduleNext(world);
     },
     stop() {
       isStopped = true;
     },
     check() {
-      for (const one of [...open]) end(one, 'unknown');
-      const known = (operation: Operation<Input, string>): Operation<Input, string>[] => {
+      for (const op of [...pending]) finish(op, 'unknown');
+      const resolveOutcome = (operation: Operation<Input, string>): Operation<Input, string>[] => {
         if (operation.returned !== undefined) return [operation];
         const at = appliedAt.get(idOf(operation.calledAt));
         return at === undefined ? [] : [{ ...operation, returned: { at, output: undefined } }];
       };
       for (const [key, operations] of histories) {
-        const history = operations.flatMap(known);
+        const history = operations.flatMap(resolveOutcome);
         if (isLinearizable(modelFor(history), history)) continue;
         throw new SimulationFailure(`the history of ${key} is not linearizable`);
       }

@@ -32,7 +32,7 @@ export interface DiskOptions {
   readonly now: () => number;
 }
 
-interface Pending {
+interface PendingBatch {
   readonly batch: DiskBatch;
   readonly records: readonly LogRecord[];
 }
@@ -40,7 +40,7 @@ interface Pending {
 /** Describes a crash. */
 export interface DiskCrash {
   /** Writes that become durable without being acknowledged. */
-  readonly kept: number;
+  readonly survivingBatches: number;
   /** The power failed too, so any unsynced data may be lost. */
   readonly isPowerCut: boolean;
 }
@@ -51,7 +51,7 @@ export interface CrashedDisk {
   /** The power or the disk failed during a write. */
   readonly isTorn: boolean;
   /** Some written data was lost. */
-  readonly hasLost: boolean;
+  readonly lostWrites: boolean;
 }
 
 const directory = '/raft';
@@ -59,7 +59,7 @@ const directory = '/raft';
 /** Upper bound on disk operations before a power failure during a write or recovery. */
 const operationsMax = 8;
 
-const bytesOf = ({ below }: Random): Bytes => ({
+const toByteSource = ({ below }: Random): Bytes => ({
   below,
   bytes: (length) => Uint8Array.from({ length }, () => below(256)),
 });
@@ -72,9 +72,9 @@ export class SimDisk implements NodeDisk {
   readonly #log: SegmentedLog;
   readonly #state: LogState;
   readonly #model: MemoryDisk;
-  #pending: Pending[] = [];
+  #pending: PendingBatch[] = [];
   /** Batches whose sync failed. They may or may not be durable. */
-  #doubtful = 0;
+  #inDoubtCount = 0;
 
   /** Opens the log of a disk. */
   constructor(files: SimulatedDisk, options: DiskOptions) {
@@ -85,17 +85,17 @@ export class SimDisk implements NodeDisk {
       { directory, segmentBytes, recentBytesMax },
       {
         files,
-        random: bytesOf(random),
+        random: toByteSource(random),
         clock: { monotonicMs: now, wallMs: now, processorMs: now },
       },
     );
     const { recovered } = this.#log;
-    const known = (entries: readonly Entry[]): readonly Entry[] =>
+    const canonical = (entries: readonly Entry[]): readonly Entry[] =>
       entries.map((entry) => registry.canonical(entry));
     this.recovered = {
       ...recovered,
-      recentEntries: known(recovered.recentEntries),
-      configurationEntries: known(recovered.configurationEntries),
+      recentEntries: canonical(recovered.recentEntries),
+      configurationEntries: canonical(recovered.configurationEntries),
     };
     this.#state = LogState.of(recovered);
     this.#model = createMemoryDisk(this.#contents());
@@ -115,23 +115,26 @@ export class SimDisk implements NodeDisk {
 
   write(batch: DiskBatch): void {
     const entries = batch.entries.map((entry) => this.#options.registry.canonical(entry));
-    const same = { ...batch, entries };
-    this.#pending.push({ batch: same, records: appendRecords(same, this.#state) });
-    this.#model.write(same);
+    const canonicalBatch = { ...batch, entries };
+    this.#pending.push({
+      batch: canonicalBatch,
+      records: appendRecords(canonicalBatch, this.#state),
+    });
+    this.#model.write(canonicalBatch);
   }
 
   /** Writes the oldest batches with one sync. Throws disk errors. */
   syncNext(count = 1): number | undefined {
-    const some = this.#pending.slice(0, count);
-    if (some.length === 0) return undefined;
-    this.#doubtful = some.length;
-    this.#log.append(encodeBatch(some.flatMap(({ records }) => records)));
-    return this.#settled(some.length);
+    const batches = this.#pending.slice(0, count);
+    if (batches.length === 0) return undefined;
+    this.#inDoubtCount = batches.length;
+    this.#log.append(encodeBatch(batches.flatMap(({ records }) => records)));
+    return this.#markSynced(batches.length);
   }
 
   /** Records that a write was refused by a full disk and stored nothing. */
   onDiskFull(): void {
-    this.#doubtful = 0;
+    this.#inDoubtCount = 0;
   }
 
   compact(index: LogIndex): void {
@@ -151,14 +154,14 @@ export class SimDisk implements NodeDisk {
       found.kind === 'entries'
         ? found.entries
         : this.#log.read(from, bytesMax).filter(({ index }) => index < found.below);
-    return entries.map((entry) => this.#checked(entry));
+    return entries.map((entry) => this.#verifyEntry(entry));
   }
 
   /** Crashes and returns the disk with its log recovered. */
-  afterCrash({ kept, isPowerCut }: DiskCrash): CrashedDisk {
+  afterCrash({ survivingBatches, isPowerCut }: DiskCrash): CrashedDisk {
     const written = copyOf(this.written);
-    const possible = this.#lastWrites(kept);
-    const random = bytesOf(this.#options.random);
+    const possible = this.#performLastWrites(survivingBatches);
+    const random = toByteSource(this.#options.random);
     let files = isPowerCut ? this.files.cutPower(random) : this.files.crash();
     files.availableBytes = Number.POSITIVE_INFINITY;
     for (;;) {
@@ -168,9 +171,9 @@ export class SimDisk implements NodeDisk {
       try {
         const next = new SimDisk(files, this.#options);
         files.operationsLeft = undefined;
-        next.#mustBeOneOf(possible);
+        next.#assertOneOf(possible);
         const isTorn = possible.length > 1;
-        return { next, isTorn, hasLost: !isSame(next.durable, written) };
+        return { next, isTorn, lostWrites: !contentsMatch(next.durable, written) };
       } catch (error) {
         if (!(error instanceof PowerCut)) throw failureOf(error);
         files = files.cutPower(random);
@@ -179,9 +182,9 @@ export class SimDisk implements NodeDisk {
   }
 
   /** Performs the last writes, possibly tearing one, and returns the permitted log contents. */
-  #lastWrites(kept: number): readonly DiskContents[] {
-    if (this.#doubtful > 0) return this.#withAndWithout(this.#doubtful);
-    this.syncNext(kept);
+  #performLastWrites(survivingBatches: number): readonly DiskContents[] {
+    if (this.#inDoubtCount > 0) return this.#possibleOutcomes(this.#inDoubtCount);
+    this.syncNext(survivingBatches);
     const { chance, below } = this.#options.random;
     if (this.#pending.length === 0 || chance(0.3)) return [this.durable];
     const count = 1 + below(Math.min(3, this.#pending.length));
@@ -191,36 +194,36 @@ export class SimDisk implements NodeDisk {
       return [this.durable];
     } catch (error) {
       if (!(error instanceof PowerCut)) throw error;
-      return this.#withAndWithout(count);
+      return this.#possibleOutcomes(count);
     } finally {
       this.files.operationsLeft = undefined;
     }
   }
 
   /** A batch is durable as a whole or not at all. */
-  #withAndWithout(count: number): readonly DiskContents[] {
+  #possibleOutcomes(count: number): readonly DiskContents[] {
     const without = copyOf(this.durable);
     this.#model.syncNext(count);
     return [without, this.durable];
   }
 
-  #settled(count: number): number | undefined {
-    this.#doubtful = 0;
+  #markSynced(count: number): number | undefined {
+    this.#inDoubtCount = 0;
     this.#pending = this.#pending.slice(count);
     return this.#model.syncNext(count);
   }
 
-  #mustBeOneOf(possible: readonly DiskContents[]): void {
-    if (possible.some((contents) => isSame(this.durable, contents))) return;
+  #assertOneOf(possible: readonly DiskContents[]): void {
+    if (possible.some((contents) => contentsMatch(this.durable, contents))) return;
     throw new SimulationFailure(
-      `the log came back as ${describe(this.durable)}, and not as ${possible.map(describe).join(' or ')}`,
+      `the log was recovered as ${describe(this.durable)}, and not as ${possible.map(describe).join(' or ')}`,
     );
   }
 
   /** An entry that was read must be the one that was written. */
-  #checked(entry: Entry): Entry {
-    const known = this.#options.registry.canonical(entry);
-    if (termOn(this.written, entry.index) === known.term) return known;
+  #verifyEntry(entry: Entry): Entry {
+    const canonical = this.#options.registry.canonical(entry);
+    if (termOn(this.written, entry.index) === canonical.term) return canonical;
     throw new SimulationFailure(
       `the log reads ${entry.index}/${entry.term}, which it must not hold`,
     );
@@ -231,8 +234,8 @@ export class SimDisk implements NodeDisk {
     const first = indexAfter(compactedIndex);
     const entries =
       lastIndex === compactedIndex ? [] : this.#log.read(first, Number.POSITIVE_INFINITY);
-    const known = entries.map((entry) => this.#options.registry.canonical(entry));
-    return { hardState, compactedIndex, compactedTerm, entries: known };
+    const canonical = entries.map((entry) => this.#options.registry.canonical(entry));
+    return { hardState, compactedIndex, compactedTerm, entries: canonical };
   }
 }
 
@@ -243,7 +246,7 @@ const failureOf = (error: unknown): unknown =>
     : new SimulationFailure(`the log does not open: ${String(error)}`);
 
 /** Compaction removes only whole segments, so earlier entries may remain. */
-const isSame = (found: DiskContents, expected: DiskContents): boolean => {
+const contentsMatch = (found: DiskContents, expected: DiskContents): boolean => {
   const { hardState } = found;
   return (
     hardState.term === expected.hardState.term &&
@@ -261,5 +264,5 @@ const isSame = (found: DiskContents, expected: DiskContents): boolean => {
 const describe = (contents: DiskContents): string => {
   const { term, votedFor, commitIndex } = contents.hardState;
   const terms = contents.entries.map((entry) => entry.term).join(' ');
-  return `(${term}/${votedFor}/${commitIndex}, behind ${contents.compactedIndex}: ${terms})`;
+  return `(${term}/${votedFor}/${commitIndex}, after ${contents.compactedIndex}: ${terms})`;
 };

@@ -11,7 +11,7 @@ import { SimulatedDisk } from '../log/simulated-disk.ts';
 import { lastIndexOf, termOn } from '../raft/memory-disk.ts';
 import { emptyDatabase } from '../raft/test-node.ts';
 import { SimDisk } from './sim-disk.ts';
-import { crash, diskOf, type Incarnation, isIntact, runIn, type SimNode } from './sim-node.ts';
+import { crash, diskOf, type Incarnation, isIntact, runOnNode, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
 /** The running leaders, including deposed ones that do not know it yet. */
@@ -45,7 +45,7 @@ const wouldStayAvailable = (world: World, sim: SimNode): boolean => {
 };
 
 /** Picks a node whose disk may fail. Before the first commit, only one disk has the cluster. */
-const victimOf = (world: World): SimNode | undefined => {
+const pickVictim = (world: World): SimNode | undefined => {
   const sim = world.random.pick(world.nodes);
   const mayFail = world.checks.commitIndex > 0 && isIntact(sim);
   return mayFail && wouldStayAvailable(world, sim) ? sim : undefined;
@@ -53,14 +53,14 @@ const victimOf = (world: World): SimNode | undefined => {
 
 /** Loses a disk permanently. */
 export const loseDisk = (world: World): void => {
-  const sim = victimOf(world);
+  const sim = pickVictim(world);
   if (sim === undefined) return;
   world.counts.disksLost += 1;
   crash(world, sim, 'its disk is lost');
   sim.diskState = 'lost';
 };
 
-const putEmptyDisk = (world: World, sim: SimNode): void => {
+const installEmptyDisk = (world: World, sim: SimNode): void => {
   sim.disk = new SimDisk(new SimulatedDisk(), world.diskOptions);
   sim.checkpoint = emptyDatabase;
   sim.snapshots.clear();
@@ -70,12 +70,12 @@ const putEmptyDisk = (world: World, sim: SimNode): void => {
 
 /** Restarts a node with an empty disk under its old name. */
 export const replaceDisk = (world: World): void => {
-  const sim = victimOf(world);
+  const sim = pickVictim(world);
   if (sim === undefined) return;
   world.counts.disksReplaced += 1;
   crash(world, sim, 'its disk is replaced');
   sim.acknowledged = sim.disk.durable;
-  putEmptyDisk(world, sim);
+  installEmptyDisk(world, sim);
   if (world.acceptsAnyStoreId) sim.storeOnRecord = sim.storeId;
   sim.diskState = 'replaced';
 };
@@ -92,7 +92,7 @@ export const backUp = (world: World): void => {
 const isHeldByOthers = (world: World, sim: SimNode): boolean => {
   const index = lastIndexOf(sim.disk.durable);
   const term = termOn(sim.disk.durable, index);
-  const holds = (id: string): boolean => {
+  const hasEntry = (id: string): boolean => {
     const other = world.nodes.find((one) => one.id === id);
     if (other === undefined || other === sim) return false;
     const contents = diskOf(other);
@@ -100,18 +100,18 @@ const isHeldByOthers = (world: World, sim: SimNode): boolean => {
   };
   return incarnationsOf(world).every(({ node }) =>
     [node.raft.membership.voters, node.raft.membership.votersOutgoing].every(
-      (voters) => voters.length === 0 || voters.filter(holds).length > voters.length / 2,
+      (voters) => voters.length === 0 || voters.filter(hasEntry).length > voters.length / 2,
     ),
   );
 };
 
 /** Restores a follower's disk from a backup with the same term and vote. */
 export const rollBackDisk = (world: World): void => {
-  const sim = victimOf(world);
+  const sim = pickVictim(world);
   const { backup, incarnation } = sim ?? {};
   if (sim === undefined || backup === undefined || incarnation === undefined) return;
-  const leads = incarnation.node.raft.softState.role === 'leader';
-  if (leads || incarnation.node.disk.unsynced.length > 0 || !isHeldByOthers(world, sim)) return;
+  const isLeader = incarnation.node.raft.softState.role === 'leader';
+  if (isLeader || incarnation.node.disk.unsynced.length > 0 || !isHeldByOthers(world, sim)) return;
   const before = sim.disk.durable;
   const disk = new SimDisk(backup.files.copy(), world.diskOptions);
   const { term, votedFor } = disk.durable.hardState;
@@ -119,7 +119,7 @@ export const rollBackDisk = (world: World): void => {
   if (term !== before.hardState.term || votedFor !== before.hardState.votedFor) return;
   if (lastIndexOf(disk.durable) >= lastIndexOf(before)) return;
   world.counts.disksRolledBack += 1;
-  crash(world, sim, `its disk is put back to ${lastIndexOf(disk.durable)}`);
+  crash(world, sim, `its disk is rolled back to ${lastIndexOf(disk.durable)}`);
   sim.disk = disk;
   sim.checkpoint = backup.checkpoint;
   sim.snapshots.clear();
@@ -137,18 +137,19 @@ export const repairDisks = (world: World): void => {
     const isCommitted = !membersOf(database.membership).includes(sim.id);
     const members = membersOf(raft.membership);
     if (members.includes(sim.id)) remove(world, leader, sim);
-    else if (isCommitted && members.every((id) => hasForgotten(world, id, sim))) admit(world, sim);
+    else if (isCommitted && members.every((id) => knowsOfRemoval(world, id, sim)))
+      admit(world, sim);
   }
 };
 
-const hasForgotten = (world: World, id: SimNode['id'], sim: SimNode): boolean => {
+const knowsOfRemoval = (world: World, id: SimNode['id'], sim: SimNode): boolean => {
   const membership = world.nodeOf(id)?.incarnation?.node.raft.membership;
   if (membership === undefined || membership.voters.length === 0) return false;
   return !membersOf(membership).includes(sim.id);
 };
 
 const remove = (world: World, leader: SimNode, sim: SimNode): void => {
-  runIn(world, leader, ({ node }) => {
+  runOnNode(world, leader, ({ node }) => {
     const { membership } = node.raft;
     const voters = membership.voters.filter((id) => id !== sim.id);
     if (voters.length === 0 || !hasIntactQuorum(world, { ...membership, voters })) return;
@@ -162,9 +163,9 @@ const admit = (world: World, sim: SimNode): void => {
   world.counts.disksAdmitted += 1;
   if (sim.diskState === 'rolled-back') {
     crash(world, sim, 'it joins again');
-    putEmptyDisk(world, sim);
+    installEmptyDisk(world, sim);
   }
-  world.trace(() => `${sim.id} is heard again, with an empty disk`);
+  world.trace(() => `${sim.id} is readmitted with an empty disk`);
   sim.storeOnRecord = sim.storeId;
   sim.acknowledged = undefined;
   sim.diskState = 'intact';

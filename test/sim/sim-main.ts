@@ -33,10 +33,10 @@ const totals = createCounts();
 const names = Object.keys(totals) as (keyof typeof totals)[];
 const startedAt = performance.now();
 let failures = 0;
-let done = 0;
+let seedsRun = 0;
 for (let seed = from; seed < from + seeds; seed += 1) {
   const result = runSeed({ seed, workload, steps, trace: values.trace });
-  done += 1;
+  seedsRun += 1;
   for (const name of names) totals[name] += result.counts[name];
   if (values.trace) print(result.timeline.join('\n'));
   if (result.failure === undefined) continue;
@@ -50,5 +50,5 @@ for (let seed = from; seed < from + seeds; seed += 1) {
 }
 const seconds = (performance.now() - startedAt) / 1000;
 for (const name of names) print(`${name.padEnd(20)} ${totals[name]}`);
-print(`${done} seeds, ${failures} failed, ${(done / seconds).toFixed(1)} seeds a second`);
+print(`${seedsRun} seeds, ${failures} failed, ${(seedsRun / seconds).toFixed(1)} seeds a second`);
 process.exitCode = failures === 0 ? 0 : 1;

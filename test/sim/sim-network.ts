@@ -2,7 +2,7 @@
 import { describeMessage } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import type { NodeId } from '#raft/types.ts';
-import { hasRecordedStoreId, runIn, type SimNode } from './sim-node.ts';
+import { hasRecordedStoreId, runOnNode, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
 /** A connection between two store IDs. It ends when either is no longer accepted. */
@@ -11,7 +11,7 @@ interface Link {
 }
 
 const linkBetween = (world: World, { from, to }: Message): Link => {
-  const ends = [from, to].flatMap((id) => {
+  const endpoints = [from, to].flatMap((id) => {
     const sim = world.nodeOf(id);
     return sim === undefined
       ? []
@@ -19,7 +19,7 @@ const linkBetween = (world: World, { from, to }: Message): Link => {
   });
   return {
     isOpen: () =>
-      ends.every(
+      endpoints.every(
         ({ sim, storeId, wasOpen }) =>
           wasOpen && hasRecordedStoreId(sim) && sim.storeId === storeId,
       ),
@@ -33,14 +33,14 @@ export interface SimNetwork {
   /** Randomly isolates a node, splits the cluster or cuts some links one way. */
   injectFault(world: World): void;
   /** Cuts a node off from all others. */
-  cutOff(world: World, one: SimNode): void;
+  isolate(world: World, isolated: SimNode): void;
   heal(): void;
 }
 
 /** A network with all links up. */
 export const createSimNetwork = (): SimNetwork => {
-  const cuts = new Set<string>();
-  const isConnected = (from: NodeId, to: NodeId): boolean => !cuts.has(`${from}>${to}`);
+  const cutLinks = new Set<string>();
+  const isConnected = (from: NodeId, to: NodeId): boolean => !cutLinks.has(`${from}>${to}`);
 
   const deliver = (world: World, message: Message, link: Link): void => {
     const target = world.nodeOf(message.to);
@@ -50,17 +50,17 @@ export const createSimNetwork = (): SimNetwork => {
       return;
     }
     world.trace(() => describeMessage(message));
-    runIn(world, target, ({ node }) => node.raft.step(message), target.incarnation);
+    runOnNode(world, target, ({ node }) => node.raft.step(message), target.incarnation);
   };
 
-  const lose = (world: World, message: Message): void => {
+  const drop = (world: World, message: Message): void => {
     world.counts.messagesLost += 1;
     world.trace(() => `lost: ${describeMessage(message)}`);
     const sender = world.nodeOf(message.from);
     const { incarnation } = sender ?? {};
     if (sender === undefined || incarnation === undefined || !world.random.chance(0.3)) return;
     world.queue.schedule(10, () =>
-      runIn(world, sender, ({ node }) => node.raft.reportUnreachable(message.to), incarnation),
+      runOnNode(world, sender, ({ node }) => node.raft.reportUnreachable(message.to), incarnation),
     );
   };
 
@@ -70,7 +70,7 @@ export const createSimNetwork = (): SimNetwork => {
       const { random, profile, queue, counts } = world;
       counts.messages += 1;
       if (!isConnected(message.from, message.to) || random.chance(profile.lossChance)) {
-        lose(world, message);
+        drop(world, message);
         return;
       }
       const link = linkBetween(world, message);
@@ -85,29 +85,29 @@ export const createSimNetwork = (): SimNetwork => {
     injectFault(world) {
       const { random, nodes } = world;
       world.counts.partitions += 1;
-      const one = random.pick(nodes);
+      const isolated = random.pick(nodes);
       const kind = random.below(3);
       const side = new Set(nodes.filter(() => random.chance(0.5)));
       const isCut = (from: SimNode, to: SimNode): boolean => {
-        if (kind === 0) return from === one || to === one;
+        if (kind === 0) return from === isolated || to === isolated;
         if (kind === 1) return side.has(from) !== side.has(to);
         return random.chance(0.3);
       };
       for (const from of nodes) {
         for (const to of nodes) {
-          if (from !== to && isCut(from, to)) cuts.add(`${from.id}>${to.id}`);
+          if (from !== to && isCut(from, to)) cutLinks.add(`${from.id}>${to.id}`);
         }
       }
-      world.trace(() => `links cut: ${[...cuts].join(' ')}`);
+      world.trace(() => `links cut: ${[...cutLinks].join(' ')}`);
     },
-    cutOff(world, one) {
+    isolate(world, isolated) {
       for (const { id } of world.nodes) {
-        if (id === one.id) continue;
-        cuts.add(`${one.id}>${id}`).add(`${id}>${one.id}`);
+        if (id === isolated.id) continue;
+        cutLinks.add(`${isolated.id}>${id}`).add(`${id}>${isolated.id}`);
       }
     },
     heal() {
-      cuts.clear();
+      cutLinks.clear();
     },
   };
 };

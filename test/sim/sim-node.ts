@@ -72,7 +72,7 @@ export interface SimNode {
   backup: Backup | undefined;
   pausedUntil: number;
   /** Ticks are dropped until then. A plain pause only delays them. */
-  asleepUntil: number;
+  suspendedUntil: number;
   /** The log, which stays open while the process is down. */
   disk: SimDisk;
   /** The database as a power cut would leave it: a prefix of what was applied (WAL, not synced). */
@@ -90,10 +90,10 @@ export const createSimNode = (
   let disk = new SimDisk(new SimulatedDisk(), options);
   if (first !== undefined) {
     const { entry, hardState } = first;
-    const nothing = { sequence: 0, snapshot: undefined, truncateFrom: undefined };
-    disk.write({ ...nothing, entries: [entry], hardState });
+    const emptyBatch = { sequence: 0, snapshot: undefined, truncateFrom: undefined };
+    disk.write({ ...emptyBatch, entries: [entry], hardState });
     disk.syncNext();
-    disk = disk.afterCrash({ kept: 0, isPowerCut: false }).next;
+    disk = disk.afterCrash({ survivingBatches: 0, isPowerCut: false }).next;
   }
   return {
     id: nodeId(name),
@@ -104,7 +104,7 @@ export const createSimNode = (
     acknowledged: undefined,
     backup: undefined,
     pausedUntil: 0,
-    asleepUntil: 0,
+    suspendedUntil: 0,
     disk,
     checkpoint: emptyDatabase,
     snapshots: new Map(),
@@ -124,18 +124,24 @@ export const hasRecordedStoreId = ({ storeOnRecord, storeId }: SimNode): boolean
 /**
  * Runs an action on a running node, then processes its Readys. Deferred while the node is paused.
  *
- * @param only skip the action unless this incarnation is still running
+ * @param requiredIncarnation skip the action unless this incarnation is still running
  */
-export const runIn = (
+export const runOnNode = (
   world: World,
   sim: SimNode,
   action: (incarnation: Incarnation) => void,
-  only?: Incarnation,
+  requiredIncarnation?: Incarnation,
 ): void => {
   const { incarnation } = sim;
-  if (incarnation === undefined || (only !== undefined && only !== incarnation)) return;
+  if (
+    incarnation === undefined ||
+    (requiredIncarnation !== undefined && requiredIncarnation !== incarnation)
+  )
+    return;
   if (sim.pausedUntil > world.queue.now) {
-    world.queue.schedule(sim.pausedUntil - world.queue.now, () => runIn(world, sim, action, only));
+    world.queue.schedule(sim.pausedUntil - world.queue.now, () =>
+      runOnNode(world, sim, action, requiredIncarnation),
+    );
     return;
   }
   try {
@@ -145,7 +151,7 @@ export const runIn = (
       if (!incarnation.turnScheduled)
         world.queue.schedule(world.random.below(3), () => takeTurn(world, sim, incarnation));
       incarnation.turnScheduled = true;
-      world.checks.afterTurn(incarnation.node, { isCutShort: true });
+      world.checks.afterTurn(incarnation.node, { isMidTurn: true });
       return;
     }
     incarnation.node.turn();
@@ -155,14 +161,14 @@ export const runIn = (
   } catch (error) {
     if (!(error instanceof Crash)) throw error;
     // Commits made before the crash may already have been sent to others.
-    world.checks.afterTurn(incarnation.node, { isCutShort: true });
+    world.checks.afterTurn(incarnation.node, { isMidTurn: true });
     crash(world, sim, error.message);
   }
 };
 
 const takeTurn = (world: World, sim: SimNode, incarnation: Incarnation): void => {
   incarnation.turnScheduled = false;
-  runIn(world, sim, () => undefined, incarnation);
+  runOnNode(world, sim, () => undefined, incarnation);
 };
 
 const maybeCrash = (world: World, sim: SimNode, where: string): void => {
@@ -187,7 +193,7 @@ const scheduleSync = (world: World, sim: SimNode, incarnation: Incarnation): voi
     // Sync some or all pending writes together, as batching would.
     syncSome(world, sim, incarnation, 1 + random.below(incarnation.node.disk.unsynced.length));
   };
-  world.queue.schedule(delayMs, () => runIn(world, sim, sync, incarnation));
+  world.queue.schedule(delayMs, () => runOnNode(world, sim, sync, incarnation));
 };
 
 const syncSome = (world: World, sim: SimNode, { node }: Incarnation, count: number): void => {
@@ -216,14 +222,18 @@ const syncSome = (world: World, sim: SimNode, { node }: Incarnation, count: numb
   world.checks.onSynced(sim.id, before, node.disk.durable);
 };
 
-const hooksOf = (world: World, sim: SimNode, incarnationOf: () => Incarnation): TestNodeHooks => ({
+const createHooks = (
+  world: World,
+  sim: SimNode,
+  incarnationOf: () => Incarnation,
+): TestNodeHooks => ({
   send(message: Message) {
-    maybeCrash(world, sim, 'before a message left');
+    maybeCrash(world, sim, 'before sending a message');
     world.checks.onSend(incarnationOf().node, message);
     world.send(message);
   },
   onReady(ready: Ready) {
-    maybeCrash(world, sim, 'before a Ready was carried out');
+    maybeCrash(world, sim, 'before processing a Ready');
     const { node } = incarnationOf();
     world.checks.onReady(node, ready);
     if (ready.snapshot !== undefined) world.counts.snapshotsInstalled += 1;
@@ -248,8 +258,8 @@ const hooksOf = (world: World, sim: SimNode, incarnationOf: () => Incarnation): 
     sendSnapshot(world, sim, incarnationOf(), request);
   },
   onAlarm(alarm: Alarm) {
-    const isOfLostLog = alarm.kind === 'acknowledged-entries-lost';
-    if (isOfLostLog && world.nodeOf(alarm.node)?.diskState === 'rolled-back') {
+    const isLostLog = alarm.kind === 'acknowledged-entries-lost';
+    if (isLostLog && world.nodeOf(alarm.node)?.diskState === 'rolled-back') {
       world.counts.lostLogAlarms += 1;
       return;
     }
@@ -263,7 +273,7 @@ const hooksOf = (world: World, sim: SimNode, incarnationOf: () => Incarnation): 
     // Delivery is delayed, so the entries may have left the log by then.
     const entries = disk.read(from, bytesMax);
     world.queue.schedule(world.random.below(20), () =>
-      runIn(world, sim, () => raft.loaded(entries), incarnation),
+      runOnNode(world, sim, () => raft.loaded(entries), incarnation),
     );
   },
 });
@@ -302,9 +312,9 @@ const sendSnapshot = (
         node.receiveSnapshot(snapshot);
         node.raft.step(message);
       };
-      runIn(world, target, receive, target.incarnation);
+      runOnNode(world, target, receive, target.incarnation);
     }
-    runIn(world, sim, ({ node }) => node.raft.reportSnapshot(request.to, arrives), incarnation);
+    runOnNode(world, sim, ({ node }) => node.raft.reportSnapshot(request.to, arrives), incarnation);
   });
 };
 
@@ -316,7 +326,7 @@ export const start = (world: World, sim: SimNode): void => {
   if (recovered.compactedIndex > sim.checkpoint.appliedIndex) {
     const snapshot = sim.snapshots.get(recovered.compactedIndex);
     if (snapshot === undefined)
-      world.fail(`${sim.id} has a log behind a snapshot that it does not have`);
+      world.fail(`${sim.id} lacks the snapshot that its log starts after`);
     else sim.checkpoint = snapshot;
   }
   const { appliedIndex, membership, applied } = sim.checkpoint;
@@ -336,15 +346,15 @@ export const start = (world: World, sim: SimNode): void => {
       database: sim.checkpoint,
       options: { ...world.raftOptions, termFloor },
       random: world.random.below,
-      hooks: hooksOf(world, sim, () => incarnation),
+      hooks: createHooks(world, sim, () => incarnation),
     }),
     values: valuesOf(sim.checkpoint),
     syncScheduled: false,
     turnScheduled: false,
   };
   sim.incarnation = incarnation;
-  world.checks.started(incarnation.node);
-  runIn(world, sim, () => undefined);
+  world.checks.onStart(incarnation.node);
+  runOnNode(world, sim, () => undefined);
   scheduleTick(world, sim, incarnation);
 };
 
@@ -353,8 +363,8 @@ const scheduleTick = (world: World, sim: SimNode, incarnation: Incarnation): voi
   world.queue.schedule(10 * spread, () => {
     if (sim.incarnation !== incarnation) return;
     scheduleTick(world, sim, incarnation);
-    if (sim.asleepUntil > world.queue.now) return;
-    runIn(world, sim, ({ node }) => node.raft.tick(), incarnation);
+    if (sim.suspendedUntil > world.queue.now) return;
+    runOnNode(world, sim, ({ node }) => node.raft.tick(), incarnation);
   });
 };
 
@@ -363,18 +373,18 @@ export const crash = (world: World, sim: SimNode, reason: string): void => {
   const { incarnation } = sim;
   if (incarnation === undefined) return;
   const unsynced = incarnation.node.disk.unsynced.length;
-  const kept = unsynced === 0 ? 0 : world.random.below(unsynced + 1);
+  const survivingBatches = unsynced === 0 ? 0 : world.random.below(unsynced + 1);
   const isPowerCut = world.random.chance(0.5);
   const before = sim.disk.durable.hardState;
   // The page cache keeps the database's writes if only the process crashes.
   if (!isPowerCut) sim.checkpoint = incarnation.node.takeSnapshot();
-  const { next, isTorn, hasLost } = sim.disk.afterCrash({ kept, isPowerCut });
+  const { next, isTorn, lostWrites } = sim.disk.afterCrash({ survivingBatches, isPowerCut });
   world.counts.crashes += 1;
   if (isPowerCut) world.counts.powerCuts += 1;
-  if (hasLost) world.counts.lostWrites += 1;
+  if (lostWrites) world.counts.lostWrites += 1;
   if (isTorn) world.counts.tornWrites += 1;
   world.trace(() => {
-    const how = `${isPowerCut ? 'without power' : 'alone'}${isTorn ? ', in the middle of a write' : ''}`;
+    const how = `${isPowerCut ? 'with a power failure' : 'without a power failure'}${isTorn ? ', in the middle of a write' : ''}`;
     return `${sim.id} crashes (${reason}) ${how}; ${unsynced} writes were not synced`;
   });
   world.checks.onSynced(sim.id, before, next.durable);
@@ -389,6 +399,6 @@ export const compact = (world: World, sim: SimNode): void => {
   if (incarnation === undefined) return;
   const index = minIndex(sim.checkpoint.appliedIndex, incarnation.node.database.appliedIndex);
   if (index <= incarnation.node.disk.durable.compactedIndex) return;
-  world.counts.compacts += 1;
-  runIn(world, sim, ({ node }) => node.compact(index), incarnation);
+  world.counts.compactions += 1;
+  runOnNode(world, sim, ({ node }) => node.compact(index), incarnation);
 };

@@ -13,7 +13,7 @@ import {
   rollBackDisk,
 } from './sim-disks.ts';
 import type { SimNetwork } from './sim-network.ts';
-import { compact, crash, runIn, type SimNode, start } from './sim-node.ts';
+import { compact, crash, runOnNode, type SimNode, start } from './sim-node.ts';
 import type { World } from './world.ts';
 
 const drawChanges = (world: World): MembershipChange[] => {
@@ -26,12 +26,12 @@ const drawChanges = (world: World): MembershipChange[] => {
 };
 
 /** Whether a change leaves enough voters, with a quorum of intact disks. */
-const isReasonable = (
+const isSafeChange = (
   world: World,
   changes: readonly MembershipChange[],
-  now: Membership,
+  current: Membership,
 ): boolean => {
-  const voters = new Set(now.voters);
+  const voters = new Set(current.voters);
   for (const { kind, node } of changes) {
     if (kind === 'add-voter') voters.add(node);
     else voters.delete(node);
@@ -39,15 +39,15 @@ const isReasonable = (
   const isIntact = changes.every(
     ({ kind, node }) => kind === 'remove' || world.nodeOf(node)?.diskState === 'intact',
   );
-  const after = { ...now, voters: [...voters], votersOutgoing: now.voters };
+  const after = { ...current, voters: [...voters], votersOutgoing: current.voters };
   return voters.size > 0 && isIntact && hasIntactQuorum(world, after);
 };
 
 const changeConfiguration = (world: World): void => {
   for (const sim of leadersOf(world)) {
-    runIn(world, sim, ({ node }) => {
+    runOnNode(world, sim, ({ node }) => {
       const changes = drawChanges(world);
-      if (!isReasonable(world, changes, node.raft.membership)) return;
+      if (!isSafeChange(world, changes, node.raft.membership)) return;
       const proposed = node.raft.proposeConfiguration(changes, new Uint8Array(0));
       if (proposed.kind === 'refused') return;
       world.counts.configurations += 1;
@@ -59,7 +59,7 @@ const changeConfiguration = (world: World): void => {
 
 const transfer = (world: World): void => {
   for (const sim of leadersOf(world)) {
-    runIn(world, sim, ({ node }) => {
+    runOnNode(world, sim, ({ node }) => {
       const members = membersOf(node.raft.membership);
       // A paused leader runs this later, when it may have lost its disk.
       if (members.length === 0) return;
@@ -73,15 +73,15 @@ const transfer = (world: World): void => {
  * Suspends and isolates a leader long enough for the others to elect a new one and commit. It then
  * resumes, still isolated and unaware, while clients send it reads.
  */
-const leaderSleeps = (world: World, network: SimNetwork): void => {
+const suspendLeader = (world: World, network: SimNetwork): void => {
   const [sim] = leadersOf(world);
   if (sim === undefined) return;
-  world.counts.leadersAsleep += 1;
+  world.counts.leadersSuspended += 1;
   const sleepMs = 120 + world.random.below(200);
-  network.cutOff(world, sim);
+  network.isolate(world, sim);
   sim.pausedUntil = world.queue.now + sleepMs;
-  sim.asleepUntil = sim.pausedUntil;
-  world.trace(() => `${sim.id} falls asleep for ${sleepMs} ms`);
+  sim.suspendedUntil = sim.pausedUntil;
+  world.trace(() => `${sim.id} is suspended for ${sleepMs} ms`);
   world.queue.schedule(sleepMs + 10 + world.random.below(100), () => network.heal());
 };
 
@@ -149,15 +149,15 @@ export const startFaults = (world: World, network: SimNetwork): void => {
     },
   );
   repeat(
-    (profile) => profile.leaderSleepsEveryMs,
-    () => leaderSleeps(world, network),
+    (profile) => profile.suspendLeaderEveryMs,
+    () => suspendLeader(world, network),
   );
   repeat(
     (profile) => profile.clockJumpEveryMs,
     () => {
       world.counts.clockJumps += 1;
       const ticks = 1 + world.random.below(30);
-      runIn(world, anyNode(), ({ node }) => {
+      runOnNode(world, anyNode(), ({ node }) => {
         for (let count = 0; count < ticks; count += 1) node.raft.tick();
       });
     },

@@ -37,7 +37,7 @@ export interface RunResult {
 }
 
 /** Used only in every eighth seed, because it crowds out other activity. */
-const leaderSleepsEveryMs = (seed: number): number =>
+const suspendLeaderEveryMs = (seed: number): number =>
   seed % 8 === 0 ? 500 : Number.POSITIVE_INFINITY;
 
 /** Slightly more than the longest deadline of a request, which is that of a strong read. */
@@ -49,8 +49,8 @@ const timelineMax = 150;
 const namesFor = (count: number): string[] =>
   Array.from({ length: count }, (_, position) => `n${position + 1}`);
 
-/** The first entry of the creator's log, and the term it is in (bootstrap). */
-const creation = (voters: readonly string[]) => {
+/** The first log entry and the hard state of the bootstrap node. */
+const bootstrapState = (voters: readonly string[]) => {
   const membership = membershipFrom({
     voters,
     votersOutgoing: [],
@@ -70,7 +70,7 @@ const createNodes = (random: Random, options: DiskOptions): SimNode[] => {
   const voters = namesFor(random.pick([3, 5, 5, 5, 1, 2, 4]));
   const names = namesFor(voters.length + 2);
   return names.map((name) =>
-    createSimNode(name, options, name === 'n1' ? creation(voters) : undefined),
+    createSimNode(name, options, name === 'n1' ? bootstrapState(voters) : undefined),
   );
 };
 
@@ -115,7 +115,7 @@ export const runSeed = (options: RunOptions): RunResult => {
       inFlightMessagesMax: random.pick([1, 4, 32]),
       cachedBytesMax,
     },
-    profile: { ...drawFaultProfile(random), leaderSleepsEveryMs: leaderSleepsEveryMs(seed) },
+    profile: { ...drawFaultProfile(random), suspendLeaderEveryMs: suspendLeaderEveryMs(seed) },
     nodeOf,
     send: (message) => network.send(world, message),
     isConnected: (from, to) => network.isConnected(from, to),
@@ -125,8 +125,8 @@ export const runSeed = (options: RunOptions): RunResult => {
       timeline.push(`${queue.now.toFixed(1).padStart(9)} ms  ${line()}`);
       if (timeline.length > timelineMax) timeline.shift();
     },
-    fail(sentence) {
-      throw new SimulationFailure(sentence);
+    fail(reason) {
+      throw new SimulationFailure(reason);
     },
   };
   let failure: string | undefined;
@@ -153,7 +153,7 @@ const recover = (
   clients: Workload,
   steps: number,
 ): void => {
-  world.trace(() => 'the profile clears');
+  world.trace(() => 'fault injection stops');
   world.profile = noFaults;
   network.heal();
   for (const sim of world.nodes) {
@@ -161,16 +161,16 @@ const recover = (
     start(world, sim);
   }
   const completedBefore = clients.completed;
-  const needed = completedBefore + 5;
+  const completedTarget = completedBefore + 5;
   const stepsMax = steps + 10_000;
-  for (let step = 0; !isHealthy(world) || clients.completed < needed; step += 1) {
+  for (let step = 0; !isHealthy(world) || clients.completed < completedTarget; step += 1) {
     if (step > stepsMax) world.fail(unhealthyReason(world, clients.completed - completedBefore));
-    if (clients.completed >= needed) clients.stop();
-    if (!world.queue.runNext()) world.fail('nothing happens any more');
+    if (clients.completed >= completedTarget) clients.stop();
+    if (!world.queue.runNext()) world.fail('the event queue is empty');
     network.heal();
   }
   clients.stop();
-  // A removed leader never learns the fate of its entries, so its requests have to time out.
+  // A removed leader never learns the outcome of its entries, so its requests have to time out.
   const deadlineMs = world.queue.now + responseDeadlineMs;
   while (!clients.idle || !isHealthy(world)) {
     if (world.queue.now > deadlineMs || !world.queue.runNext()) {

@@ -33,7 +33,7 @@ export const commandOf = (entry: Entry): Command | undefined => {
 };
 
 /** A value after a command. */
-const after = (value: string, input: Input): string => {
+const applyInput = (value: string, input: Input): string => {
   if (input.kind === 'write') return input.value;
   return input.kind === 'append' ? `${value},${input.value}` : value;
 };
@@ -42,7 +42,7 @@ const after = (value: string, input: Input): string => {
 export const applyCommand = (values: Map<string, string>, entry: Entry): void => {
   const command = commandOf(entry);
   if (command === undefined) return;
-  values.set(command.key, after(values.get(command.key) ?? '', command.input));
+  values.set(command.key, applyInput(values.get(command.key) ?? '', command.input));
 };
 
 /**
@@ -60,7 +60,7 @@ export const modelFor = (
     initial: '',
     step: (state, input, output) => {
       if (input.kind === 'read' && output !== undefined && output !== state) return undefined;
-      const next = after(state, input);
+      const next = applyInput(state, input);
       const isPossible =
         input.kind !== 'append' || longest.startsWith(next) || next.startsWith(longest);
       return isPossible ? next : undefined;

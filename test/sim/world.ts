@@ -22,7 +22,7 @@ export interface Counts {
   snapshotsSent: number;
   snapshotsInstalled: number;
   truncations: number;
-  compacts: number;
+  compactions: number;
   loads: number;
   lostWrites: number;
   tornWrites: number;
@@ -40,7 +40,7 @@ export interface Counts {
   messagesRefused: number;
   pauses: number;
   /** Leaders that were suspended and isolated. */
-  leadersAsleep: number;
+  leadersSuspended: number;
   clockJumps: number;
   messages: number;
   messagesLost: number;
@@ -66,7 +66,7 @@ export const createCounts = (): Counts => ({
   snapshotsSent: 0,
   snapshotsInstalled: 0,
   truncations: 0,
-  compacts: 0,
+  compactions: 0,
   loads: 0,
   lostWrites: 0,
   tornWrites: 0,
@@ -80,7 +80,7 @@ export const createCounts = (): Counts => ({
   lostLogAlarms: 0,
   messagesRefused: 0,
   pauses: 0,
-  leadersAsleep: 0,
+  leadersSuspended: 0,
   clockJumps: 0,
   messages: 0,
   messagesLost: 0,
@@ -113,5 +113,5 @@ export interface World {
   isConnected(from: NodeId, to: NodeId): boolean;
   onCrash(sim: SimNode): void;
   trace(line: () => string): void;
-  fail(sentence: string): never;
+  fail(reason: string): never;
 }

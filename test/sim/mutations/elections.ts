@@ -180,7 +180,7 @@ export const electionMutations: readonly Mutation[] = [
     replace: 'if (state.commitIndex < 0) {',
   },
   {
-    name: 'a truncated configuration stays in force',
+    name: 'a truncated configuration stays in effect',
     file: 'raft/handlers/append.ts',
     find: '    state.history.truncateFrom(first.index);\n',
     replace: '',

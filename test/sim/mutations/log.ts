@@ -21,13 +21,13 @@ export const logMutations: readonly Mutation[] = [
     replace: '    files.rename(spare, join(directory, segmentNameOf(number)));\n',
   },
   {
-    name: 'log: the first page of a segment is not synced',
+    name: 'log: the segment header is not synced',
     file: 'log/segmented-log.ts',
     find: '      translateDiskFull(() => file.write([page], 0));\n      file.syncData();\n',
     replace: '      translateDiskFull(() => file.write([page], 0));\n',
   },
   {
-    name: 'log: the vote is not in the first page of a segment',
+    name: 'log: the vote is not in the segment header',
     file: 'log/segmented-log.ts',
     find: '      hardState,\n      previousIndex: terms.lastIndex,\n',
     replace:
@@ -70,7 +70,7 @@ export const logMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'log: a hole is taken for the end of the log',
+    name: 'log: a hole is mistaken for the end of the log',
     file: 'log/recover-log.ts',
     find: '      if (laterFrameOffset !== undefined) {',
     replace: '      if (laterFrameOffset === -1) {',

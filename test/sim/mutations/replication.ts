@@ -177,7 +177,7 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'proposals are taken during a transfer',
+    name: 'proposals are accepted during a transfer',
     file: 'raft/propose.ts',
     find: "  if (role.transfer !== undefined) return { kind: 'transfer-in-progress' };\n",
     replace: '',

@@ -13,7 +13,7 @@ import type { Entry } from '#raft/types.ts';
 import { noFaults } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
 import { leadersOf } from '#test/sim/sim-disks.ts';
-import { type Incarnation, runIn, type SimNode } from '#test/sim/sim-node.ts';
+import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import {
   type Command,
@@ -58,7 +58,7 @@ export class WritePathClients implements Workload {
   #stopped = false;
 
   readonly listener = {
-    onApplied: (_incarnation: Incarnation, entry: Entry): void => this.#noteCommitted(entry),
+    onApplied: (_incarnation: Incarnation, entry: Entry): void => this.#recordCommitted(entry),
     onReadState: (): void => undefined,
     afterTurn: (incarnation: Incarnation): void => this.#writerOf(incarnation).afterTurn(),
   };
@@ -80,7 +80,7 @@ export class WritePathClients implements Workload {
 
   start(): void {
     for (const user of users) this.#next(user);
-    this.#disturb(this.#world.random.pick([60, 300, 3000]));
+    this.#injectFaults(this.#world.random.pick([60, 300, 3000]));
   }
 
   stop(): void {
@@ -96,14 +96,14 @@ export class WritePathClients implements Workload {
   #next(user: string): void {
     if (this.#stopped) return;
     const world = this.#world;
-    let over = false;
+    let isFinished = false;
     const done = (): void => {
-      if (!over) this.#next(user);
-      over = true;
+      if (!isFinished) this.#next(user);
+      isFinished = true;
     };
     world.queue.schedule(1 + world.random.below(user === attacker ? 200 : 25), () => {
       world.queue.schedule(clientTimeoutMs, done);
-      runIn(world, this.#target(), (incarnation) => {
+      runOnNode(world, this.#target(), (incarnation) => {
         const { commitIndex } = world.checks;
         const writer = this.#writerOf(incarnation);
         const operation = { command: this.#command(user), writer, commitIndex, done };
@@ -134,7 +134,7 @@ export class WritePathClients implements Workload {
   }
 
   #read({ writer, commitIndex, done }: Operation): void {
-    const respond = this.#once(writer, (reply) => {
+    const respond = this.#expectOneResponse(writer, (reply) => {
       if (reply.kind === 'outcome' && writer.appliedIndex < commitIndex) {
         this.#world.fail(`a strong read misses committed entry ${commitIndex}`);
       }
@@ -151,35 +151,35 @@ export class WritePathClients implements Workload {
     const { sequencer } = writer;
     const request = requestOf(command);
     let steps = 1 + random.below(3);
-    const lose = (): void => {
+    const onAborted = (): void => {
       this.#notApplied.add(command.id);
       done();
     };
-    const proceed = (seen: string): void => {
+    const proceed = (stepResults: string): void => {
       if (this.#notApplied.has(command.id)) return;
       steps -= 1;
-      if (steps >= 0) sequencer.runHeld(request, this.#once(writer, afterStep));
+      if (steps >= 0) sequencer.runHeld(request, this.#expectOneResponse(writer, afterStep));
       else if (random.chance(0.1)) sequencer.rollBackHeld(refused('timeout', 'rolled back'));
       else {
         counts.transactions += 1;
-        sequencer.commitHeld(request, this.#expectWrite(operation, seen));
+        sequencer.commitHeld(request, this.#expectWrite(operation, stepResults));
         if (random.chance(0.2)) this.#bounceLeadership();
       }
     };
     const afterStep = (reply: WriteReply): void => {
       const pauseMs = random.below(random.chance(0.05) ? 100 : 4);
-      if (reply.kind === 'refused') lose();
+      if (reply.kind === 'refused') onAborted();
       else writer.later(pauseMs, () => proceed(Buffer.from(reply.outcome).toString()));
     };
-    sequencer.hold(request, this.#once(writer, afterStep), lose);
+    sequencer.hold(request, this.#expectOneResponse(writer, afterStep), onAborted);
   }
 
-  /** @param seen the results that the steps of a transaction have returned */
-  #expectWrite({ command, writer, commitIndex, done }: Operation, seen?: string): Respond {
+  /** @param stepResults the results that the steps of a transaction have returned */
+  #expectWrite({ command, writer, commitIndex, done }: Operation, stepResults?: string): Respond {
     const world: World = this.#world;
     const { id } = command;
     world.counts.writes += 1;
-    return this.#once(writer, (reply) => {
+    return this.#expectOneResponse(writer, (reply) => {
       done();
       if (reply.kind === 'refused') {
         if (reply.applied === 'no') this.#notApplied.add(id);
@@ -192,7 +192,7 @@ export class WritePathClients implements Workload {
       const entry = this.#logged.get(id);
       const result = Buffer.from(reply.outcome).toString();
       if (entry?.index !== reply.index) world.fail(`${id} has a result but no committed entry`);
-      if (entry.result !== result || result !== (seen ?? result)) {
+      if (entry.result !== result || result !== (stepResults ?? result)) {
         world.fail(`the result of ${id} is not that of its entry`);
       }
       if (entry.index <= commitIndex) world.fail(`${id} precedes an earlier write`);
@@ -201,7 +201,7 @@ export class WritePathClients implements Workload {
     });
   }
 
-  #once(writer: ModelWriter, handle: Respond): Respond {
+  #expectOneResponse(writer: ModelWriter, handle: Respond): Respond {
     const respond: Respond = (reply) => {
       if (!this.#awaitingResponse.delete(respond)) this.#world.fail('a request gets two responses');
       handle(reply);
@@ -211,11 +211,11 @@ export class WritePathClients implements Workload {
   }
 
   /** Crashes writers and cancels requests until the faults stop. */
-  #disturb(everyMs: number): void {
+  #injectFaults(everyMs: number): void {
     const world = this.#world;
     world.queue.schedule(world.random.below(2 * everyMs), () => {
       if (world.profile === noFaults) return;
-      runIn(world, this.#target(), (incarnation) => {
+      runOnNode(world, this.#target(), (incarnation) => {
         const writer = this.#writerOf(incarnation);
         if (world.random.chance(0.3)) {
           const id = `r${this.#requests - world.random.below(3)}`;
@@ -225,7 +225,7 @@ export class WritePathClients implements Workload {
           writer.crash();
         }
       });
-      this.#disturb(everyMs);
+      this.#injectFaults(everyMs);
     });
   }
 
@@ -236,12 +236,12 @@ export class WritePathClients implements Workload {
     if (leader === undefined || world.profile === noFaults) return;
     const other = world.random.pick(world.nodes);
     const transfer = (from: SimNode, to: SimNode) => () =>
-      runIn(world, from, ({ node }) => node.raft.transferLeadership(to.id));
+      runOnNode(world, from, ({ node }) => node.raft.transferLeadership(to.id));
     world.queue.schedule(0, transfer(leader, other));
     world.queue.schedule(20 + world.random.below(40), transfer(other, leader));
   }
 
-  #noteCommitted(entry: Entry): void {
+  #recordCommitted(entry: Entry): void {
     const executed = executedIn(entry);
     if (executed === undefined) return;
     const { id } = executed.command;

@@ -10,7 +10,7 @@ import {
   Sequencer,
   type StepDone,
 } from '#replication/sequencer.ts';
-import { type Incarnation, runIn, type SimNode } from '#test/sim/sim-node.ts';
+import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import {
@@ -57,7 +57,7 @@ export class ModelWriter implements SequencedWriter {
   #process: WriterProcess | undefined;
   #marker = 0;
   #extraDelayMs = 0;
-  #wantedIndex = 0;
+  #targetIndex = 0;
   #waking = false;
   #ticking = false;
   /** The entries that Raft has committed on this node. A snapshot replaces the array. */
@@ -103,13 +103,13 @@ export class ModelWriter implements SequencedWriter {
   /** Runs `action` in the node process after a delay, unless the node has crashed by then. */
   later(delayMs: number, action: () => void): void {
     this.#world.queue.schedule(delayMs, () =>
-      runIn(this.#world, this.#node, action, this.#incarnation),
+      runOnNode(this.#world, this.#node, action, this.#incarnation),
     );
   }
 
   applyThrough(index: LogIndex): void {
-    if (index <= this.#wantedIndex) return;
-    this.#wantedIndex = index;
+    if (index <= this.#targetIndex) return;
+    this.#targetIndex = index;
     this.#applyFromLog();
   }
 
@@ -153,8 +153,8 @@ export class ModelWriter implements SequencedWriter {
     this.#call(() => {
       const transaction = this.#transaction();
       const executions = batch.requests.flatMap(({ command }) => {
-        const whole = { ...decodeCommand(command), statements: transaction.held };
-        return this.#executeOne(transaction, batch, whole) ?? [];
+        const fullCommand = { ...decodeCommand(command), statements: transaction.held };
+        return this.#executeOne(transaction, batch, fullCommand) ?? [];
       });
       this.#reply(() => done(executions));
     });
@@ -213,7 +213,7 @@ export class ModelWriter implements SequencedWriter {
   }
 
   #applyFromLog(): void {
-    const index = this.#wantedIndex;
+    const index = this.#targetIndex;
     this.#call((process) => {
       const entries = this.#log.slice(this.appliedIndex, index);
       if (entries.length === 0) return;
@@ -230,12 +230,12 @@ export class ModelWriter implements SequencedWriter {
       this.appliedIndex = entry.index;
       const leader = executedIn(entry);
       if (leader === undefined) continue;
-      const own = execute(this.#state, leader.command);
-      if (own === undefined) this.#fail(`never finishes entry ${entry.index}`);
-      if (describeState(this.#state) !== leader.before || own.result !== leader.result) {
+      const local = execute(this.#state, leader.command);
+      if (local === undefined) this.#fail(`never finishes entry ${entry.index}`);
+      if (describeState(this.#state) !== leader.before || local.result !== leader.result) {
         this.#fail(`applies entry ${entry.index} to a state that its leader did not see`);
       }
-      this.#state = own.state;
+      this.#state = local.state;
     }
   }
 

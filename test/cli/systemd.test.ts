@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { notifySystemd, watchdogCheck, watchdogEveryMs } from '#cli/systemd.ts';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 const command = '/usr/bin/systemd-notify';
 const python = '/usr/bin/python3';

@@ -8,7 +8,7 @@ import { hashPassword } from '#auth/hash-password.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { type HttpResponse, type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 export interface RecordedServer {
   readonly nodes: number;

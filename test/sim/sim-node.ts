@@ -62,7 +62,7 @@ export interface SimNode {
   readonly id: NodeId;
   /** The running program, if any. */
   incarnation: Incarnation | undefined;
-  /** See sim-disks.ts. */
+  /** See disk-faults.ts. */
   diskState: 'intact' | 'lost' | 'replaced' | 'rolled-back';
   /** Its actual store ID, and the one in the cluster record. */
   storeId: number;

@@ -2,7 +2,6 @@
 // partitions, clock jumps and disk failures.
 import { membersOf } from '#raft/configuration.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
-import type { FaultProfile } from './fault-profile.ts';
 import {
   backUp,
   hasIntactQuorum,
@@ -11,7 +10,8 @@ import {
   repairDisks,
   replaceDisk,
   rollBackDisk,
-} from './sim-disks.ts';
+} from './disk-faults.ts';
+import type { FaultProfile } from './fault-profile.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { compact, crash, runOnNode, type SimNode, start } from './sim-node.ts';
 import type { World } from './world.ts';

@@ -7,7 +7,7 @@ import { after, before, test } from 'node:test';
 import { tokenFrom } from '#cluster/join/token.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 let cluster: FormedCluster;
 let tokens: readonly string[] = [];

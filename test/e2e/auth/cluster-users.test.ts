@@ -8,7 +8,7 @@ import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { adminStatus } from '#ipc/admin-rpc.ts';
 import { eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 const password = 'a password of the tests';
 const hash = hashPassword(password, 10);

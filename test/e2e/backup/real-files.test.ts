@@ -20,7 +20,7 @@ import {
   steadyElectionMs,
   stockade,
 } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 let cluster: Cluster;
 let follower: number;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 const skip = process.env['STOCKADE_LONG_TESTS'] === '1' ? false : 'long; STOCKADE_LONG_TESTS=1';
 const five = [0, 1, 2, 3, 4] as const;

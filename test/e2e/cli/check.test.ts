@@ -15,7 +15,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { type CommandResult, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 let root = '';
 let directory = '';

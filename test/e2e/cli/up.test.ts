@@ -17,7 +17,7 @@ import {
   stockade,
   timeoutMs,
 } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { certsProgram } from '#test/programs.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>

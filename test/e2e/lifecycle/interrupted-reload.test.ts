@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 test('a node survives an API server crash during a reload, and a reload during startup or shutdown', async (t) => {
   const cluster = await Cluster.start(1);

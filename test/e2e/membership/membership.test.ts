@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 let cluster: Cluster;
 

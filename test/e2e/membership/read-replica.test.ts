@@ -5,7 +5,7 @@ import { after, before, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 let cluster: FormedCluster;
 let second: RunningCommand;

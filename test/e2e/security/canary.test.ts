@@ -9,7 +9,7 @@ import { tokenFrom, tokenText } from '#cluster/join/token.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
-import type { RunningCommand } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 const row = 'canary-row-4f1d9c27aa5e';
 let cluster: FormedCluster;

@@ -11,7 +11,7 @@ import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { adminDeny } from '#ipc/admin-rpc.ts';
 import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';

@@ -10,7 +10,7 @@ import { after, before, test } from 'node:test';
 import { oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { certsProgram } from '#test/programs.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
 

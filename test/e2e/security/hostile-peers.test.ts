@@ -26,7 +26,7 @@ import {
   openHostileConnection,
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
-import type { RunningCommand } from '#test/e2e/support/running.ts';
+import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { fakePeerOn } from '#test/transport/fake-peer.ts';
 import { heartbeat, openNode, until } from '#test/transport/nodes.ts';
 import { joinAlpn, peerAlpn, peerDialOptions } from '#tls/tls-options.ts';

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { Cluster, eventually, retryUntilReady } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 test('a single node and its data directory', async (t) => {
   const initial = await Cluster.start(1);

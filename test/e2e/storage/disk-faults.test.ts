@@ -7,7 +7,7 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
 

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, stockade } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running.ts';
+import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 const cluster = await Cluster.start(1);
 after(() => cluster.remove());

@@ -9,7 +9,7 @@ import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { freePortBase, removeDirectory, retryDuringElection } from './cluster.ts';
-import { RunningCommand } from './running.ts';
+import { RunningCommand } from './running-command.ts';
 
 interface NodeResponse {
   readonly status: number;

@@ -5,7 +5,7 @@ import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { eventually, freePortBase, removeDirectory, retryUntilReady } from './cluster.ts';
-import { RunningCommand } from './running.ts';
+import { RunningCommand } from './running-command.ts';
 
 interface FormedResponse {
   readonly status: number;

@@ -10,9 +10,9 @@ import {
   type WriteRequest,
 } from '#protocol/write-request.ts';
 import type { Entry } from '#raft/types.ts';
+import { leadersOf } from '#test/sim/disk-faults.ts';
 import { noFaults } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
-import { leadersOf } from '#test/sim/sim-disks.ts';
 import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import {

@@ -6,7 +6,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { leafName, signClaim as signedDer } from '#certs-tool/x509/certificate.ts';
+import { leafName, signed as signedDer } from '#certs-tool/x509/certificate.ts';
 import {
   type DerValue,
   encodePem,

@@ -1,12 +1,12 @@
 // Change capture while leaders are killed under load: delivery is ordered and at least once.
 import assert from 'node:assert/strict';
-import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
-import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 
 const startCdcCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => {
   const ca = join(temporaryDirectory(t), 'sink-ca.pem');

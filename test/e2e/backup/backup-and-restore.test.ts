@@ -1,14 +1,14 @@
 // Scheduled backups, bootstrapping from a backup, and the restore procedure of
 // docs/guides/recovery.md.
 import assert from 'node:assert/strict';
-import { S3Server } from '#test/backup/store/s3-server.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
+import { S3Server } from '#test/backup/store/s3-server.ts';
+import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 
 process.umask(0o077);
 

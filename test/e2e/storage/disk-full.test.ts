@@ -1,11 +1,20 @@
 // Fills a real, small file system. Mounting it requires root.
 import assert from 'node:assert/strict';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { startNode, killAndWait } from '#test/e2e/support/run-node.ts';
-import { mountSmallDisk } from '#test/small-disk.ts';
-import { appendFileSync, existsSync, readFileSync, rmSync, statfsSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  existsSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { mountSmallDisk } from '#test/small-disk.ts';
 
 const mib = 1024 * 1024;
 

@@ -1,5 +1,6 @@
-// Checks every import in src and certs-tool against the layer table.
+// Checks every import in src and certs-tool against the layer table, and for cycles.
 import assert from 'node:assert/strict';
+import { posix } from 'node:path';
 import { test } from 'node:test';
 import { forbiddenImports, layers, moduleRules, pureLayers } from './layer-table.ts';
 import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
@@ -133,6 +134,42 @@ test('allowed imports are not reported', () => {
   ] as const) {
     assert.deepEqual(checkSource(path, text), [], text);
   }
+});
+
+/** The repository path of an imported module. An external module keeps its name. */
+const resolveImport = (importer: string, module: string): string => {
+  if (module.startsWith('.')) return posix.join(posix.dirname(importer), module);
+  return module.replace(/^#/, module.startsWith('#certs-tool/') ? '' : 'src/');
+};
+
+/** Finds import cycles by depth-first search and formats each as `a -> b -> a`. */
+const findCycles = (files: readonly SourceFile[]): readonly string[] => {
+  const unvisited = new Map(files.map(({ path, text }) => [path, text]));
+  const cycles = new Set<string>();
+  const visit = (path: string, importers: readonly string[]): void => {
+    const chain = [...importers, path];
+    if (importers.includes(path)) cycles.add(chain.slice(chain.indexOf(path)).join(' -> '));
+    const text = unvisited.get(path);
+    if (text === undefined) return;
+    unvisited.delete(path);
+    for (const { module } of importsOf(text)) visit(resolveImport(path, module), chain);
+  };
+  for (const { path } of files) visit(path, []);
+  return [...cycles];
+};
+
+test('there is no import cycle between files', () => {
+  assert.deepEqual(findCycles(sources), []);
+});
+
+test('a cycle through type and dynamic imports is reported, a shared import is not', () => {
+  const cycles = findCycles([
+    { path: 'src/a.ts', text: "import type { B } from './b.ts'; import './shared.ts';" },
+    { path: 'src/b.ts', text: "await import('#certs-tool/c.ts'); import './shared.ts';" },
+    { path: 'certs-tool/c.ts', text: "import { a } from '#a.ts';" },
+    { path: 'src/shared.ts', text: "import 'node:fs';" },
+  ]);
+  assert.deepEqual(cycles, ['src/a.ts -> src/b.ts -> certs-tool/c.ts -> src/a.ts']);
 });
 
 test('imports are found in every form, and none in strings, comments or patterns', () => {

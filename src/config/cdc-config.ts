@@ -1,7 +1,7 @@
 // The settings of change data capture.
 
 import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
-import type { Setting } from './settings.ts';
+import type { Setting } from './setting.ts';
 import { type WebhookSettings, webhookFrom, webhookSettings } from './webhook-config.ts';
 
 export interface CdcConfig {

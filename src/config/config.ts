@@ -23,7 +23,8 @@ import { type CdcConfig, cdcConfigFrom } from './cdc-config.ts';
 import { type ClusterConfig, clusterConfigFrom } from './cluster-config.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import type { QueueSettings } from './queue-config.ts';
-import { environmentNameOf, type Setting, settings } from './settings.ts';
+import type { Setting } from './setting.ts';
+import { environmentNameOf, settings } from './settings.ts';
 import { closestName } from './spelling.ts';
 
 /** A node's settings, checked and resolved. */

@@ -2,7 +2,7 @@
 
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
-import type { Setting } from './settings.ts';
+import type { Setting } from './setting.ts';
 
 /** Secrets appear only as paths. The sender process reads the files. */
 export interface WebhookSettings {

@@ -23,7 +23,8 @@ import type { KnownHosts } from './plugins/security.ts';
 import { type QueueFailure, WriteQueue } from './queue/write-queue.ts';
 import { type ReadConsoleFile, readConsoleFiles } from './routes/console.ts';
 import { ChangeStreams } from './service/change-streams.ts';
-import { DataService, type ReadLimits } from './service/data-service.ts';
+import { DataService } from './service/data-service.ts';
+import type { ReadLimits } from './service/read-runner.ts';
 import { type KillResult, RunningRequests, type SlowRequest } from './service/running-requests.ts';
 import { serveForwarded } from './service/serve-forwarded.ts';
 

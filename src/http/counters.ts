@@ -1,15 +1,22 @@
 // Request metrics of an API server. All labels come from fixed sets, so that clients cannot create
 // new series.
 
+import type { ErrorCode } from '#errors.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
-import type { RequestState } from './plugins/context.ts';
 
 /**
  * Why a connection was closed: a failed TLS handshake, an unacceptable certificate, a bad PROXY
  * header, or eviction by a newer connection.
  */
 export type RefusalCause = 'handshake' | 'certificate' | 'proxy' | 'displaced';
+
+/** The fields of `RequestState` that the metrics use. */
+interface CompletedRequest {
+  readonly route: string | undefined;
+  readonly errorCode: ErrorCode | undefined;
+  readonly startedMs: number;
+}
 
 interface RouteCounts {
   /** By status. */
@@ -35,7 +42,7 @@ export class ApiServerCounters {
   }
 
   /** Counts a response as it is sent. */
-  responded({ route, errorCode, startedMs }: RequestState, status: number): void {
+  responded({ route, errorCode, startedMs }: CompletedRequest, status: number): void {
     this.#inFlight -= 1;
     const { responses, durations } = this.#countsOf(route ?? 'none');
     count(responses, status);

@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { commands } from '#cli/commands.ts';
-import { type Setting, settings } from '#config/settings.ts';
+import type { Setting } from '#config/setting.ts';
+import { settings } from '#config/settings.ts';
 import * as limits from '#limits.ts';
 import { families } from '#telemetry/families.ts';
 

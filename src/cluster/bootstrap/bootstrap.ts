@@ -24,7 +24,6 @@ import {
   decide,
   initialMemberOf,
   isReleased,
-  type LocatedContact,
   obstacleText,
   othersOf,
   type View,
@@ -34,6 +33,7 @@ import {
   type Contact,
   contactAll,
   exchangeIntroductions,
+  type LocatedContact,
   respondToIntroduction,
 } from './introduction-exchange.ts';
 

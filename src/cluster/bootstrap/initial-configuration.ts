@@ -2,9 +2,8 @@
 // expected number of nodes must have found each other, every discovered address must have
 // responded, and each node must have durably committed to the same configuration. The node with the
 // smallest name then creates the cluster. No I/O.
-import type { HostPort } from '#transport/peer-address.ts';
 import { configurationDigest, type InitialMember, memberText } from './introduction.ts';
-import type { Contact } from './introduction-exchange.ts';
+import type { Contact, LocatedContact } from './introduction-exchange.ts';
 
 /** A node's persisted commitment to one initial configuration. */
 export interface Commitment {
@@ -13,14 +12,6 @@ export interface Commitment {
   /** Only this node, with this store ID, can create that cluster. */
   readonly creator: string;
   readonly creatorStoreId: string;
-}
-
-/** A node at an address. */
-export interface LocatedContact extends Contact {
-  /** The address as configured or discovered, for messages. */
-  readonly address: string;
-  /** The resolved address that responded. */
-  readonly at: HostPort;
 }
 
 /** What this node knows after one round of introductions. */

@@ -7,7 +7,7 @@ import type { ClusterId, NodeName } from '#identity/names.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
 import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import type { LocatedContact } from './initial-configuration.ts';
+import type { HostPort } from '#transport/peer-address.ts';
 import {
   decodeIntroduction,
   encodeIntroduction,
@@ -27,6 +27,14 @@ export interface Contact {
   readonly name: NodeName;
   readonly keyPin: string;
   readonly introduction: Introduction;
+}
+
+/** A node at an address. */
+export interface LocatedContact extends Contact {
+  /** The address as configured or discovered, for messages. */
+  readonly address: string;
+  /** The resolved address that responded. */
+  readonly at: HostPort;
 }
 
 export interface ExchangeContext {

@@ -11,7 +11,6 @@ import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
 import { type Parameters, parametersDefault } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
-import type { ConsoleFiles } from '#http/routes/console.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
 import { InvariantError, invariant } from '#invariant.ts';
@@ -40,6 +39,15 @@ declare module 'fastify' {
     readonly streamsBody?: boolean;
   }
 }
+
+interface ConsoleFile {
+  readonly contentType: string;
+  readonly body: string;
+  readonly etag: string;
+}
+
+/** Keyed by the path after `/console/`, which is empty for the page itself. */
+export type ConsoleFiles = ReadonlyMap<string, ConsoleFile>;
 
 /** The long-lived parts of one API server. */
 export interface Services {

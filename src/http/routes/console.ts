@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import helmet, { type FastifyHelmetOptions } from '@fastify/helmet';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import type { ConsoleFiles } from '#http/plugins/context.ts';
 import { helmetOptions } from '#http/plugins/security.ts';
 
 const consolePath = '/console/';
@@ -55,15 +56,6 @@ const pageHeaders: FastifyHelmetOptions = {
     },
   },
 };
-
-interface ConsoleFile {
-  readonly contentType: string;
-  readonly body: string;
-  readonly etag: string;
-}
-
-/** Keyed by the path after `/console/`, which is empty for the page itself. */
-export type ConsoleFiles = ReadonlyMap<string, ConsoleFile>;
 
 /** Reads a UTF-8 text file. */
 export type ReadConsoleFile = (path: string) => Promise<string>;

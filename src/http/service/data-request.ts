@@ -1,11 +1,11 @@
 // Data requests and their replies, independent of HTTP. Requests from clients and requests
 // forwarded by other nodes have the same shape.
 import type { TableRules } from '#auth/principal.ts';
+import type { RunningQuery } from '#http/backend.ts';
 import { type ErrorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { InvariantError } from '#invariant.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind, Level, SqlOverrides } from '#protocol/forward.ts';
-import type { Running } from './running-requests.ts';
 
 /** A read, a write, or a step of a load or transaction. */
 export interface DataRequest extends Readonly<SqlOverrides> {
@@ -51,6 +51,23 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   };
   /** Set by `RunningRequests.begin`. */
   running?: Running;
+}
+
+/** A `proposed` request is with the node process, a `forwarded` one with the leader. */
+export type RunningState = RunningQuery['state'];
+
+/** The tracking record of one request. */
+export interface Running {
+  readonly request: DataRequest;
+  readonly startedMs: number;
+  readonly done: DataDone;
+  state: RunningState;
+  /** How often the schema has changed after it was authorized. */
+  staleAttempts: number;
+  /** The slot in the table, or -1 once the request has ended. */
+  place: number;
+  /** The redacted SQL, computed on first use. */
+  redacted?: string;
 }
 
 /** The result of a `DataRequest`. */

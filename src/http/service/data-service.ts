@@ -16,17 +16,10 @@ import {
 } from './data-request.ts';
 import { LeaderWait } from './leader-wait.ts';
 import { proposeLoadStep } from './load.ts';
-import { type ReadDone, ReadRunner } from './read-runner.ts';
+import { type ReadDone, type ReadLimits, ReadRunner } from './read-runner.ts';
 import type { RunningRequests } from './running-requests.ts';
 import { isStep, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
-
-/** The configured limits of reads. */
-export interface ReadLimits {
-  readonly rowsMax: number;
-  readonly bytesMax: number;
-  readonly deadlineMs: number;
-}
 
 /** The timing of one request's attempts to reach the leader. */
 interface Timing {

@@ -15,8 +15,14 @@ import {
   type OnFault,
   resultsReply,
 } from './data-request.ts';
-import type { ReadLimits } from './data-service.ts';
 import type { RunningRequests } from './running-requests.ts';
+
+/** The configured limits of reads. */
+export interface ReadLimits {
+  readonly rowsMax: number;
+  readonly bytesMax: number;
+  readonly deadlineMs: number;
+}
 
 /** Receives the reply and, if the read ran, the schema that it saw. */
 export type ReadDone = (reply: DataReply, schema?: SeenSchema) => void;

@@ -5,10 +5,7 @@ import type { RunningQuery } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { runningShownMax, schemaAttemptsMin, schemaRetryMs } from '#http/limits.ts';
 import { Slab } from '#slab.ts';
-import type { DataDone, DataReply, DataRequest } from './data-request.ts';
-
-/** A `proposed` request is with the node process, a `forwarded` one with the leader. */
-export type RunningState = RunningQuery['state'];
+import type { DataDone, DataReply, DataRequest, Running, RunningState } from './data-request.ts';
 
 /** The result of an attempt to kill a request. */
 export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
@@ -29,20 +26,6 @@ export interface RunningOptions {
   /** Asks the leader to cancel a forwarded query. */
   readonly abandon: (requestId: string) => void;
   readonly onSlow: (slow: SlowRequest) => void;
-}
-
-/** The tracking record of one request. */
-export interface Running {
-  readonly request: DataRequest;
-  readonly startedMs: number;
-  readonly done: DataDone;
-  state: RunningState;
-  /** How often the schema has changed after it was authorized. */
-  staleAttempts: number;
-  /** The slot in the table, or -1 once the request has ended. */
-  place: number;
-  /** The redacted SQL, computed on first use. */
-  redacted?: string;
 }
 
 export class RunningRequests {

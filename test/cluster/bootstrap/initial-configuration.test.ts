@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import {
   decide,
   isReleased,
-  type LocatedContact,
   obstacleText,
   type View,
 } from '#cluster/bootstrap/initial-configuration.ts';
@@ -15,6 +14,7 @@ import {
   type InitialMember,
   type Introduction,
 } from '#cluster/bootstrap/introduction.ts';
+import type { LocatedContact } from '#cluster/bootstrap/introduction-exchange.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 
 const initialMember = (at: number): InitialMember => ({

@@ -2,8 +2,8 @@
 // files and exits.
 
 import { gzipChunks } from '#db/backup/compression.ts';
-import { makeBackup } from '#db/backup/make-backup.ts';
-import { makeDump } from '#db/backup/make-dump.ts';
+import { createBackup } from '#db/backup/make-backup.ts';
+import { createDump } from '#db/backup/make-dump.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
@@ -43,7 +43,7 @@ const sourceOf = ({ directory, prefix }: BackupJob) => ({
 });
 
 const openFileChunks = async (request: BackupJob): Promise<Chunks> => {
-  const backup = await makeBackup(sourceOf(request), request.vacuum);
+  const backup = await createBackup(sourceOf(request), request.vacuum);
   let position = 0;
   return {
     bytes: backup.bytes,
@@ -82,7 +82,7 @@ const open = async (request: BackupJob): Promise<Output> => {
 
 const openUncompressed = async (request: BackupJob): Promise<Chunks> => {
   if (request.format === 'file') return openFileChunks(request);
-  const dump = await makeDump(sourceOf(request), request.tables);
+  const dump = await createDump(sourceOf(request), request.tables);
   return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };
 };
 

@@ -6,8 +6,8 @@ import { dirname } from 'node:path';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { type Manifest, readManifest, selectBackup } from '#backup/store/catalog.ts';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
-import { contentOfFile, type FileContent } from '#db/backup/backup-state.ts';
-import { gunzipped, isGzip } from '#db/backup/compression.ts';
+import { type FileContent, verifyBackupFile } from '#db/backup/backup-state.ts';
+import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
@@ -58,7 +58,7 @@ export async function* decompressIfGzip(chunks: AsyncIterable<Buffer>): AsyncGen
       yield next.value;
     }
   };
-  if (isGzip(first.value)) yield* gunzipped(allChunks());
+  if (isGzip(first.value)) yield* gunzipChunks(allChunks());
   else yield* allChunks();
 }
 
@@ -119,7 +119,7 @@ export const fetchChunks = async (
       manifest?.databaseBytes,
       files,
     );
-    const content = contentOfFile(path, true);
+    const content = verifyBackupFile(path, true);
     if (manifest !== undefined && content.digest !== manifest.content) {
       throw invalidBackupError('does not match its source database: its content hash differs');
     }
@@ -131,7 +131,7 @@ export const fetchChunks = async (
 };
 
 /** Verifies an uncompressed file without copying it. @throws CodedError `backup_invalid` */
-export const verifyInPlace = (path: string): FileContent => contentOfFile(path);
+export const verifyInPlace = (path: string): FileContent => verifyBackupFile(path);
 
 /** A backup that was copied to a local file. */
 export interface FetchedBackup extends FetchedContent {

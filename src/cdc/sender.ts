@@ -3,7 +3,7 @@
 
 import type { WebhookSettings } from '#config/webhook-config.ts';
 import { isGap } from '#db/changes/change-event.ts';
-import type { ChangesFound, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
+import type { ChangesPage, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
 import { readAheadBytesMax } from './limits.ts';
 import type { SenderState } from './sender-rpc.ts';
@@ -14,7 +14,7 @@ export interface SenderOptions {
   /** The last log index known to be delivered, or 0. */
   readonly highWater: number;
   /** Returns undefined if nothing has been captured yet. */
-  readonly read: (after: number, bytesMax: number) => ChangesFound | undefined;
+  readonly read: (after: number, bytesMax: number) => ChangesPage | undefined;
   /** Resolves to an error message, or undefined on success. */
   readonly post: (body: Buffer) => Promise<string | undefined>;
   readonly wait: (ms: number) => Promise<void>;
@@ -53,7 +53,7 @@ export class Sender {
   }
 
   /** Applies the table filter, and prepends a GAP event if undelivered changes were dropped. */
-  #entriesToSend({ entries, droppedIndex }: ChangesFound): readonly ReadEntry[] {
+  #entriesToSend({ entries, droppedIndex }: ChangesPage): readonly ReadEntry[] {
     const filtered = entries
       .map((entry) => ({
         ...entry,

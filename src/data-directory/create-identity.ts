@@ -2,7 +2,7 @@
 
 import { dirname, join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
-import { makeDirectory } from '#db/storage/database-files.ts';
+import { ensureDirectory } from '#db/storage/database-files.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
@@ -34,7 +34,7 @@ export const maybeCreateIdentity = ({ node, peer }: NodeConfig, effects: NodeEff
   };
   // A wrong certificate must not leave its identity behind.
   openPeerMaterial(peer, identity, effects);
-  makeDirectory(node.data, files);
+  ensureDirectory(node.data, files);
   const content = Buffer.from(formatIdentity(identity));
   writeFileAtomically({ path: join(node.data, identityFileName), content }, effects);
 };

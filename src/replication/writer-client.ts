@@ -1,7 +1,7 @@
 // The sequencer's view of the writer process. It gives each request its time and seed, and
 // translates the writer's results.
 
-import type { Refused, RequestResult } from '#db/writer/writer.ts';
+import type { RefusedRequest, RequestResult } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
@@ -43,7 +43,7 @@ const heldTicket = Number.MAX_SAFE_INTEGER;
 
 const rolledBackBySqlite = refused('transaction_ended', 'one of its statements caused a ROLLBACK');
 
-const refusalFrom = ({ code, message, hint }: Refused): WriteRefusal =>
+const refusalFrom = ({ code, message, hint }: RefusedRequest): WriteRefusal =>
   refused(code, hint === '' ? message : `${message}; ${hint}`);
 
 const staleReply = (schemaIndex: number): WriteReply => ({

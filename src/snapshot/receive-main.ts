@@ -1,7 +1,7 @@
 // The process that receives one snapshot. Only here is a peer's file written, decompressed and
 // validated. It removes its temporary files and exits when the node releases it or dies.
 
-import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
+import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { serveJob } from '#ipc/job.ts';
@@ -13,7 +13,7 @@ import {
   writeSnapshotChunk,
 } from './snapshot-rpc.ts';
 
-let snapshot: SnapshotIntake | undefined;
+let snapshot: IncomingSnapshot | undefined;
 
 const channel = serveJob(() => snapshot?.clear());
 
@@ -33,7 +33,7 @@ channel.serve(startReceive, ({ directory, cluster, offer }, reply) => {
   const { files } = systemEffects;
   reply(
     runStep(() => {
-      snapshot = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
+      snapshot = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
     }),
   );
 });

@@ -1,10 +1,10 @@
 // Every SQL function of SQLite, classified. The authorizer and docs/reference/sql.md follow this
 // table. A function that is not listed is refused, and a test fails if SQLite has one.
-import { lookupIn, type Rule } from './statement-rules.ts';
+import { createLookup, type Rule } from './statement-rules.ts';
 
-const words = (text: string): readonly string[] => text.trim().split(/\s+/);
+const splitNames = (text: string): readonly string[] => text.trim().split(/\s+/);
 
-const pure = words(`
+const pure = splitNames(`
   -> ->> abs avg bm25 ceil ceiling char coalesce concat concat_ws count cume_dist degrees dense_rank
   first_value floor format fts5_get_locale fts5_insttoken geopoly_area geopoly_bbox geopoly_blob
   geopoly_ccw geopoly_contains_point geopoly_group_bbox geopoly_json geopoly_overlap geopoly_regular
@@ -19,12 +19,12 @@ const pure = words(`
   rtreenode rtrim sign snippet soundex sqrt string_agg substr substring subtype sum total trim trunc
   typeof unhex unicode unistr unistr_quote unlikely upper zeroblob`);
 
-const math = words(`
+const math = splitNames(`
   acos acosh asin asinh atan atan2 atanh cos cosh exp ln log log10 log2 pow power sin sinh tan tanh`);
-const time = words(`
+const time = splitNames(`
   current_date current_time current_timestamp date datetime julianday strftime time timediff
   unixepoch`);
-const random = words('random randomblob');
+const random = splitNames('random randomblob');
 
 export const functionRules: readonly Rule[] = [
   { names: pure, treatment: 'replicated', note: 'the result depends only on the arguments' },
@@ -40,18 +40,18 @@ export const functionRules: readonly Rule[] = [
     note: 'in a write, computed identically on every CPU; a query may differ in the last bit',
   },
   {
-    names: words('changes last_insert_rowid'),
+    names: splitNames('changes last_insert_rowid'),
     treatment: 'request',
     note: 'they refer to earlier statements of the same request',
   },
   {
-    names: words(`fts5_source_id matchinfo rtreecheck sqlite_compileoption_get
+    names: splitNames(`fts5_source_id matchinfo rtreecheck sqlite_compileoption_get
       sqlite_compileoption_used sqlite_source_id sqlite_version total_changes`),
     treatment: 'read',
     note: 'the result depends on the build, the connection or the layout of the file',
   },
   {
-    names: words('fts3_tokenizer fts5 geopoly_debug load_extension sqlite_log'),
+    names: splitNames('fts3_tokenizer fts5 geopoly_debug load_extension sqlite_log'),
     treatment: 'refused',
     note: 'they reach outside the database',
   },
@@ -64,7 +64,7 @@ export const functionRules: readonly Rule[] = [
 ];
 
 /** The rule for a lower-case function name. */
-export const functionRuleOf = lookupIn(functionRules);
+export const functionRuleOf = createLookup(functionRules);
 
 /** The functions that the writer replaces with deterministic ones. */
 export const replacedFunctions: ReadonlySet<string> = new Set([...math, ...time, ...random]);

@@ -1,6 +1,6 @@
 // Parses generated columns, and refuses DDL that would compute them inconsistently.
 import { replacedFunctions } from './functions.ts';
-import { argumentsOf, closeOf, createdKind } from './schema-rules.ts';
+import { argumentsOf, closingParenIndex, createdKind } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
@@ -24,7 +24,7 @@ export const generatedColumnsOf = (sql: string): readonly GeneratedColumn[] =>
   definitionsOf(tokensOf(sql)).flatMap((tokens) => {
     for (let at = 0; at < tokens.length; at++) {
       if (tokens[at]?.kind !== 'open') continue;
-      const close = closeOf(tokens, at);
+      const close = closingParenIndex(tokens, at);
       if (keywordOf(sql, tokens[at - 1]) === 'AS') {
         return [{ name: nameOf(sql, tokens[0]), expression: tokens.slice(at + 1, close) }];
       }
@@ -33,7 +33,7 @@ export const generatedColumnsOf = (sql: string): readonly GeneratedColumn[] =>
     return [];
   });
 
-const replacedIn = (text: string, tokens: readonly Token[]): string | undefined =>
+const findReplacedFunction = (text: string, tokens: readonly Token[]): string | undefined =>
   tokens
     .filter((_token, at) => tokens[at + 1]?.kind === 'open')
     .map((token) => nameOf(text, token))
@@ -49,13 +49,14 @@ export const refuseBuiltins = (
 ): Refusal | undefined => {
   if (verb !== 'ALTER') return undefined;
   const table = tokens[3]?.kind === 'dot' ? 4 : 2;
-  const [what, next] = [1, 2].map((offset) => keywordOf(text, tokens[table + offset]));
-  const addsCheck = what === 'ADD' && (next === 'CHECK' || next === 'CONSTRAINT');
-  const sets = what === 'ALTER' && tokens.some((token) => keywordOf(text, token) === 'SET');
-  if (!addsCheck && !sets) return undefined;
+  const [action, next] = [1, 2].map((offset) => keywordOf(text, tokens[table + offset]));
+  const addsCheck = action === 'ADD' && (next === 'CHECK' || next === 'CONSTRAINT');
+  const setsNotNull =
+    action === 'ALTER' && tokens.some((token) => keywordOf(text, token) === 'SET');
+  if (!addsCheck && !setsNotNull) return undefined;
   const sql = textOfTable(nameOf(text, tokens[table]));
   const generated = generatedColumnsOf(sql).flatMap(({ expression }) => expression);
-  const name = replacedIn(text, tokens) ?? replacedIn(sql, generated);
+  const name = findReplacedFunction(text, tokens) ?? findReplacedFunction(sql, generated);
   if (name === undefined) return undefined;
   return {
     reason: `the rows would be checked with a ${name}() that may differ between nodes`,
@@ -64,7 +65,7 @@ export const refuseBuiltins = (
 };
 
 /** Such a value can be a REAL while the row is written and an INTEGER once it is stored. */
-const keepsGeneratedAsAny = (text: string, tokens: readonly Token[]): boolean => {
+const hasDependentAnyColumn = (text: string, tokens: readonly Token[]): boolean => {
   const untyped = new Set(
     definitionsOf(tokens)
       .filter(([, type]) => nameOf(text, type) === 'any')
@@ -91,12 +92,12 @@ const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean
 /** Refuses generated columns whose value in an index could differ from that in the row. */
 export const refuseUnstableColumns = (parsed: ParsedStatement): Refusal | undefined => {
   const { verb, text, tokens } = parsed;
-  const makesTable = createdKind(parsed) === 'TABLE';
-  if (!makesTable && verb !== 'ALTER') return undefined;
+  const createsTable = createdKind(parsed) === 'TABLE';
+  if (!createsTable && verb !== 'ALTER') return undefined;
   if (hasCommentBeforeAlways(text, tokens)) {
     return { reason: 'a comment is not allowed within GENERATED ALWAYS', hint: 'move the comment' };
   }
-  if (!makesTable || !keepsGeneratedAsAny(text, tokens)) return undefined;
+  if (!createsTable || !hasDependentAnyColumn(text, tokens)) return undefined;
   return {
     reason:
       'a generated column of type ANY depends on another generated column: SQLite would corrupt its indexes',

@@ -4,7 +4,7 @@
 const notAscii = /\P{ASCII}/u;
 
 /** Converts ASCII letters to lower case, for comparing names. */
-export const folded = (name: string): string =>
+export const foldCase = (name: string): string =>
   notAscii.test(name)
     ? name.replaceAll(/[A-Z]+/g, (part) => part.toLowerCase())
     : name.toLowerCase();
@@ -14,10 +14,10 @@ export const asKeyword = (word: string): string =>
   notAscii.test(word) ? word : word.toUpperCase();
 
 /** Quotes an identifier. */
-export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+export const quoteName = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
 /** Quotes a string literal. */
-export const literal = (text: string): string => `'${text.replaceAll("'", "''")}'`;
+export const quoteString = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
 /** The aliases of the rowid. A column of the same name hides an alias. */
 export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];

@@ -39,14 +39,14 @@ const clauses: ReadonlyMap<string, Clause> = new Map([
   ['LIMIT', 'verbatim'],
 ]);
 
-const firstWords = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+const supportedVerbs = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 const beforeOperand = new Set(['BETWEEN', 'AND', 'LIKE', 'GLOB', 'MATCH', 'WHEN', 'THEN', 'ELSE']);
 
 /** A statement with more values is unlikely to be repeated with the same number of them. */
 const valuesMax = 2000;
 
 /** Statements on SQLite's own tables have special rules, and a NUL is refused. */
-const special = /sqlite_|\0/i;
+const excludedText = /sqlite_|\0/i;
 
 /**
  * Returns undefined if there is nothing to replace, or the text is not one query or data change
@@ -59,7 +59,7 @@ export const parameterize = (
   text: string,
   indexLiterals: ReadonlySet<string>,
 ): Parameterized | undefined => {
-  if (special.test(text) || !text.isWellFormed()) return undefined;
+  if (excludedText.test(text) || !text.isWellFormed()) return undefined;
   const tokens = tokensOf(text);
   if (!isPlainStatement(text, tokens)) return undefined;
   const values: LiteralValue[] = [];
@@ -105,7 +105,7 @@ const keyOf = (text: string, { kind, start, end }: Token): string =>
     : text.slice(start, Math.min(end, start + keyCharactersMax)).toLowerCase();
 
 const isPlainStatement = (text: string, tokens: readonly Token[]): boolean =>
-  firstWords.has(keywordOf(text, tokens[0])) &&
+  supportedVerbs.has(keywordOf(text, tokens[0])) &&
   tokens.every(({ kind }, at) =>
     kind === 'semicolon' ? at === tokens.length - 1 : kind !== 'parameter' && kind !== 'illegal',
   );
@@ -117,11 +117,11 @@ const clauseAt = (
   at: number,
   depth: number,
 ): Clause | undefined => {
-  const word = keywordOf(text, tokens[at]);
-  if (word === 'FROM' && keywordOf(text, tokens[at - 1]) === 'DISTINCT') return undefined;
+  const keyword = keywordOf(text, tokens[at]);
+  if (keyword === 'FROM' && keywordOf(text, tokens[at - 1]) === 'DISTINCT') return undefined;
   // The types of its literals decide the affinity of a compound subquery's columns.
-  if (word === 'VALUES' && depth > 0) return 'verbatim';
-  return clauses.get(word);
+  if (keyword === 'VALUES' && depth > 0) return 'verbatim';
+  return clauses.get(keyword);
 };
 
 const precedesOperand = (text: string, token: Token | undefined): boolean =>

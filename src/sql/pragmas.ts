@@ -30,23 +30,24 @@ export interface PragmaRule {
   readonly hint?: string;
 }
 
-const names = (list: string): readonly string[] => list.trim().split(/\s+/);
+const splitNames = (list: string): readonly string[] => list.trim().split(/\s+/);
 
 export const pragmaRules: readonly PragmaRule[] = [
   {
-    names: names('application_id user_version'),
+    names: splitNames('application_id user_version'),
     bare: 'read',
     withArgument: 'replicated',
     note: 'stored in the database; setting it counts as a schema change',
   },
   {
-    names: names('defer_foreign_keys foreign_keys legacy_alter_table recursive_triggers'),
+    names: splitNames('defer_foreign_keys foreign_keys legacy_alter_table recursive_triggers'),
     bare: 'read',
     withArgument: 'request',
     note: 'applies to the statements that follow it in the same request',
   },
   {
-    names: names(`collation_list compile_options database_list foreign_key_check foreign_key_list
+    names:
+      splitNames(`collation_list compile_options database_list foreign_key_check foreign_key_list
       function_list index_info index_list index_xinfo integrity_check module_list pragma_list
       quick_check table_info table_list table_xinfo`),
     bare: 'read',
@@ -54,7 +55,7 @@ export const pragmaRules: readonly PragmaRule[] = [
     note: "describes the database, without file names and Stockade's own tables",
   },
   {
-    names: names(`analysis_limit busy_timeout data_version freelist_count hard_heap_limit
+    names: splitNames(`analysis_limit busy_timeout data_version freelist_count hard_heap_limit
       journal_mode journal_size_limit locking_mode max_page_count mmap_size page_count
       secure_delete soft_heap_limit threads wal_autocheckpoint`),
     bare: 'read',
@@ -63,7 +64,7 @@ export const pragmaRules: readonly PragmaRule[] = [
     note: 'the server manages storage and memory; the response is the value in force',
   },
   {
-    names: names(`auto_vacuum automatic_index cache_size cache_spill cell_size_check
+    names: splitNames(`auto_vacuum automatic_index cache_size cache_spill cell_size_check
       checkpoint_fullfsync count_changes empty_result_callbacks encoding full_column_names
       fullfsync page_size read_uncommitted reverse_unordered_selects schema_version
       short_column_names synchronous temp_store trusted_schema`),
@@ -72,13 +73,13 @@ export const pragmaRules: readonly PragmaRule[] = [
     note: 'the server sets it, to the same value on every node',
   },
   {
-    names: names('incremental_vacuum optimize shrink_memory wal_checkpoint'),
+    names: splitNames('incremental_vacuum optimize shrink_memory wal_checkpoint'),
     bare: 'ignored',
     withArgument: 'ignored',
     note: 'the server does its own maintenance; send ANALYZE or VACUUM to run it now',
   },
   {
-    names: names('case_sensitive_like'),
+    names: splitNames('case_sensitive_like'),
     bare: 'ignored',
     withArgument: 'refused',
     alwaysOff: true,
@@ -86,7 +87,7 @@ export const pragmaRules: readonly PragmaRule[] = [
     hint: 'use GLOB for case-sensitive matching',
   },
   {
-    names: names('ignore_check_constraints'),
+    names: splitNames('ignore_check_constraints'),
     bare: 'read',
     withArgument: 'refused',
     alwaysOff: true,
@@ -94,7 +95,7 @@ export const pragmaRules: readonly PragmaRule[] = [
     hint: 'correct the rows, or drop the constraint',
   },
   {
-    names: names('query_only'),
+    names: splitNames('query_only'),
     bare: 'read',
     withArgument: 'refused',
     alwaysOff: true,
@@ -102,13 +103,13 @@ export const pragmaRules: readonly PragmaRule[] = [
     hint: 'use /db/query, or a user without the execute permission',
   },
   {
-    names: names('writable_schema'),
+    names: splitNames('writable_schema'),
     bare: 'read',
     withArgument: 'ignored',
     note: 'an UPDATE of sqlite_schema is always checked, and may change only column types, NOT NULL and literal defaults',
   },
   {
-    names: names('data_store_directory temp_store_directory'),
+    names: splitNames('data_store_directory temp_store_directory'),
     bare: 'refused',
     withArgument: 'refused',
     note: "it reaches the server's file system",

@@ -21,7 +21,7 @@ const isCall = ({ text, tokens }: ParsedStatement, at: number): boolean => {
 };
 
 /** Finds a call of a function that writes may not use. */
-const forbiddenFunction = (parsed: ParsedStatement): string | undefined => {
+const findForbiddenFunction = (parsed: ParsedStatement): string | undefined => {
   for (const [at, token] of parsed.tokens.entries()) {
     if (!isCall(parsed, at)) continue;
     const name = nameOf(parsed.text, token);
@@ -32,14 +32,14 @@ const forbiddenFunction = (parsed: ParsedStatement): string | undefined => {
 };
 
 /** A string can name a table, for example the content table of a full-text index. */
-const forbiddenString = (parsed: ParsedStatement): string | undefined =>
+const findForbiddenString = (parsed: ParsedStatement): string | undefined =>
   parsed.tokens
     .filter(({ kind }) => kind === 'string')
     .map((token) => nameOf(parsed.text, token))
     .find(isDeniedName);
 
 /** Index of the parenthesis that closes the one at `open`. */
-export const closeOf = (tokens: readonly Token[], open: number): number => {
+export const closingParenIndex = (tokens: readonly Token[], open: number): number => {
   let depth = 0;
   for (let at = open; at < tokens.length; at++) {
     if (tokens[at]?.kind === 'open') depth += 1;
@@ -63,19 +63,19 @@ export const argumentsOf = (
   tokens: readonly Token[],
   open: number,
 ): readonly (readonly Token[])[] => {
-  const found: Token[][] = [[]];
+  const items: Token[][] = [[]];
   let depth = 0;
-  for (const token of tokens.slice(open + 1, closeOf(tokens, open))) {
+  for (const token of tokens.slice(open + 1, closingParenIndex(tokens, open))) {
     if (token.kind === 'open') depth += 1;
     if (token.kind === 'close') depth -= 1;
-    if (token.kind === 'comma' && depth === 0) found.push([]);
-    else found.at(-1)?.push(token);
+    if (token.kind === 'comma' && depth === 0) items.push([]);
+    else items.at(-1)?.push(token);
   }
-  return found;
+  return items;
 };
 
 /** Index of the AS in CREATE TABLE ... AS; -1 when there is none. */
-const asOf = ({ text, tokens }: ParsedStatement): number => {
+const asKeywordIndex = ({ text, tokens }: ParsedStatement): number => {
   let depth = 0;
   for (const [at, token] of tokens.entries()) {
     if (token.kind === 'open') depth += 1;
@@ -95,19 +95,22 @@ export const createdKind = ({ text, tokens }: ParsedStatement): string => {
 };
 
 /** What CREATE TABLE AS selects. */
-export interface SelectedText {
+export interface TableQuery {
   readonly select: string;
   /** The statement with LIMIT 0, for the schema-only database: the query might never end. */
-  readonly emptied: string;
+  readonly withoutRows: string;
 }
 
 /** The query in CREATE TABLE AS; undefined for other statements. */
-export const selectedText = (parsed: ParsedStatement): SelectedText | undefined => {
+export const tableQueryOf = (parsed: ParsedStatement): TableQuery | undefined => {
   if (createdKind(parsed) !== 'TABLE') return undefined;
-  const end = parsed.tokens[asOf(parsed)]?.end;
+  const end = parsed.tokens[asKeywordIndex(parsed)]?.end;
   if (end === undefined) return undefined;
   const select = parsed.text.slice(end);
-  return { select, emptied: `${parsed.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0` };
+  return {
+    select,
+    withoutRows: `${parsed.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0`,
+  };
 };
 
 /** Includes `_stockade`, whose shadow tables would get reserved names. */
@@ -117,13 +120,13 @@ const builtinTable = /^(?:_stockade$|pragma_|jsonb?_(?:each|tree)$)/;
  * Refuses a statement whose trial run created an object that hides a table-valued function.
  * Internal queries avoid such objects with `temp.`, but table rules match by name.
  */
-export const refuseHiding = (
+export const refuseBuiltinShadowing = (
   { text, tokens }: ParsedStatement,
   exists: (table: string) => boolean,
 ): Refusal | undefined => {
   const name = tokens
     .map((token) => nameOf(text, token))
-    .find((one) => builtinTable.test(one) && exists(one));
+    .find((candidate) => builtinTable.test(candidate) && exists(candidate));
   if (name === undefined) return undefined;
   return refusal(`the name ${name} is reserved`, 'use another name');
 };
@@ -131,25 +134,30 @@ export const refuseHiding = (
 const beforeColumns = new Set(['ADD', 'DROP', 'COLUMN', 'TO']);
 
 /** A column named true or false changes the meaning of that word, even in existing indexes. */
-export const refuseTruthColumn = ({ verb, text, tokens }: ParsedStatement): Refusal | undefined => {
-  const isTruth = (token: Token, at: number): boolean =>
+export const refuseBooleanColumnName = ({
+  verb,
+  text,
+  tokens,
+}: ParsedStatement): Refusal | undefined => {
+  const isBooleanName = (token: Token, at: number): boolean =>
     ['true', 'false'].includes(nameOf(text, token)) &&
     beforeColumns.has(keywordOf(text, tokens[at - 1]));
-  if (verb !== 'ALTER' || !tokens.some(isTruth)) return undefined;
+  if (verb !== 'ALTER' || !tokens.some(isBooleanName)) return undefined;
   return refusal('the name true or false would change what the schema means', 'use another name');
 };
 
 /** Why this statement may not change the schema; undefined when it may. */
 export const refuseSchemaText = (parsed: ParsedStatement): Refusal | undefined => {
-  const called = forbiddenFunction(parsed);
-  if (called !== undefined) {
+  const functionName = findForbiddenFunction(parsed);
+  if (functionName !== undefined) {
     return refusal(
-      `the function ${called}() may differ between nodes`,
+      `the function ${functionName}() may differ between nodes`,
       'leave it out of the schema',
     );
   }
-  const string = forbiddenString(parsed);
-  if (string !== undefined) return refusal(`the name ${string} is reserved`, 'use another name');
+  const reservedName = findForbiddenString(parsed);
+  if (reservedName !== undefined)
+    return refusal(`the name ${reservedName} is reserved`, 'use another name');
   return undefined;
 };
 
@@ -164,4 +172,4 @@ export const isPlainCreate = (parsed: ParsedStatement | undefined): boolean =>
   parsed?.verb === 'CREATE' &&
   !parsed.explained &&
   plainKinds.has(keywordOf(parsed.text, parsed.tokens[1])) &&
-  selectedText(parsed) === undefined;
+  tableQueryOf(parsed) === undefined;

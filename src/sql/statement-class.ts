@@ -32,8 +32,8 @@ export const isDataChange = (verb: string): boolean => statementRuleOf(verb)?.ac
 /** Classifies one statement. Its tokens hold no semicolon, except in the body of a trigger. */
 export const classify = (text: string, tokens: readonly Token[]): StatementClass => {
   const explained = keywordOf(text, tokens[0]) === 'EXPLAIN';
-  const plan = explained && keywordOf(text, tokens[1]) === 'QUERY';
-  const at = explained ? (plan ? 3 : 1) : 0;
+  const isQueryPlan = explained && keywordOf(text, tokens[1]) === 'QUERY';
+  const at = explained ? (isQueryPlan ? 3 : 1) : 0;
   const first = keywordOf(text, tokens[at]);
   if (first === 'PRAGMA') return classOfPragma(text, tokens.slice(at + 1), explained);
   const verb = first === 'WITH' ? verbAfterWith(text, tokens, at + 1) : first;
@@ -151,8 +151,8 @@ const verbAfterWith = (text: string, tokens: readonly Token[], from: number): st
     if (token.kind === 'open') depth += 1;
     else if (token.kind === 'close') depth -= 1;
     else if (depth === 0) {
-      const word = keywordOf(text, token);
-      if (afterWith.has(word)) return word;
+      const keyword = keywordOf(text, token);
+      if (afterWith.has(keyword)) return keyword;
     }
   }
   return '';
@@ -162,18 +162,18 @@ const beforeTables = new Set(['FROM', 'JOIN', 'INTO', 'UPDATE', 'TABLE']);
 
 const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefined => {
   for (const [at, token] of tokens.entries()) {
-    const named = token.kind === 'word' || token.kind === 'name';
+    const isName = token.kind === 'word' || token.kind === 'name';
     // SQLite accepts a string wherever only a name is valid.
     const tableString =
       token.kind === 'string' && beforeTables.has(keywordOf(text, tokens[at - 1]));
-    const name = named || tableString ? nameOf(text, token) : '';
+    const name = isName || tableString ? nameOf(text, token) : '';
     if (isDeniedName(name)) return name;
   }
   return undefined;
 };
 
 /** Parses `PRAGMA [schema.]name [= value | (value)]`; `tokens` begin after the keyword. */
-const pragmaFrom = (text: string, tokens: readonly Token[]): Pragma | undefined => {
+const parsePragma = (text: string, tokens: readonly Token[]): Pragma | undefined => {
   const raw = (token: Token | undefined): string =>
     token ? text.slice(token.start, token.end) : '';
   const [first, opener, ...rest] = tokens.slice(tokens[1]?.kind === 'dot' ? 2 : 0);
@@ -195,15 +195,15 @@ const classOfPragma = (
   tokens: readonly Token[],
   explained: boolean,
 ): StatementClass => {
-  const pragma = pragmaFrom(text, tokens);
+  const pragma = parsePragma(text, tokens);
   const schema = tokens[1]?.kind === 'dot' ? nameOf(text, tokens[0]) : 'main';
   const treatment = pragma?.treatment;
   const access =
     treatment === 'replicated' ? 'schema' : treatment === 'request' ? 'connection' : 'read';
-  const refused = refusePragma(pragma, schema, explained);
-  return refused === undefined
+  const pragmaRefusal = refusePragma(pragma, schema, explained);
+  return pragmaRefusal === undefined
     ? { access, verb: 'PRAGMA', explained, refusal: undefined, pragma }
-    : { access: 'read', verb: 'PRAGMA', explained, refusal: refused };
+    : { access: 'read', verb: 'PRAGMA', explained, refusal: pragmaRefusal };
 };
 
 const refusePragma = (

@@ -100,7 +100,7 @@ export const moduleRules: readonly Rule[] = [
 ];
 
 /** Indexes a table of rules by name. */
-export const lookupIn = <Row extends Rule>(
+export const createLookup = <Row extends Rule>(
   rules: readonly Row[],
 ): ((name: string) => Row | undefined) => {
   const byName = new Map(rules.flatMap((rule) => rule.names.map((name) => [name, rule])));
@@ -108,7 +108,7 @@ export const lookupIn = <Row extends Rule>(
 };
 
 /** The rule for an upper-case verb. */
-export const statementRuleOf = lookupIn(statementRules);
+export const statementRuleOf = createLookup(statementRules);
 
 /** The rule for a lower-case module name. */
-export const moduleRuleOf = lookupIn(moduleRules);
+export const moduleRuleOf = createLookup(moduleRules);

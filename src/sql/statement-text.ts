@@ -105,35 +105,37 @@ const indexFrom = (raw: string): number => {
 };
 
 /** Limits memory use: a text may have one parameter slot per character, plus this many. */
-const sparePlacesMax = 256;
+const spareSlotsMax = 256;
 
-const tooSparse: Refusal = {
+const sparseParametersRefusal: Refusal = {
   reason: 'the parameter numbers have too many gaps',
   hint: 'number them consecutively from 1',
 };
 
 const parseStatement = (text: string, tokens: readonly Token[], until: number): ParsedStatement => {
-  const first = tokens[0]?.start ?? 0;
-  const moved = tokens.map(({ kind, start, end }) => ({
+  const offset = tokens[0]?.start ?? 0;
+  const relativeTokens = tokens.map(({ kind, start, end }) => ({
     kind,
-    start: start - first,
-    end: end - first,
+    start: start - offset,
+    end: end - offset,
   }));
-  const own = text.slice(first, tokens.at(-1)?.end ?? first);
-  const parameters = parametersOf(own, moved);
-  const kind = classify(own, moved);
-  const listed = kind.refusal === undefined ? own : withDatabaseList(own, moved);
-  if (listed !== own) return parseStatement(listed, tokensOf(listed), listed.length);
+  const sql = text.slice(offset, tokens.at(-1)?.end ?? offset);
+  const parameters = parametersOf(sql, relativeTokens);
+  const kind = classify(sql, relativeTokens);
+  const rewrittenSql = kind.refusal === undefined ? sql : withDatabaseList(sql, relativeTokens);
+  if (rewrittenSql !== sql)
+    return parseStatement(rewrittenSql, tokensOf(rewrittenSql), rewrittenSql.length);
   const substitute = substituteFor(kind);
   return {
     ...kind,
-    text: substitute ?? own,
-    trailing: text.slice(first + own.length, until),
-    tokens: substitute === undefined ? moved : tokensOf(substitute),
+    text: substitute ?? sql,
+    trailing: text.slice(offset + sql.length, until),
+    tokens: substitute === undefined ? relativeTokens : tokensOf(substitute),
     parameters,
     named: parameters.some((name) => name !== undefined),
     returning:
-      kind.access === 'write' && moved.some((token) => keywordOf(own, token) === 'RETURNING'),
+      kind.access === 'write' &&
+      relativeTokens.some((token) => keywordOf(sql, token) === 'RETURNING'),
   };
 };
 
@@ -143,7 +145,7 @@ const errorMark = '\0';
 /** A text that does nothing but fail with `message`, on every replica. */
 export const recordedError = (message: string): string => `${errorMark}${message}`;
 
-const holdsNul: Refusal = {
+const nulRefusal: Refusal = {
   reason: 'the text contains a NUL character',
   hint: 'pass such a value as a parameter',
 };
@@ -163,19 +165,19 @@ const noStatements: readonly ParsedStatement[] = [];
 /** Parses a text from a client, which may not contain a recorded error. */
 export const parseUserText = (text: string): StatementText =>
   text.includes(errorMark)
-    ? { statements: noStatements, refusal: holdsNul }
-    : partsOf(text, text.length + sparePlacesMax);
+    ? { statements: noStatements, refusal: nulRefusal }
+    : splitStatements(text, text.length + spareSlotsMax);
 
 /** Parses an authorized text, which may end in a {@link recordedError}. */
 export const parseText = (text: string): StatementText => {
   const errorAt = text.indexOf(errorMark);
-  if (errorAt <= 0) return partsOf(text, Number.POSITIVE_INFINITY);
+  if (errorAt <= 0) return splitStatements(text, Number.POSITIVE_INFINITY);
   const before = parseText(text.slice(0, errorAt));
   const failing = { ...parseStatement('', [], 0), refusal: refusalOfText(text.slice(errorAt)) };
   return { ...before, statements: [...before.statements, failing] };
 };
 
-const partsOf = (text: string, placesMax: number): StatementText => {
+const splitStatements = (text: string, slotsMax: number): StatementText => {
   const refusal = refusalOfText(text);
   if (refusal !== undefined) return { statements: noStatements, refusal };
   // As in SQLite, a comment that is not closed runs to the end of the text.
@@ -183,14 +185,14 @@ const partsOf = (text: string, placesMax: number): StatementText => {
     ({ kind, start }) => kind !== 'illegal' || !text.startsWith('/*', start),
   );
   const statements: ParsedStatement[] = [];
-  let places = 0;
+  let slots = 0;
   for (let from = 0; from < tokens.length; ) {
     const end = statementEnd(text, tokens, from);
     const until = tokens[end]?.start ?? text.length;
     if (end > from) {
       const parsed = parseStatement(text, tokens.slice(from, end), until);
-      places += parsed.parameters.length;
-      if (places > placesMax) return { statements: noStatements, refusal: tooSparse };
+      slots += parsed.parameters.length;
+      if (slots > slotsMax) return { statements: noStatements, refusal: sparseParametersRefusal };
       statements.push(parsed);
     }
     from = end + 1;

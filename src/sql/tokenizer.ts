@@ -1,7 +1,7 @@
 // Tokenizes SQL by the rules of SQLite's tokenize.c. The two must agree on white space, comments,
 // names and literals, or the statement that is authorized is not the one that runs. Where they
 // differ, this one produces an `illegal` token.
-import { asKeyword, folded } from './names.ts';
+import { asKeyword, foldCase } from './names.ts';
 
 /** What a token is. `word` is unquoted (keyword or name), `name` is quoted with ", ` or []. */
 export type TokenKind =
@@ -56,7 +56,7 @@ const quotedEnd = (text: string, start: number, quote: string): number => {
   }
 };
 
-const quoted = (text: string, start: number, quote: string, kind: TokenKind): Token => {
+const quotedToken = (text: string, start: number, quote: string, kind: TokenKind): Token => {
   const end = quotedEnd(text, start, quote);
   return end < 0 ? { kind: 'illegal', start, end: text.length } : { kind, start, end };
 };
@@ -98,7 +98,7 @@ const wordToken = (text: string, start: number): Token => {
   return { kind: 'word', start, end: nameEnd(text, start) };
 };
 
-const singles: Readonly<Record<string, TokenKind>> = {
+const punctuation: Readonly<Record<string, TokenKind>> = {
   ';': 'semicolon',
   '(': 'open',
   ')': 'close',
@@ -109,7 +109,7 @@ const operators = '-+*/%=<>!|&~';
 
 const otherToken = (text: string, start: number): Token => {
   const character = text.charAt(start);
-  const kind = singles[character] ?? (operators.includes(character) ? 'operator' : 'illegal');
+  const kind = punctuation[character] ?? (operators.includes(character) ? 'operator' : 'illegal');
   return { kind, start, end: start + 1 };
 };
 
@@ -132,8 +132,8 @@ const skipBlank = (text: string, from: number): number => {
 const tokenAt = (text: string, start: number): Token => {
   const character = text.charAt(start);
   const code = text.charCodeAt(start);
-  if (character === "'") return quoted(text, start, "'", 'string');
-  if (character === '"' || character === '`') return quoted(text, start, character, 'name');
+  if (character === "'") return quotedToken(text, start, "'", 'string');
+  if (character === '"' || character === '`') return quotedToken(text, start, character, 'name');
   if (character === '[') {
     const end = text.indexOf(']', start);
     return end < 0
@@ -176,9 +176,9 @@ export const keywordOf = (text: string, token: Token | undefined): string =>
 export const nameOf = (text: string, token: Token | undefined): string => {
   if (token === undefined) return '';
   const raw = text.slice(token.start, token.end);
-  if (token.kind === 'word') return folded(raw);
+  if (token.kind === 'word') return foldCase(raw);
   if (token.kind !== 'name' && token.kind !== 'string') return '';
   const quote = raw.charAt(0);
   const inner = raw.slice(1, -1);
-  return folded(quote === '[' ? inner : inner.replaceAll(quote + quote, quote));
+  return foldCase(quote === '[' ? inner : inner.replaceAll(quote + quote, quote));
 };

@@ -17,7 +17,7 @@ interface Scope {
   readonly exists: boolean;
 }
 
-const scopeOf = (exists: boolean): Scope => ({ from: -1, compound: false, order: -1, exists });
+const createScope = (exists: boolean): Scope => ({ from: -1, compound: false, order: -1, exists });
 
 const clauses = new Set(['WHERE', 'GROUP', 'HAVING', 'WINDOW', 'ORDER', 'LIMIT', 'UNION']);
 
@@ -25,7 +25,7 @@ const isName = (token: Token | undefined): boolean =>
   token?.kind === 'word' || token?.kind === 'name';
 
 /** The table in the FROM clause; undefined unless it is a single named table. */
-const loneTable = (
+const singleTable = (
   { text, tokens }: ParsedStatement,
   { from, compound }: Scope,
 ): string | undefined => {
@@ -44,29 +44,29 @@ const loneTable = (
 };
 
 /** The ORDER BY terms that are plain columns. */
-const orderedBy = (
+const orderByColumns = (
   { text, tokens }: ParsedStatement,
   order: number,
   end: number,
 ): readonly string[] => {
   const columns: string[] = [];
   let depth = 0;
-  let begins = order + 2;
-  for (let at = begins; at <= end; at += 1) {
+  let termStart = order + 2;
+  for (let at = termStart; at <= end; at += 1) {
     if (tokens[at]?.kind === 'open') depth += 1;
     if (tokens[at]?.kind === 'close') depth -= 1;
     if (at < end && !(tokens[at]?.kind === 'comma' && depth === 0)) continue;
-    const column = tokens[begins + 1]?.kind === 'dot' ? begins + 2 : begins;
-    const follows = column + 1 < at ? keywordOf(text, tokens[column + 1]) : 'ASC';
-    if (isName(tokens[column]) && ['ASC', 'DESC', 'NULLS'].includes(follows)) {
+    const column = tokens[termStart + 1]?.kind === 'dot' ? termStart + 2 : termStart;
+    const nextKeyword = column + 1 < at ? keywordOf(text, tokens[column + 1]) : 'ASC';
+    if (isName(tokens[column]) && ['ASC', 'DESC', 'NULLS'].includes(nextKeyword)) {
       columns.push(nameOf(text, tokens[column]));
     }
-    begins = at + 1;
+    termStart = at + 1;
   }
   return columns;
 };
 
-const unordered = (
+const isUnordered = (
   parsed: ParsedStatement,
   scope: Scope,
   limit: number,
@@ -74,28 +74,28 @@ const unordered = (
 ): boolean => {
   if (scope.exists || scope.from < 0) return false;
   if (scope.order < 0) return true;
-  const table = loneTable(parsed, scope);
-  return table === undefined || !isUnique(table, orderedBy(parsed, scope.order, limit));
+  const table = singleTable(parsed, scope);
+  return table === undefined || !isUnique(table, orderByColumns(parsed, scope.order, limit));
 };
 
 /** Whether any LIMIT of the statement takes rows in no fixed order. */
 export const hasUnorderedLimit = (parsed: ParsedStatement, isUnique: IsUnique): boolean => {
   const { text, tokens } = parsed;
-  let scope = scopeOf(false);
+  let scope = createScope(false);
   const outer: Scope[] = [];
   for (const [at, token] of tokens.entries()) {
     if (token.kind === 'open') {
       outer.push(scope);
-      scope = scopeOf(keywordOf(text, tokens[at - 1]) === 'EXISTS');
+      scope = createScope(keywordOf(text, tokens[at - 1]) === 'EXISTS');
     } else if (token.kind === 'close') scope = outer.pop() ?? scope;
     // The next statement of a trigger.
-    else if (token.kind === 'semicolon') scope = scopeOf(false);
-    const word = keywordOf(text, token);
-    if (word === 'FROM') {
+    else if (token.kind === 'semicolon') scope = createScope(false);
+    const keyword = keywordOf(text, token);
+    if (keyword === 'FROM') {
       scope.compound ||= scope.from >= 0;
       scope.from = at;
-    } else if (word === 'ORDER') scope.order = at;
-    else if (word === 'LIMIT' && unordered(parsed, scope, at, isUnique)) return true;
+    } else if (keyword === 'ORDER') scope.order = at;
+    else if (keyword === 'LIMIT' && isUnordered(parsed, scope, at, isUnique)) return true;
   }
   return false;
 };

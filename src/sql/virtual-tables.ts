@@ -1,6 +1,6 @@
 // Parses the arguments of CREATE VIRTUAL TABLE as SQLite's modules do.
 
-import { folded } from './names.ts';
+import { foldCase } from './names.ts';
 import { argumentsOf } from './schema-rules.ts';
 import { moduleRuleOf } from './statement-rules.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
@@ -24,7 +24,7 @@ export interface VirtualTable {
   /** Names that SQLite treats as its shadow tables, even if a user created them. */
   readonly reserved: readonly string[];
   /** The shadow tables that it creates. */
-  readonly made: readonly string[];
+  readonly shadowTables: readonly string[];
 }
 
 /** FTS5 accepts any prefix of an option name, and tries the names in this order. */
@@ -37,14 +37,15 @@ const optionNames = [
   'locale',
 ];
 
-const optionsOf = (sql: string, tokens: readonly Token[]): ReadonlyMap<string, string> => {
+const parseFts5Options = (sql: string, tokens: readonly Token[]): ReadonlyMap<string, string> => {
   const options = new Map<string, string>();
   for (const [at, { start, end }] of tokens.entries()) {
     const value = tokens[at + 1];
     if (sql.slice(start, end) !== '=' || value === undefined) continue;
-    const written = nameOf(sql, tokens[at - 1]);
-    const name = optionNames.find((option) => option.startsWith(written));
-    const number = value.kind === 'number' ? folded(sql.slice(value.start, value.end)) : undefined;
+    const prefix = nameOf(sql, tokens[at - 1]);
+    const name = optionNames.find((option) => option.startsWith(prefix));
+    const number =
+      value.kind === 'number' ? foldCase(sql.slice(value.start, value.end)) : undefined;
     if (name !== undefined) options.set(name, number ?? nameOf(sql, value));
   }
   return options;
@@ -57,10 +58,10 @@ const moduleArguments = (tokens: readonly Token[]): readonly (readonly Token[])[
 
 /** Lower case. FTS takes an unquoted value as it is, and ignores what follows a quoted one. */
 const unquote = (value: string): string =>
-  /^['"`[]/.test(value) ? nameOf(value, tokensOf(value)[0]) : folded(value);
+  /^['"`[]/.test(value) ? nameOf(value, tokensOf(value)[0]) : foldCase(value);
 
 /** The options and the number of columns. FTS4 splits the raw text of an argument at its `=`. */
-export const fts4ArgumentsOf = (
+export const parseFts4Arguments = (
   sql: string,
   tokens: readonly Token[],
 ): { readonly options: ReadonlyMap<string, string>; readonly columns: number } => {
@@ -69,68 +70,68 @@ export const fts4ArgumentsOf = (
   for (const argument of moduleArguments(tokens)) {
     const raw = sql.slice(argument[0]?.start, argument.at(-1)?.end);
     const equals = raw.indexOf('=');
-    if (equals >= 0) options.set(folded(raw.slice(0, equals)), unquote(raw.slice(equals + 1)));
+    if (equals >= 0) options.set(foldCase(raw.slice(0, equals)), unquote(raw.slice(equals + 1)));
     else if (!/^tokenize\W/i.test(raw)) columns += 1;
   }
   return { options, columns };
 };
 
 /** Parses a table's row in sqlite_schema; undefined for an ordinary table. */
-export const virtualTableFrom = (name: string, sql: string): VirtualTable | undefined => {
+export const parseVirtualTable = (name: string, sql: string): VirtualTable | undefined => {
   if (sql.startsWith('CREATE TABLE ')) return undefined;
   const tokens = tokensOf(sql);
   if (keywordOf(sql, tokens[1]) !== 'VIRTUAL') return undefined;
   const using = tokens.findIndex((token) => keywordOf(sql, token) === 'USING');
   const module = nameOf(sql, tokens[using + 1]);
-  const named = (...suffixes: readonly string[]): readonly string[] =>
-    suffixes.map((suffix) => `${folded(name)}_${suffix}`);
+  const shadowNames = (...suffixes: readonly string[]): readonly string[] =>
+    suffixes.map((suffix) => `${foldCase(name)}_${suffix}`);
   if (moduleRuleOf(module)?.treatment === 'read') {
     const [index = []] = moduleArguments(tokens);
     const content =
       module === 'fts3tokenize' ? '' : unquote(sql.slice(index[0]?.start, index.at(-1)?.end));
-    return { module, content, isDerived: true, reserved: [], made: [] };
+    return { module, content, isDerived: true, reserved: [], shadowTables: [] };
   }
   if (module === 'fts3' || module === 'fts4') {
-    const options = module === 'fts4' ? fts4ArgumentsOf(sql, tokens).options : undefined;
+    const options = module === 'fts4' ? parseFts4Arguments(sql, tokens).options : undefined;
     const content = options?.get('content');
     // FTS3 creates `stat` with its first merge command.
-    const always = named('segments', 'segdir', 'stat');
-    const made = [
-      ...always,
-      ...(options === undefined || options.has('matchinfo') ? [] : named('docsize')),
-      ...(content === undefined ? named('content') : []),
+    const baseTables = shadowNames('segments', 'segdir', 'stat');
+    const shadowTables = [
+      ...baseTables,
+      ...(options === undefined || options.has('matchinfo') ? [] : shadowNames('docsize')),
+      ...(content === undefined ? shadowNames('content') : []),
     ];
     const contentRowid = options?.get('languageid');
     return {
       module,
       content,
       contentRowid,
-      reserved: [...always, ...named('docsize', 'content')],
-      made,
+      reserved: [...baseTables, ...shadowNames('docsize', 'content')],
+      shadowTables,
     };
   }
   if (module !== 'fts5') {
-    const made = named('node', 'parent', 'rowid');
-    return { module, content: undefined, reserved: made, made };
+    const shadowTables = shadowNames('node', 'parent', 'rowid');
+    return { module, content: undefined, reserved: shadowTables, shadowTables };
   }
-  const options = optionsOf(sql, tokens);
+  const options = parseFts5Options(sql, tokens);
   const content = options.get('content');
   const keepsUnindexed =
     options.get('contentless_unindexed') === '1' &&
     tokens.some(
       (token, at) => nameOf(sql, token) === 'unindexed' && nameOf(sql, tokens[at - 1]) !== '',
     );
-  const always = named('config', 'data', 'idx');
-  const made = [
-    ...always,
-    ...(content === undefined || keepsUnindexed ? named('content') : []),
-    ...(options.get('columnsize') === '0' ? [] : named('docsize')),
+  const baseTables = shadowNames('config', 'data', 'idx');
+  const shadowTables = [
+    ...baseTables,
+    ...(content === undefined || keepsUnindexed ? shadowNames('content') : []),
+    ...(options.get('columnsize') === '0' ? [] : shadowNames('docsize')),
   ];
-  const reserved = [...always, ...named('content', 'docsize')];
+  const reserved = [...baseTables, ...shadowNames('content', 'docsize')];
   const contentRowid = options.get('content_rowid');
   const kind = {
     keepsTombstones: options.has('contentless_delete'),
     lacksLocales: keepsUnindexed && options.get('locale') === '1',
   };
-  return { module, content, contentRowid, ...kind, reserved, made };
+  return { module, content, contentRowid, ...kind, reserved, shadowTables };
 };

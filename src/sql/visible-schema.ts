@@ -4,35 +4,35 @@
 // expression (CTE) of the same name. A query that names a rowid is left alone, because a CTE has
 // none. The temp schema, which Rails and SQLAlchemy query, appears empty.
 
-import { literal, rowidNames } from './names.ts';
-import { selectedText } from './schema-rules.ts';
+import { quoteString, rowidNames } from './names.ts';
+import { tableQueryOf } from './schema-rules.ts';
 import { type ParsedStatement, parseText } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
-const objects = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema';
-const userObjects = `${objects} WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_'`;
-const noObjects = `${objects} WHERE false`;
-const tableList = `SELECT schema, name, type, ncol, wr, strict FROM temp.pragma_table_list
+const objectsSql = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema';
+const userObjectsSql = `${objectsSql} WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_'`;
+const noObjectsSql = `${objectsSql} WHERE false`;
+const tableListSql = `SELECT schema, name, type, ncol, wr, strict FROM temp.pragma_table_list
   WHERE (name = 'sqlite_temp_schema' OR schema = 'main' AND substr(lower(name), 1, 10) <> '_stockade_')`;
 
 /** For each table, the query that replaces it and the column names that prevent replacement. */
 const replacements: ReadonlyMap<string, readonly [query: string, unless: readonly string[]]> =
   new Map([
-    ['sqlite_schema', [userObjects, rowidNames]],
-    ['sqlite_master', [userObjects, rowidNames]],
-    ['sqlite_temp_schema', [noObjects, []]],
-    ['sqlite_temp_master', [noObjects, []]],
-    ['pragma_table_list', [tableList, [...rowidNames, 'arg']]],
+    ['sqlite_schema', [userObjectsSql, rowidNames]],
+    ['sqlite_master', [userObjectsSql, rowidNames]],
+    ['sqlite_temp_schema', [noObjectsSql, []]],
+    ['sqlite_temp_master', [noObjectsSql, []]],
+    ['pragma_table_list', [tableListSql, [...rowidNames, 'arg']]],
   ]);
 
 /** Rewrites `PRAGMA table_list`, with or without an argument. Other pragmas are unchanged. */
-const pragmaText = ({ text, tokens }: ParsedStatement): string => {
+const rewritePragma = ({ text, tokens }: ParsedStatement): string => {
   const name = (token: Token | undefined): string => (token ? nameOf(text, token) : '');
   const at = tokens[2]?.kind === 'dot' ? 3 : 1;
   if (name(tokens[at]) !== 'table_list' || (at === 3 && name(tokens[1]) !== 'main')) return text;
   const table = tokens[at + 2];
-  if (table === undefined) return tableList;
-  return `${tableList} AND lower(name) = ${literal(name(table))}`;
+  if (table === undefined) return tableListSql;
+  return `${tableListSql} AND lower(name) = ${quoteString(name(table))}`;
 };
 
 /** Where the text names one of these tables. */
@@ -41,9 +41,9 @@ interface Mention {
   readonly start: number;
   readonly end: number;
   /** It is called with an argument, or the query has a common table of that name. */
-  readonly isOwn: boolean;
+  readonly preventsRewrite: boolean;
   /** A single token is not rewritten: it may be a string or the name of a result column. */
-  readonly isAlone: boolean;
+  readonly isSingleToken: boolean;
   /** It qualifies a column name. */
   readonly qualifies: boolean;
 }
@@ -67,20 +67,22 @@ const mentionAt = (
     table: database === 'temp' && name.startsWith('sqlite_') ? 'sqlite_temp_schema' : name,
     start: (qualifier ?? token).start,
     end: (isEmptyCall ? afterNext : token).end,
-    isOwn: isDefined || (next?.kind === 'open' && !isEmptyCall),
-    isAlone: qualifier === undefined && !isEmptyCall,
+    preventsRewrite: isDefined || (next?.kind === 'open' && !isEmptyCall),
+    isSingleToken: qualifier === undefined && !isEmptyCall,
     qualifies: next?.kind === 'dot',
   };
 };
 
 /** As column qualifiers, sqlite_schema and sqlite_master are interchangeable; CTEs are not. */
-const asInFrom = (mentions: readonly Mention[]): readonly Mention[] => {
-  const read = new Set(mentions.filter(({ qualifies }) => !qualifies).map(({ table }) => table));
+const normalizeQualifiers = (mentions: readonly Mention[]): readonly Mention[] => {
+  const readTables = new Set(
+    mentions.filter(({ qualifies }) => !qualifies).map(({ table }) => table),
+  );
   const queryOf = (table: string) => replacements.get(table)?.[0];
   return mentions.map((mention) => {
-    const table = [...read].find((other) => queryOf(other) === queryOf(mention.table));
-    const stays = table === undefined || read.has(mention.table);
-    return stays ? mention : { ...mention, table, isAlone: false };
+    const table = [...readTables].find((other) => queryOf(other) === queryOf(mention.table));
+    const isUnchanged = table === undefined || readTables.has(mention.table);
+    return isUnchanged ? mention : { ...mention, table, isSingleToken: false };
   });
 };
 
@@ -89,27 +91,32 @@ export const withVisibleSchema = (parsed: ParsedStatement): string => {
   const { text, tokens } = parsed;
   if (parsed.explained || !/sqlite_|table_list/i.test(text)) return text;
   if (parsed.access !== 'read' && parsed.access !== 'write') {
-    const [query] = parseText(selectedText(parsed)?.select ?? '').statements;
+    const [query] = parseText(tableQueryOf(parsed)?.select ?? '').statements;
     if (query === undefined || !text.endsWith(query.text)) return text;
     return text.slice(0, -query.text.length) + withVisibleSchema(query);
   }
-  if (parsed.verb === 'PRAGMA') return pragmaText(parsed);
-  const mentions = asInFrom(tokens.flatMap((token, at) => mentionAt(parsed, at, token) ?? []));
+  if (parsed.verb === 'PRAGMA') return rewritePragma(parsed);
+  const mentions = normalizeQualifiers(
+    tokens.flatMap((token, at) => mentionAt(parsed, at, token) ?? []),
+  );
   if (mentions.length === 0) return text;
   const names = tokens.map((token) => (token.kind === 'string' ? '' : nameOf(text, token)));
-  const common = [...replacements].filter(([table, [, unless]]) => {
-    const own = mentions.filter((mention) => mention.table === table);
-    const isWanted = own.length > 0 && !own.some(({ isOwn }) => isOwn);
-    return isWanted && !unless.some((column) => names.includes(column));
+  const applicable = [...replacements].filter(([table, [, blockingColumns]]) => {
+    const tableMentions = mentions.filter((mention) => mention.table === table);
+    const isReplaceable =
+      tableMentions.length > 0 && !tableMentions.some(({ preventsRewrite }) => preventsRewrite);
+    return isReplaceable && !blockingColumns.some((column) => names.includes(column));
   });
-  if (common.length === 0) return text;
-  const tables = common.map(([table, [query]]) => `${table} AS NOT MATERIALIZED (${query})`).join();
+  if (applicable.length === 0) return text;
+  const tables = applicable
+    .map(([table, [query]]) => `${table} AS NOT MATERIALIZED (${query})`)
+    .join();
   const hasWith = keywordOf(text, tokens[0]) === 'WITH';
   const last = keywordOf(text, tokens[1]) === 'RECURSIVE' ? tokens[1] : tokens[0];
   let copied = hasWith ? (last?.end ?? 0) : 0;
   let result = hasWith ? `${text.slice(0, copied)} ${tables},` : `WITH ${tables} `;
-  for (const { table, start, end, isAlone } of mentions) {
-    if (isAlone || start < copied || !common.some(([name]) => name === table)) continue;
+  for (const { table, start, end, isSingleToken } of mentions) {
+    if (isSingleToken || start < copied || !applicable.some(([name]) => name === table)) continue;
     result += `${text.slice(copied, start)} ${table} `;
     copied = end;
   }

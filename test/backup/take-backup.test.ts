@@ -28,7 +28,7 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { writerWithEverything } from '#test/db/backup/support.ts';
-import { effects, executed, temporaryDirectory } from '#test/db/support.ts';
+import { effects, executeJson, temporaryDirectory } from '#test/db/support.ts';
 
 const cluster = '0123456789abcdef0123456789abcdef';
 const dayMs = 24 * 3_600_000;
@@ -130,10 +130,10 @@ test('a backup matches its manifest, and unchanged data is not stored again', as
   );
   advanceClock(2000);
   assert.equal((await take(store)).kind, 'unchanged', 'no new entries');
-  executed(writer, ['CREATE TABLE once(a)']);
-  executed(writer, ['DROP TABLE once']);
+  executeJson(writer, ['CREATE TABLE once(a)']);
+  executeJson(writer, ['DROP TABLE once']);
   assert.equal((await take(store)).kind, 'unchanged', 'new entries, but the same content');
-  executed(writer, ['CREATE TABLE more(a)', 'INSERT INTO more VALUES(1)']);
+  executeJson(writer, ['CREATE TABLE more(a)', 'INSERT INTO more VALUES(1)']);
   const second = assertStored(
     await take(store, { vacuum: true, compress: false, readBack: false }),
   );
@@ -163,7 +163,7 @@ test('retention by count and age keeps the newest backup and those of other clus
   }
   const names: string[] = [];
   for (let at = 0; at < 4; at++) {
-    executed(writer, [`CREATE TABLE t${at}(a)`]);
+    executeJson(writer, [`CREATE TABLE t${at}(a)`]);
     names.push(assertStored(await take(store, { keep: { count: 2, ageMs: undefined } })).name);
     advanceClock(dayMs);
   }
@@ -176,7 +176,7 @@ test('retention by count and age keeps the newest backup and those of other clus
     ].sort();
   assert.deepEqual(readdirSync(storePath).sort(), expectedFiles(...names.slice(2)));
   advanceClock(30 * dayMs);
-  executed(writer, ['CREATE TABLE late(a)']);
+  executeJson(writer, ['CREATE TABLE late(a)']);
   const last = assertStored(await take(store, { keep: { count: 0, ageMs: dayMs } }));
   assert.equal(last.removed, 4);
   assert.deepEqual(readdirSync(storePath).sort(), expectedFiles(last.name));
@@ -263,7 +263,7 @@ test('an S3 backup is signed and verified, and a failure leaves no objects', asy
   const { name, content } = assertStored(await take(store));
   assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
   assert.equal(content, contentHashOf(directory));
-  executed(writer, ['CREATE TABLE other(a)']);
+  executeJson(writer, ['CREATE TABLE other(a)']);
   advanceClock(2000);
   server.fault = ({ method, url }) =>
     method === 'PUT' && url.includes('.json') ? { status: 403, code: 'AccessDenied' } : undefined;

@@ -11,7 +11,7 @@ import { type WebhookSettings, webhookFrom, webhookSettings } from '#config/webh
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { capturing, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { captureSettings, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { openSink, type Sink } from './sink.ts';
 
@@ -37,7 +37,7 @@ const startSender = (
   overrides: Readonly<Record<string, string>> = {},
 ): RunningSender => {
   const directory = temporaryDirectory(context);
-  const writer = writerIn(context, directory, { changes: capturing });
+  const writer = writerIn(context, directory, { changes: captureSettings });
   const ca = join(directory, 'ca.pem');
   writeFileSync(ca, sink.ca);
   const settings = settingsFrom({
@@ -75,7 +75,7 @@ const startSender = (
     states,
     stop,
     execute: (...statements) => {
-      for (const statement of statements) executed(writer, [statement]);
+      for (const statement of statements) executeJson(writer, [statement]);
     },
   };
 };

@@ -4,27 +4,27 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import {
-  authorization,
-  executed,
-  queried,
+  authorizeText,
+  executeJson,
+  queryJson,
   readerIn,
   temporaryDirectory,
   writerIn,
 } from './support.ts';
 
-const opened = (t: TestContext) => {
+const setUp = (t: TestContext) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   const reader = readerIn(t, directory);
-  const authorized = (text: string): string => {
-    const found = authorization(reader, text);
-    return found.kind === 'refused'
-      ? assert.fail(`${text}: ${found.reason}`)
-      : (found.instead ?? text);
+  const authorize = (text: string): string => {
+    const result = authorizeText(reader, text);
+    return result.kind === 'refused'
+      ? assert.fail(`${text}: ${result.reason}`)
+      : (result.instead ?? text);
   };
-  const send = (text: string): string => executed(writer, [authorized(text)]);
+  const send = (text: string): string => executeJson(writer, [authorize(text)]);
   const rows = (text: string): unknown => {
-    const [result] = JSON.parse(queried(reader, [authorized(text)])) as {
+    const [result] = JSON.parse(queryJson(reader, [authorize(text)])) as {
       values?: unknown;
       error?: string;
     }[];
@@ -183,7 +183,7 @@ const finalChecks = [
 
 for (const [name, script] of Object.entries(scripts)) {
   test(`${name}: as in SQLite`, (t) => {
-    const { reader, send, rows } = opened(t);
+    const { reader, send, rows } = setUp(t);
     using plain = new DatabaseSync(':memory:', { defensive: false });
     for (const text of [...script, ...finalChecks]) {
       if (text.startsWith('SELECT')) {
@@ -201,7 +201,7 @@ for (const [name, script] of Object.entries(scripts)) {
 }
 
 test('SQL-27 an edit of sqlite_schema that could damage a table or hide code changes nothing', (t) => {
-  const { send, rows } = opened(t);
+  const { send, rows } = setUp(t);
   send(`CREATE TABLE t(id INTEGER PRIMARY KEY, a BLOB, b REFERENCES t ON DELETE SET NULL, c UNIQUE);
     CREATE VIEW v AS SELECT 1; CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO t VALUES(1, 2, NULL, 3);
     ALTER TABLE t ADD d DEFAULT 5; CREATE INDEX i ON t(d)`);
@@ -229,7 +229,7 @@ test('SQL-27 an edit of sqlite_schema that could damage a table or hide code cha
 });
 
 test('an FTS4 table has the rowid limit and reports its content table', (t) => {
-  const { reader, send } = opened(t);
+  const { reader, send } = setUp(t);
   send(
     'CREATE TABLE secret(a); CREATE VIRTUAL TABLE f USING fts4(a); CREATE VIRTUAL TABLE g USING fts4(a, CONTENT="Secret")',
   );
@@ -237,25 +237,25 @@ test('an FTS4 table has the rowid limit and reports its content table', (t) => {
     send("INSERT OR IGNORE INTO f(docid, a) VALUES(9223372036854775807, 'x')"),
     /exhausted/,
   );
-  const found = authorization(reader, 'SELECT a FROM g');
-  assert.deepEqual(found.kind === 'allowed' && found.reads, ['g', 'secret']);
+  const result = authorizeText(reader, 'SELECT a FROM g');
+  assert.deepEqual(result.kind === 'allowed' && result.reads, ['g', 'secret']);
 });
 
 test('NOT NULL is not declared over NULLs that an index depends on', (t) => {
-  const { send } = opened(t);
+  const { send } = setUp(t);
   send(`CREATE TABLE t(a TEXT UNIQUE); INSERT INTO t VALUES (NULL), (NULL)`);
   const edit = "UPDATE sqlite_schema SET sql = replace(sql, 'TEXT', 'TEXT NOT NULL')";
   assert.match(send(edit), /non-unique entry/);
 });
 
 test("a TEMP trigger that fires before the time check cannot leave 'now' in an index", (t) => {
-  const { reader, send, rows } = opened(t);
+  const { reader, send, rows } = setUp(t);
   send(`CREATE TABLE t(at); CREATE INDEX i ON t(date(at)); CREATE TABLE log(v NOT NULL);
     ${Array.from({ length: 14 }, (_, at) => `CREATE TABLE o${at}(a)`).join(';')}`);
   const attack = (body: string): string =>
     `CREATE TEMP TRIGGER a AFTER INSERT ON t BEGIN ${body}; END; INSERT INTO t VALUES('now')`;
   for (const body of ['SELECT RAISE(IGNORE)', 'INSERT OR FAIL INTO log VALUES(NULL)']) {
-    assert.equal(authorization(reader, attack(body)).kind, 'refused', body);
+    assert.equal(authorizeText(reader, attack(body)).kind, 'refused', body);
   }
   assert.match(send(attack('UPDATE t SET rowid = rowid + 5')), /non-deterministic/);
   assert.match(send(attack("SELECT json('x')")), /malformed JSON/);

@@ -20,15 +20,15 @@ import { decodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 
 /** A test context, or anything else that runs cleanup callbacks. */
-export interface Ending {
-  after(tidy: () => void): unknown;
+export interface CleanupScope {
+  after(cleanup: () => void): unknown;
 }
 
 /** The real disk, clock and generator. */
 export const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
 
 /** Writer settings for change capture. A capture error fails the test. */
-export const capturing = {
+export const captureSettings = {
   retainedBytes: 256 * 1024 * 1024,
   onProblem: (error: unknown): never => {
     throw error;
@@ -36,7 +36,7 @@ export const capturing = {
 };
 
 /** A directory that is removed when the test ends. */
-export const temporaryDirectory = (context: Ending): string => {
+export const temporaryDirectory = (context: CleanupScope): string => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-db-'));
   context.after(() => {
     rmSync(directory, { recursive: true, force: true });
@@ -46,7 +46,7 @@ export const temporaryDirectory = (context: Ending): string => {
 
 /** A writer that is closed when the test ends. */
 export const writerIn = (
-  context: Ending,
+  context: CleanupScope,
   dataDirectory: string,
   options: Partial<WriterOptions> = {},
 ): Writer => {
@@ -70,7 +70,7 @@ export const writerIn = (
 };
 
 /** A statement as a test writes it: a text, or a text with its parameters. */
-export type Written = string | readonly [text: string, ...values: readonly Value[]];
+export type TestStatement = string | readonly [text: string, ...values: readonly Value[]];
 
 /** The fields of a command other than its statements. */
 export interface CommandOptions {
@@ -91,12 +91,12 @@ export interface CommandOptions {
 export const transactionIdOf = (number: number): string =>
   `${number.toString(36)}-${number.toString(16).padStart(32, '0')}`;
 
-const textAndValues = (written: Written): readonly [string, readonly Value[]] =>
-  typeof written === 'string' ? [written, []] : [written[0], written.slice(1)];
+const textAndValues = (statement: TestStatement): readonly [string, readonly Value[]] =>
+  typeof statement === 'string' ? [statement, []] : [statement[0], statement.slice(1)];
 
 /** The texts and statements of a request. */
-export const tableOf = (
-  statements: readonly Written[],
+export const statementTableOf = (
+  statements: readonly TestStatement[],
 ): { readonly texts: readonly string[]; readonly statements: readonly Statement[] } => {
   const parts = statements.map(textAndValues);
   const texts = [...new Set(parts.map(([text]) => text))];
@@ -120,11 +120,11 @@ export const seedOf = (index: number): Buffer => {
 /** 2026-01-02 03:04:05.678 UTC. */
 export const entryTimeMs = Date.UTC(2026, 0, 2, 3, 4, 5, 678);
 
-const keyed = (key: string, statements: readonly Written[]): Idempotency => {
-  const asked = JSON.stringify(statements, (_name, value: unknown) =>
+const idempotencyOf = (key: string, statements: readonly TestStatement[]): Idempotency => {
+  const serialized = JSON.stringify(statements, (_name, value: unknown) =>
     typeof value === 'bigint' ? `${value}n` : value,
   );
-  return { key, digest: createHash('sha256').update(asked).digest(), render: 17 };
+  return { key, digest: createHash('sha256').update(serialized).digest(), render: 17 };
 };
 
 /** Asks whether the interactive transaction of this number has committed. */
@@ -137,17 +137,17 @@ export const interactiveOf = (number: number): Interactive => ({
 /** A request for the leader's writer, which would become entry `index`. */
 export const requestOf = (
   index: number,
-  statements: readonly Written[],
+  statements: readonly TestStatement[],
   options: CommandOptions = {},
 ): WriteRequest => {
   const command: Command = {
-    ...tableOf(statements),
+    ...statementTableOf(statements),
     transaction: options.transaction ?? false,
     schemaIndex: options.schemaIndex ?? 0,
     changesSchema: options.changesSchema ?? false,
     ...(options.foreignKeys === undefined ? {} : { foreignKeys: options.foreignKeys }),
     user: options.user ?? 'ada',
-    ...(options.key === undefined ? {} : { idempotency: keyed(options.key, statements) }),
+    ...(options.key === undefined ? {} : { idempotency: idempotencyOf(options.key, statements) }),
     ...(options.interactive === undefined ? {} : { interactive: options.interactive }),
     requestId: `r${index}`,
   };
@@ -163,7 +163,7 @@ export const requestOf = (
 /** A committed command that no leader has executed, so it has no digest. */
 export const commandEntry = (
   index: number,
-  statements: readonly Written[],
+  statements: readonly TestStatement[],
   options: CommandOptions = {},
 ): CommittedEntry => {
   const request = requestOf(index, statements, options);
@@ -182,7 +182,7 @@ export const outcomeOf = (result: RequestResult | undefined): Outcome => {
 /** Executes and commits one request as a leader does, under the current schema. */
 export const execute = (
   writer: Writer,
-  statements: readonly Written[],
+  statements: readonly TestStatement[],
   options: CommandOptions = {},
 ): Outcome => {
   const { appliedIndex, schemaIndex } = writer.state;
@@ -201,14 +201,14 @@ export const resultsText = (outcome: Outcome): string => {
 };
 
 /** {@link execute}, as JSON text. */
-export const executed = (
+export const executeJson = (
   writer: Writer,
-  statements: readonly Written[],
+  statements: readonly TestStatement[],
   options: CommandOptions = {},
 ): string => resultsText(execute(writer, statements, options));
 
 /** A reader that is closed when the test ends. */
-export const readerIn = (context: Ending, dataDirectory: string): Reader => {
+export const readerIn = (context: CleanupScope, dataDirectory: string): Reader => {
   const reader = openReader({ dataDirectory, ...effects });
   context.after(() => {
     reader.close();
@@ -217,19 +217,19 @@ export const readerIn = (context: Ending, dataDirectory: string): Reader => {
 };
 
 /** The `results` array of a read, as JSON text. */
-export const queried = (
+export const queryJson = (
   reader: Reader,
-  statements: readonly Written[],
+  statements: readonly TestStatement[],
   options: Partial<Pick<ReadRequest, 'render' | 'rowsMax' | 'bytesMax'>> = {},
 ): string => {
   const request = { transaction: false, render: 1, rowsMax: 1000, bytesMax: 1_000_000, ...options };
-  const { json, error } = reader.read({ ...tableOf(statements), ...request });
+  const { json, error } = reader.read({ ...statementTableOf(statements), ...request });
   return `[${json.toString('utf8')}]${error === '' ? '' : ` error: ${error}`}`;
 };
 
 /** Authorizes a single text. */
-export const authorization = (reader: Reader, text: string): AuthorizationResult => {
-  const [only] = reader.authorize({ texts: [text] }).authorizations;
-  assert.ok(only);
-  return only;
+export const authorizeText = (reader: Reader, text: string): AuthorizationResult => {
+  const [result] = reader.authorize({ texts: [text] }).authorizations;
+  assert.ok(result);
+  return result;
 };

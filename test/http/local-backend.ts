@@ -19,7 +19,7 @@ import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Transactions } from '#transactions/transactions.ts';
-import { capturing } from '../db/support.ts';
+import { captureSettings } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';
 
 /** The part of the view that a test overrides. */
@@ -80,7 +80,7 @@ export class LocalBackend implements Backend {
     const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
     const { captures = false, ...others } = options;
     this.#captures = captures;
-    const changes = captures ? { changes: capturing } : {};
+    const changes = captures ? { changes: captureSettings } : {};
     this.#writer = openWriter({ dataDirectory, ...effects, ...others, ...changes });
     this.#reader = openReader({ dataDirectory, ...effects });
     this.#applied = this.#writer.state;

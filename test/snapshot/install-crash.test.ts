@@ -14,7 +14,13 @@ import { type Entry, logIndex, nodeId, term } from '#raft/types.ts';
 import { planRaftStart } from '#replication/raft-start.ts';
 import { recoverInstallation } from '#snapshot/snapshots.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';
+import {
+  bytesOf,
+  cluster,
+  filledWriter,
+  listSnapshotFiles,
+  snapshotOf,
+} from '#test/db/snapshot/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
@@ -168,7 +174,7 @@ test('an installation killed at any disk operation recovers to the old or the ne
     );
     const generation = isNew ? `i${index}t1` : '00000001';
     assert.deepEqual(
-      leftIn(directory),
+      listSnapshotFiles(directory),
       { snapshots: [], incoming: [], db: [generation, 'CURRENT'].sort() },
       message,
     );

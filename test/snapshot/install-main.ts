@@ -5,7 +5,7 @@
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
+import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
@@ -28,7 +28,7 @@ const { files } = killing;
 
 const effects = { files, random: cryptoRandom, clock: systemClock };
 
-const receiver = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
+const receiver = IncomingSnapshot.open({ dataDirectory: directory, offer, cluster, files });
 receiver.write(readFileSync(snapshotPath));
 const { generation } = await receiver.finish();
 

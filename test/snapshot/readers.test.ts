@@ -4,7 +4,13 @@ import { type TestContext, test } from 'node:test';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { bytesOf, cluster, filledWriter, snapshotOf, take } from '#test/db/snapshot/support.ts';
+import {
+  bytesOf,
+  cluster,
+  filledWriter,
+  receiveSnapshot,
+  snapshotOf,
+} from '#test/db/snapshot/support.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import type { ReaderRows } from '#workers/reader/reader-rpc.ts';
@@ -52,7 +58,7 @@ test('renewed readers use the installed snapshot, also for pending queries', asy
   const pool = openPool(t, directory);
   assert.match(await runQuery(pool), /\["old"\]/);
   old.close();
-  const { generation } = await take(directory, snapshot.offer, bytesOf(snapshot));
+  const { generation } = await receiveSnapshot(directory, snapshot.offer, bytesOf(snapshot));
   writerIn(t, directory, { cluster, generation }).removeLeftovers(false);
   // Until they are renewed, readers keep the old database.
   assert.match(await runQuery(pool), /\["old"\]/);

@@ -6,7 +6,13 @@ import { nodeNameFrom } from '#identity/names.ts';
 import { nodeId } from '#raft/types.ts';
 import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';
+import {
+  bytesOf,
+  cluster,
+  filledWriter,
+  listSnapshotFiles,
+  snapshotOf,
+} from '#test/db/snapshot/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { createClusterWithLeader } from '#test/raft/cluster.ts';
 import { until } from '#test/transport/nodes.ts';
@@ -103,7 +109,7 @@ test('FRM-10 an offer with a wrong version, an earlier term or from a non-leader
   assert.match(refusalOf('a', { formatVersion: 2 }) ?? '', /version 1/);
   assert.match(refusalOf('a', { senderTerm: announcement.senderTerm - 1 }) ?? '', /earlier term/);
   assert.match(refusalOf('c', {}) ?? '', /not the leader/);
-  assert.deepEqual(leftIn(directory)['incoming'], []);
+  assert.deepEqual(listSnapshotFiles(directory)['incoming'], []);
 });
 
 test('a snapshot of committed entries is acknowledged without a transfer', async (t) => {
@@ -134,15 +140,22 @@ test('a snapshot is streamed to disk, accepted by Raft, and used once its record
   assert.equal(restarts[0]?.index, announcement.index);
   // Its record is not durable yet: the old database is still the one to start with.
   const generation = `i${announcement.index}t${announcement.term}`;
-  assert.deepEqual(leftIn(directory)['db'], ['00000001', 'CURRENT', generation]);
+  assert.deepEqual(listSnapshotFiles(directory)['db'], ['00000001', 'CURRENT', generation]);
   assert.equal(supervisor.installCount, 0);
   const late = createTransfer();
   receiver.handleOffer(leader, { ...announcement, index: announcement.index + 1 }, late.incoming);
   assert.match(late.result ?? '', /another snapshot is being received/);
   receiver.durable();
   await until('the new generation is in use', () => supervisor.installCount === 1);
-  await until('the old generation is deleted', () => leftIn(directory)['db']?.length === 2);
-  assert.deepEqual(leftIn(directory), { snapshots: [], incoming: [], db: ['CURRENT', generation] });
+  await until(
+    'the old generation is deleted',
+    () => listSnapshotFiles(directory)['db']?.length === 2,
+  );
+  assert.deepEqual(listSnapshotFiles(directory), {
+    snapshots: [],
+    incoming: [],
+    db: ['CURRENT', generation],
+  });
 });
 
 test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next one succeeds', async (t) => {
@@ -164,7 +177,7 @@ test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next
   corrupted.sink?.onChunk(bytes);
   await until('the snapshot is refused', () => corrupted.result !== undefined);
   assert.match(corrupted.result ?? '', /digest/);
-  assert.deepEqual(leftIn(directory), old);
+  assert.deepEqual(listSnapshotFiles(directory), old);
 
   const broken = await offerUntilAccepted({});
   const half = bytes.subarray(0, Math.floor(bytes.length / 2));
@@ -174,7 +187,7 @@ test('FRM-10 a corrupt or interrupted snapshot keeps the old state, and the next
   assert.match(broken.result ?? '', /the leader died/);
 
   const intact = await offerUntilAccepted({});
-  assert.deepEqual(leftIn(directory), old);
+  assert.deepEqual(listSnapshotFiles(directory), old);
   intact.sink?.onChunk(bytes);
   await until('the intact snapshot is received', () => intact.result !== undefined);
   assert.equal(intact.result, 'complete');

@@ -8,7 +8,7 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
 import { SnapshotSender } from '#snapshot/snapshot-sender.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { filledWriter, leftIn } from '#test/db/snapshot/support.ts';
+import { filledWriter, listSnapshotFiles } from '#test/db/snapshot/support.ts';
 import { effects, execute, temporaryDirectory } from '#test/db/support.ts';
 import { until } from '#test/transport/nodes.ts';
 import type { OutgoingSnapshot } from '#transport/transport.ts';
@@ -42,7 +42,7 @@ const setUp = (t: TestContext) => {
     onEnd: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),
   });
   t.after(() => sender.stop());
-  const isClean = (): boolean => leftIn(directory)['snapshots']?.length === 0;
+  const isClean = (): boolean => listSnapshotFiles(directory)['snapshots']?.length === 0;
   return { node, directory, writer, sender, sent, aborted, results, events, isClean };
 };
 

@@ -19,18 +19,19 @@ const labels: Readonly<Record<Treatment, string>> = {
 const table = (header: readonly string[], rows: readonly (readonly string[])[]): string =>
   [header, header.map(() => '---'), ...rows].map((row) => `| ${row.join(' | ')} |`).join('\n');
 
-const listed = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(', ');
+const formatNames = (names: readonly string[]): string =>
+  names.map((name) => `\`${name}\``).join(', ');
 
 const tableOf = (rules: readonly Rule[]): string =>
   table(
     ['Name', 'Class', 'Note'],
-    rules.map(({ names, treatment, note }) => [listed(names), labels[treatment], note]),
+    rules.map(({ names, treatment, note }) => [formatNames(names), labels[treatment], note]),
   );
 
 const pragmaTable = table(
   ['Name', 'Without an argument', 'With an argument', 'Note'],
   pragmaRules.map(({ names, bare, withArgument, alwaysOff, note }) => [
-    listed(names),
+    formatNames(names),
     labels[bare],
     alwaysOff === true ? 'ON is refused' : labels[withArgument],
     note,

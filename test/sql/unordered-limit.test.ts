@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  authorization,
-  executed,
+  authorizeText,
+  executeJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -52,7 +52,7 @@ const ordered: readonly string[] = [
 
 test('a write with LIMIT is flagged unless it is ordered by a unique key', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), [
+  executeJson(writerIn(t, directory), [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a, x UNIQUE, sure NOT NULL UNIQUE, part NOT NULL, maybe)',
     'CREATE UNIQUE INDEX parts ON t(part) WHERE a > 1',
     'CREATE UNIQUE INDEX computed ON t(abs(part))',
@@ -67,9 +67,9 @@ test('a write with LIMIT is flagged unless it is ordered by a unique key', (t) =
     [ordered, false],
   ] as const) {
     for (const text of texts) {
-      const authorized = authorization(reader, text);
-      assert.equal(authorized.kind, 'allowed', `${text}: ${JSON.stringify(authorized)}`);
-      assert.equal(authorized.kind === 'allowed' && authorized.unordered, expected, text);
+      const result = authorizeText(reader, text);
+      assert.equal(result.kind, 'allowed', `${text}: ${JSON.stringify(result)}`);
+      assert.equal(result.kind === 'allowed' && result.unordered, expected, text);
     }
   }
 });

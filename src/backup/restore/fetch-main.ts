@@ -11,7 +11,7 @@ import {
   readRestoreFile,
 } from '#backup/scheduled/scheduled-rpc.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
-import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
+import { newBackupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
@@ -53,7 +53,7 @@ const fetchToFile = async (
 
 /** Fetches the backup and builds the database file to replicate. */
 const prepareFile = async (directory: string, origin: BackupOrigin): Promise<RestoreFileInfo> => {
-  const path = backupPath({ dataDirectory: directory, ...systemEffects });
+  const path = newBackupPath({ dataDirectory: directory, ...systemEffects });
   const content = await fetchToFile(origin, path);
   try {
     upload = new Upload({ dataDirectory: directory, ...systemEffects });

@@ -17,10 +17,10 @@ import {
   readManifest,
   shortClusterId,
 } from '#backup/store/catalog.ts';
-import { backupPath } from '#db/backup/backup-copy.ts';
+import { newBackupPath } from '#db/backup/backup-copy.ts';
 import { type BackupState, backupStateOf, positionIn } from '#db/backup/backup-state.ts';
-import { type StoredForm, spool, storedForm } from '#db/backup/compression.ts';
-import { type CreatedBackup, makeBackup } from '#db/backup/make-backup.ts';
+import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
+import { type CreatedBackup, createBackup } from '#db/backup/make-backup.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 
@@ -133,7 +133,7 @@ class BackupRun {
     // A backup for other keys does not count, because those keys may have been lost.
     const sameKeys = String(last?.recipients) === String(this.#task.recipients);
     try {
-      backup = await makeBackup(this.#source, this.#task.vacuum, (snapshot) => {
+      backup = await createBackup(this.#source, this.#task.vacuum, (snapshot) => {
         const { index, term } = positionIn(snapshot);
         if (sameKeys && last?.index === index && last.term === term) throw new DataUnchanged();
         state = backupStateOf(snapshot);
@@ -147,7 +147,7 @@ class BackupRun {
       throw new CodedError('internal', 'the state of the copy was not recorded');
     const databaseBytes = backup.bytes;
     const { files } = this.#effects;
-    const file = await storedForm(backup, compress, backupPath(this.#source), files);
+    const file = await prepareForUpload(backup, compress, newBackupPath(this.#source), files);
     try {
       return await this.#send(file, { ...state, createdMs, databaseBytes });
     } finally {
@@ -164,7 +164,7 @@ class BackupRun {
   }
 
   async #send(
-    file: StoredForm,
+    file: UploadableBackup,
     state: BackupState & { readonly createdMs: number; readonly databaseBytes: number },
   ): Promise<BackupResult> {
     const { cluster, node, version, compress: compressed } = this.#task;
@@ -195,7 +195,7 @@ class BackupRun {
     // The node has no private key, so it checks the content before it encrypts.
     if (!readBack || recipients !== undefined) await this.#verify(readChunks(file), manifest);
     if (recipients === undefined) return this.#upload(name, file, manifest);
-    const path = backupPath(this.#source);
+    const path = newBackupPath(this.#source);
     const encrypted = await spool(encrypt(readChunks(file), recipients), path, this.#effects.files);
     try {
       const encryptedManifest = {
@@ -210,7 +210,7 @@ class BackupRun {
     }
   }
 
-  async #upload(name: string, file: StoredForm, manifest: Manifest): Promise<BackupResult> {
+  async #upload(name: string, file: UploadableBackup, manifest: Manifest): Promise<BackupResult> {
     const { createdMs, index, content, bytes, databaseBytes } = manifest;
     this.#onProgress({ phase: 'sending', bytes: 0, bytesAll: bytes });
     await this.#store.put(name, file, (sentBytes) => {
@@ -241,7 +241,7 @@ class BackupRun {
       for await (const _chunk of verifyChunks(chunks, manifest));
       return;
     }
-    const path = backupPath(this.#source);
+    const path = newBackupPath(this.#source);
     const { files } = this.#effects;
     await fetchChunks(chunks, manifest, path, files);
     files.remove(path);

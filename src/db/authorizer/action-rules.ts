@@ -1,13 +1,13 @@
-// Decides on each report of SQLite's authorizer about one statement, and records the tables that
-// the statement reaches. An action that is not listed here is refused.
+// Decides on each call of SQLite's authorizer for one statement, and records the tables that
+// the statement accesses. An action that is not listed here is refused.
 import { constants as sqlite } from 'node:sqlite';
 import { functionRuleOf } from '#sql/functions.ts';
-import { folded, rowidNames } from '#sql/names.ts';
+import { foldCase, rowidNames } from '#sql/names.ts';
 import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class.ts';
 import { moduleRuleOf } from '#sql/statement-rules.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
-import type { Report, SchemaDb } from './schema-database.ts';
+import type { AuthorizerCall, SchemaDb } from './schema-database.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
 
@@ -47,18 +47,18 @@ const replicatedPragma =
   /^pragma_(?:index_x?info|foreign_key_(?:list|check)|user_version|application_id)$/;
 
 /** The objects that one statement accesses. */
-export class Reach {
+export class AccessedObjects {
   readonly reads = new Set<string>();
   /** Read without a column: tables, or subqueries that SQLite reports by their alias. */
-  readonly bare = new Set<string>();
+  readonly columnlessReads = new Set<string>();
   readonly writes = new Set<string>();
   /** Lower case: tables whose rows it changes, and those of them that may grow. */
   readonly changes = new Set<string>();
-  readonly fills = new Set<string>();
+  readonly growingTables = new Set<string>();
   /** Lower case: tables into which its triggers insert. */
   readonly triggerInserts = new Set<string>();
   /** Views, common table expressions and triggers that it runs. */
-  readonly through = new Set<string>();
+  readonly indirectSources = new Set<string>();
   readonly #parsed: ParsedStatement;
   readonly #schemaDb: SchemaDb;
   readonly #shadows: ReadonlySet<string>;
@@ -72,23 +72,23 @@ export class Reach {
     this.#describesTables = describesOnlyTables(parsed, schemaDb);
   }
 
-  /** Decides on a report and records it. */
-  authorize(report: Report): Refusal | undefined {
-    if (report.through !== null) this.through.add(report.through);
-    switch (report.action) {
+  /** Authorizes and records one action. Returns undefined if it is allowed. */
+  authorize(call: AuthorizerCall): Refusal | undefined {
+    if (call.source !== null) this.indirectSources.add(call.source);
+    switch (call.action) {
       case sqlite.SQLITE_SELECT:
       case sqlite.SQLITE_RECURSIVE:
         return undefined;
       case sqlite.SQLITE_READ:
-        return this.#read(report);
+        return this.#authorizeRead(call);
       case sqlite.SQLITE_FUNCTION:
-        return this.#function(folded(report.second ?? ''));
+        return this.#authorizeFunction(foldCase(call.second ?? ''));
       case sqlite.SQLITE_INSERT:
       case sqlite.SQLITE_UPDATE:
       case sqlite.SQLITE_DELETE:
-        return this.#write(report);
+        return this.#authorizeWrite(call);
       default:
-        return this.#schema(report);
+        return this.#authorizeSchemaAction(call);
     }
   }
 
@@ -97,8 +97,8 @@ export class Reach {
   }
 
   /** SQLite's own work for DDL. Excludes triggers, which DROP TABLE fires through foreign keys. */
-  #isSchemaWork({ through }: Report): boolean {
-    return this.#changesSchema && through === null;
+  #isSchemaWork({ source }: AuthorizerCall): boolean {
+    return this.#changesSchema && source === null;
   }
 
   #mentions(name: string): boolean {
@@ -106,39 +106,39 @@ export class Reach {
     return tokens.some((token) => nameOf(text, token) === name);
   }
 
-  #read(report: Report): Refusal | undefined {
-    const table = report.first ?? '';
-    const name = folded(table);
+  #authorizeRead(call: AuthorizerCall): Refusal | undefined {
+    const table = call.first ?? '';
+    const name = foldCase(table);
     if (isDeniedName(name))
       return refusal(`the table ${table} is not accessible`, 'read another table');
     // ADD COLUMN checks existing rows with it.
     if (this.#parsed.verb === 'ALTER' && name === 'pragma_quick_check') return undefined;
-    if (this.#parsed.access !== 'read' && this.#differsByNode(name, report)) {
+    if (this.#parsed.access !== 'read' && this.#differsByNode(name, call)) {
       return refusal(
         `a write cannot read ${table}, which may differ between nodes`,
         'query it first, and pass the result as a parameter',
       );
     }
-    (report.second === '' ? this.bare : this.reads).add(table);
+    (call.second === '' ? this.columnlessReads : this.reads).add(table);
     return undefined;
   }
 
-  #differsByNode(name: string, report: Report): boolean {
+  #differsByNode(name: string, call: AuthorizerCall): boolean {
     if (schemaTable.test(name)) {
       // table-access.ts checks for rootpage, which SQLite reports for `EXISTS (SELECT * ...)` too.
-      const isLocal = name.includes('temp') || report.second === 'ROWID';
-      return isLocal && !this.#isSchemaWork(report);
+      const isLocal = name.includes('temp') || call.second === 'ROWID';
+      return isLocal && !this.#isSchemaWork(call);
     }
-    if (tableInfo.test(name)) return !this.#describesTables || this.through.size > 0;
+    if (tableInfoPattern.test(name)) return !this.#describesTables || this.indirectSources.size > 0;
     if (name.startsWith('pragma_')) return !replicatedPragma.test(name);
     // A virtual table reads its own shadow tables too. That does not count.
-    if (this.#shadows.has(name)) return report.through !== null || this.#mentions(name);
+    if (this.#shadows.has(name)) return call.source !== null || this.#mentions(name);
     return (
       moduleRuleOf(this.#schemaDb.virtualTables().get(name)?.module ?? '')?.treatment === 'read'
     );
   }
 
-  #function(name: string): Refusal | undefined {
+  #authorizeFunction(name: string): Refusal | undefined {
     // ALTER TABLE uses internal functions.
     if (this.#parsed.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
     const rule = functionRuleOf(name);
@@ -154,17 +154,17 @@ export class Reach {
     return undefined;
   }
 
-  #write(report: Report): Refusal | undefined {
-    const table = report.first ?? '';
-    const name = folded(table);
+  #authorizeWrite(call: AuthorizerCall): Refusal | undefined {
+    const table = call.first ?? '';
+    const name = foldCase(table);
     if (isInternalName(name)) return refusal(`the table ${table} is reserved`, 'use another table');
     if (name.startsWith('sqlite_')) {
-      if (this.#isSchemaWork(report)) return undefined;
+      if (this.#isSchemaWork(call)) return undefined;
       if (schemaTable.test(name)) {
         return refusal(`the table ${table} cannot be written`, 'use CREATE, ALTER or DROP');
       }
       // These tables cannot have the triggers that keep rowids deterministic (rowid-space.ts).
-      if (report.through !== null || rowidNames.some((rowid) => this.#mentions(rowid))) {
+      if (call.source !== null || rowidNames.some((rowid) => this.#mentions(rowid))) {
         return refusal(
           `${table} cannot be written by a trigger, or by a statement that names a rowid`,
           'send a plain INSERT, UPDATE or DELETE',
@@ -172,22 +172,21 @@ export class Reach {
       }
     }
     this.writes.add(table);
-    if (this.#isSchemaWork(report)) return undefined;
+    if (this.#isSchemaWork(call)) return undefined;
     this.changes.add(name);
-    if (report.action === sqlite.SQLITE_INSERT && report.through !== null)
-      this.triggerInserts.add(name);
-    if (report.action !== sqlite.SQLITE_DELETE) this.fills.add(name);
+    if (call.action === sqlite.SQLITE_INSERT && call.source !== null) this.triggerInserts.add(name);
+    if (call.action !== sqlite.SQLITE_DELETE) this.growingTables.add(name);
     return undefined;
   }
 
-  #schema({ action, first, second, database }: Report): Refusal | undefined {
+  #authorizeSchemaAction({ action, first, second, database }: AuthorizerCall): Refusal | undefined {
     if (!schemaActions.has(action) || !this.#changesSchema) {
       return refusal(`SQLite's action ${action} is not allowed in this statement`, 'remove it');
     }
     if (action === sqlite.SQLITE_ANALYZE && database === 'temp') {
       return refusal('statistics of a TEMP table would outlive the request', 'remove this ANALYZE');
     }
-    const denied = [first, second].map((name) => folded(name ?? '')).find(isDeniedName);
+    const denied = [first, second].map((name) => foldCase(name ?? '')).find(isDeniedName);
     if (denied !== undefined) return refusal(`the name ${denied} is reserved`, 'use another name');
     const table = actionsOnTable.has(action) ? second : first;
     // REINDEX names the index, not its table.
@@ -196,7 +195,7 @@ export class Reach {
   }
 }
 
-const tableInfo = /^pragma_table_x?info$/;
+const tableInfoPattern = /^pragma_table_x?info$/;
 
 /**
  * Whether every use of pragma_table_info() in the text names a table by a literal. For a view it
@@ -205,7 +204,7 @@ const tableInfo = /^pragma_table_x?info$/;
 const describesOnlyTables = ({ text, tokens }: ParsedStatement, schemaDb: SchemaDb): boolean =>
   /pragma_table_x?info/i.test(text) &&
   tokens.every((token, at) => {
-    if (!tableInfo.test(nameOf(text, token))) return true;
+    if (!tableInfoPattern.test(nameOf(text, token))) return true;
     const [open, table, close] = tokens.slice(at + 1, at + 4);
     const isLiteral = open?.kind === 'open' && table?.kind === 'string' && close?.kind === 'close';
     const name = nameOf(text, table);

@@ -5,7 +5,7 @@
 
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
-import { folded } from '#sql/names.ts';
+import { foldCase } from '#sql/names.ts';
 import { literalsOf } from '#sql/parameterize.ts';
 import { isPragmaOn, type Pragma } from '#sql/pragmas.ts';
 import { createdKind } from '#sql/schema-rules.ts';
@@ -23,9 +23,9 @@ import { hasUnorderedLimit } from '#sql/unordered-limit.ts';
 import { withSingleQuotes } from './double-quoted.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import { changeOf, initialState, type RequestState, stateAfter } from './request-state.ts';
-import { failed, type Origin, refused, trySchema } from './schema-changes.ts';
+import { applySchemaChange, errorResult, type Origin, refusedResult } from './schema-changes.ts';
 import { type BrokenObject, SchemaDb, schemaDbErrorFrom } from './schema-database.ts';
-import { type Reached, reachOf } from './table-access.ts';
+import { analyzeStatement, type StatementAnalysis } from './table-access.ts';
 
 export interface AuthorizerOptions {
   /** Where the statements come from; `request` by default. */
@@ -60,8 +60,8 @@ export class Authorizer {
     const { broken } = this.#schemaDb;
     if (broken !== undefined) return texts.map((text) => authorizeRepair(text, broken));
     const { prefix, foreignKeys = this.#foreignKeys, doubleQuotedStrings = false } = request;
-    if (foreignKeys && prefix === undefined && disablesKeysInVain(texts)) {
-      return texts.map(() => ({ ...refused(keysOffAlone), ofRequest: true }));
+    if (foreignKeys && prefix === undefined && hasIneffectiveKeysOff(texts)) {
+      return texts.map(() => ({ ...refusedResult(ineffectiveKeysOffRefusal), ofRequest: true }));
     }
     this.#describe = request.describe === true;
     let state = initialState(foreignKeys, prefix !== undefined);
@@ -90,7 +90,7 @@ export class Authorizer {
     return this.#schemaDb.moveTo(state.changes);
   }
 
-  /** An error in one of the authorizer's own queries must not end the reader. */
+  /** An error in one of the authorizer's own queries must not crash the reader. */
   #authorizeOrRefuse(text: StatementText, doubleQuotedStrings: boolean): AuthorizationResult {
     try {
       return this.#authorizeText(text, doubleQuotedStrings);
@@ -105,28 +105,33 @@ export class Authorizer {
     { statements, refusal }: StatementText,
     doubleQuotedStrings: boolean,
   ): AuthorizationResult {
-    if (refusal !== undefined) return refused(refusal);
+    if (refusal !== undefined) return refusedResult(refusal);
     const allowed: Allowed[] = [];
     const texts: string[] = [];
     let isRewritten = false;
-    for (const written of statements) {
-      const sent = this.#withoutTemporaryAnalyze(written);
-      if (sent.refusal !== undefined) return refused(sent.refusal);
+    for (const original of statements) {
+      const statement = this.#withoutTemporaryAnalyze(original);
+      if (statement.refusal !== undefined) return refusedResult(statement.refusal);
       // What foreign key actions reach is not subject to table rules, so they start turned off.
       this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
-      const parsed = doubleQuotedStrings ? withSingleQuotes(sent, this.#schemaDb) : sent;
+      const parsed = doubleQuotedStrings ? withSingleQuotes(statement, this.#schemaDb) : statement;
       const authorization = this.#authorizeStatement(parsed);
       if (authorization.kind === 'refused') return authorization;
       if (authorization.kind === 'error') {
         if (allowed.every(({ access }) => access === 'read')) return authorization;
         // As in sqlite3_exec(), the statements before the error take effect.
-        return { ...combined(allowed), instead: [...texts, authorization.instead].join('; ') };
+        return {
+          ...combineResults(allowed),
+          instead: [...texts, authorization.instead].join('; '),
+        };
       }
       allowed.push(authorization);
       texts.push(parsed.text);
-      isRewritten ||= parsed !== written;
+      isRewritten ||= parsed !== original;
     }
-    return isRewritten ? { ...combined(allowed), instead: texts.join('; ') } : combined(allowed);
+    return isRewritten
+      ? { ...combineResults(allowed), instead: texts.join('; ') }
+      : combineResults(allowed);
   }
 
   /** TEMP statistics would hide sqlite_stat1. They only affect speed, so none are gathered. */
@@ -135,25 +140,25 @@ export class Authorizer {
     const target = nameOf(parsed.text, parsed.tokens[1]);
     const isTemporary =
       target === 'temp' ||
-      this.#schemaDb.temporaryObjects().some(({ name }) => folded(name) === target);
-    const [ignored = parsed] = isTemporary ? parseText('PRAGMA optimize').statements : [];
-    return ignored;
+      this.#schemaDb.temporaryObjects().some(({ name }) => foldCase(name) === target);
+    const [noOp = parsed] = isTemporary ? parseText('PRAGMA optimize').statements : [];
+    return noOp;
   }
 
   #authorizeStatement(parsed: ParsedStatement): AuthorizationResult {
-    if (parsed.refusal !== undefined) return refused(parsed.refusal);
+    if (parsed.refusal !== undefined) return refusedResult(parsed.refusal);
     if (parsed.pragma !== undefined) return this.#authorizePragma(parsed, parsed.pragma);
     if (parsed.access === 'connection') return this.#authorizeTransactionControl(parsed);
     if (parsed.verb === 'VACUUM') {
-      return { ...nothing, access: 'schema', frees: true, vacuum: true };
+      return { ...allowedDefaults, access: 'schema', frees: true, vacuum: true };
     }
     if (isSchemaEdit(parsed))
-      return { ...nothing, access: 'schema', parameters: parsed.parameters.length };
+      return { ...allowedDefaults, access: 'schema', parameters: parsed.parameters.length };
     const authorization = this.#authorizeByPreparing(parsed);
     if (authorization.kind !== 'allowed' || parsed.access !== 'schema') return authorization;
     const change = changeOf(parsed, this.#state);
-    const stopped = trySchema(this.#schemaDb, parsed, change, this.#origin);
-    if (stopped !== undefined) return stopped;
+    const failure = applySchemaChange(this.#schemaDb, parsed, change, this.#origin);
+    if (failure !== undefined) return failure;
     this.#state = { ...this.#state, changes: [...this.#state.changes, change] };
     return { ...authorization, ofRequest: true };
   }
@@ -164,64 +169,65 @@ export class Authorizer {
     { name, argument = '', treatment }: Pragma,
   ): AuthorizationResult {
     const table = `pragma_${name}`;
-    if (treatment === 'replicated') return { ...nothing, access: 'schema' };
-    if (treatment === 'read') return { ...nothing, returnsRows: true, reads: [table] };
-    if (treatment !== 'request') return nothing;
+    if (treatment === 'replicated') return { ...allowedDefaults, access: 'schema' };
+    if (treatment === 'read') return { ...allowedDefaults, returnsRows: true, reads: [table] };
+    if (treatment !== 'request') return allowedDefaults;
     const next = stateAfter(this.#state, parsed);
     if (typeof next !== 'string') this.#state = next;
     // Overriding the cluster's setting affects tables that the user's rules may not include.
-    const overrides = name === 'foreign_keys' && isPragmaOn(argument) !== this.#foreignKeys;
+    const overridesCluster = name === 'foreign_keys' && isPragmaOn(argument) !== this.#foreignKeys;
     // Turning this off makes SQLite forget the violations so far, so that they can be committed.
-    const forgets = name === 'defer_foreign_keys' && !isPragmaOn(argument);
-    const writes = overrides || forgets ? ['pragma_foreign_keys'] : [];
-    return { ...nothing, access: 'write', writes, frees: true, ofRequest: true };
+    const clearsViolations = name === 'defer_foreign_keys' && !isPragmaOn(argument);
+    const writes = overridesCluster || clearsViolations ? ['pragma_foreign_keys'] : [];
+    return { ...allowedDefaults, access: 'write', writes, frees: true, ofRequest: true };
   }
 
   #authorizeTransactionControl(parsed: ParsedStatement): AuthorizationResult {
     const syntaxError = this.#schemaDb.errorOf(parsed.text);
-    if (syntaxError !== undefined) return failed(syntaxError);
-    const misread = refuseMisread(parsed);
-    if (misread !== undefined) return refused(misread);
+    if (syntaxError !== undefined) return errorResult(syntaxError);
+    const refusal = refuseAmbiguousTokens(parsed);
+    if (refusal !== undefined) return refusedResult(refusal);
     const next = stateAfter(this.#state, parsed);
     if (typeof next === 'string') {
       // Without DDL the order does not matter here: the writer reports the error, and the result
       // can be cached. With DDL the writer must not undo what the authorizer has kept.
-      if (parsed.verb === 'ROLLBACK' && this.#state.changes.length > 0) return failed(next);
+      if (parsed.verb === 'ROLLBACK' && this.#state.changes.length > 0) return errorResult(next);
     } else {
       const error = this.#moveTo(next);
       if (error !== undefined) return cannotAuthorize(error);
     }
-    return { ...nothing, access: 'write', frees: true };
+    return { ...allowedDefaults, access: 'write', frees: true };
   }
 
-  #authorizeByPreparing(sent: ParsedStatement): AuthorizationResult {
+  #authorizeByPreparing(original: ParsedStatement): AuthorizationResult {
     const schemaDb = this.#schemaDb;
     // A write to sqlite_stat1 is maintenance for the writer, but may reach only what a write may.
-    const isWrite = isDataChange(sent.verb) && !sent.explained;
-    const parsed: ParsedStatement = isWrite ? { ...sent, access: 'write' } : sent;
-    const reached = reachOf(schemaDb, parsed);
-    const { prepared, reach } = reached;
-    if (prepared.kind === 'refused') return refused(prepared.refusal);
-    if (prepared.kind === 'error') return failed(prepared.message);
+    const isWrite = isDataChange(original.verb) && !original.explained;
+    const parsed: ParsedStatement = isWrite ? { ...original, access: 'write' } : original;
+    const analysis = analyzeStatement(schemaDb, parsed);
+    const { prepared, accessed } = analysis;
+    if (prepared.kind === 'refused') return refusedResult(prepared.refusal);
+    if (prepared.kind === 'error') return errorResult(prepared.message);
     if (parsed.access === 'unknown') {
-      return refused({ reason: 'this kind of statement is not known', hint: 'remove it' });
+      return refusedResult({ reason: 'this kind of statement is not known', hint: 'remove it' });
     }
     if (this.#origin !== 'snapshot') {
-      const refusal = refuseMisread(parsed) ?? refuseIndexSettings(parsed, schemaDb.isFullText);
-      if (refusal !== undefined) return refused(refusal);
+      const refusal =
+        refuseAmbiguousTokens(parsed) ?? refuseIndexSettings(parsed, schemaDb.isFullText);
+      if (refusal !== undefined) return refusedResult(refusal);
     }
     const isRead = parsed.access === 'read';
     if (!isRead && this.#state.settings['foreign_keys'] === true) {
       // Triggers that foreign key actions fire must be deterministic too.
       schemaDb.configure(this.#state.settings);
-      const enforced = reachOf(schemaDb, parsed).prepared;
-      if (enforced.kind === 'error') return failed(enforced.message);
-      if (enforced.kind === 'refused') return refused(enforced.refusal);
+      const enforced = analyzeStatement(schemaDb, parsed).prepared;
+      if (enforced.kind === 'error') return errorResult(enforced.message);
+      if (enforced.kind === 'refused') return refusedResult(enforced.refusal);
     }
-    const reads = this.#readsOf(reached);
+    const reads = this.#readsOf(analysis);
     return {
-      ...nothing,
-      access: touchesSchema(sent) ? 'schema' : isRead ? 'read' : 'write',
+      ...allowedDefaults,
+      access: touchesSchema(original) ? 'schema' : isRead ? 'read' : 'write',
       returnsRows: prepared.columns.length > 0,
       ...(this.#describe && {
         columns: prepared.columns.map((name, at) => ({
@@ -231,29 +237,32 @@ export class Authorizer {
       }),
       parameters: parsed.parameters.length,
       reads,
-      writes: [...reach.writes],
-      frees: !isRead && ['DELETE', 'DROP'].includes(parsed.verb) && !this.#addsData(reached),
+      writes: [...accessed.writes],
+      frees: !isRead && ['DELETE', 'DROP'].includes(parsed.verb) && !this.#addsData(analysis),
       unordered:
         !isRead && createdKind(parsed) !== 'VIEW' && hasUnorderedLimit(parsed, schemaDb.isUnique),
     };
   }
 
   /** Rows leave a full-text index with external content by an INSERT, so those do not count. */
-  #addsData({ reach }: Reached): boolean {
+  #addsData({ accessed }: StatementAnalysis): boolean {
     const virtual = this.#schemaDb.virtualTables();
-    return [...reach.fills].some((name) => virtual.get(name)?.content === undefined);
+    return [...accessed.growingTables].some((name) => virtual.get(name)?.content === undefined);
   }
 
   /** A name that was read without a column and is not a table is the alias of a subquery. */
-  #readsOf({ reach: { reads, bare }, contents }: Reached): readonly string[] {
-    const tables = [...bare].filter(
+  #readsOf({
+    accessed: { reads, columnlessReads },
+    contents,
+  }: StatementAnalysis): readonly string[] {
+    const tables = [...columnlessReads].filter(
       (name) => !reads.has(name) && (/^(?:sqlite|pragma)_/i.test(name) || this.#schemaDb.has(name)),
     );
     return [...new Set([...reads, ...tables, ...contents])];
   }
 }
 
-const nothing: Allowed = {
+const allowedDefaults: Allowed = {
   kind: 'allowed',
   access: 'read',
   returnsRows: false,
@@ -267,25 +276,28 @@ const nothing: Allowed = {
 };
 
 /** Combines the results of a text's statements. */
-const combined = (all: readonly Allowed[]): Allowed => {
-  if (all.length < 2) return all[0] ?? nothing;
-  const accesses = new Set(all.map(({ access }) => access));
+const combineResults = (results: readonly Allowed[]): Allowed => {
+  if (results.length < 2) return results[0] ?? allowedDefaults;
+  const accesses = new Set(results.map(({ access }) => access));
   return {
     kind: 'allowed',
     access: (['schema', 'write'] as const).find((access) => accesses.has(access)) ?? 'read',
-    returnsRows: all.at(-1)?.returnsRows ?? false,
-    parameters: all.reduce((sum, { parameters }) => sum + parameters, 0),
-    reads: [...new Set(all.flatMap(({ reads }) => reads))],
-    writes: [...new Set(all.flatMap(({ writes }) => writes))],
-    frees: all.every(({ frees }) => frees),
-    unordered: all.some(({ unordered }) => unordered),
-    vacuum: all.some(({ vacuum }) => vacuum),
-    ofRequest: all.some(({ ofRequest }) => ofRequest),
+    returnsRows: results.at(-1)?.returnsRows ?? false,
+    parameters: results.reduce((sum, { parameters }) => sum + parameters, 0),
+    reads: [...new Set(results.flatMap(({ reads }) => reads))],
+    writes: [...new Set(results.flatMap(({ writes }) => writes))],
+    frees: results.every(({ frees }) => frees),
+    unordered: results.some(({ unordered }) => unordered),
+    vacuum: results.some(({ vacuum }) => vacuum),
+    ofRequest: results.some(({ ofRequest }) => ofRequest),
   };
 };
 
 const cannotAuthorize = (error: string): AuthorizationResult =>
-  refused({ reason: `the statement cannot be authorized: ${error}`, hint: 'repair the schema' });
+  refusedResult({
+    reason: `the statement cannot be authorized: ${error}`,
+    hint: 'repair the schema',
+  });
 
 /** While an object of the schema cannot be created, the only statement allowed is its DROP. */
 const authorizeRepair = (
@@ -293,18 +305,18 @@ const authorizeRepair = (
   broken: BrokenObject,
 ): AuthorizationResult => {
   const [parsed, ...others] = statements;
-  const drops = parsed?.verb === 'DROP' && !parsed.explained && others.length === 0;
-  if (drops && nameOf(parsed.text, parsed.tokens.at(-1)) === folded(broken.name)) {
-    return { ...nothing, access: 'schema', writes: [broken.name] };
+  const isSingleDrop = parsed?.verb === 'DROP' && !parsed.explained && others.length === 0;
+  if (isSingleDrop && nameOf(parsed.text, parsed.tokens.at(-1)) === foldCase(broken.name)) {
+    return { ...allowedDefaults, access: 'schema', writes: [broken.name] };
   }
   const reason = `the schema has an invalid object: ${broken.name}: ${broken.error}`;
-  return refused({ reason, hint: 'DROP it, in a request of its own' });
+  return refusedResult({ reason, hint: 'DROP it, in a request of its own' });
 };
 
 /**
  * Rules work on tokens, so SQLite must not read the text differently, as it does a vertical tab.
  */
-const refuseMisread = (parsed: ParsedStatement): Refusal | undefined => {
+const refuseAmbiguousTokens = (parsed: ParsedStatement): Refusal | undefined => {
   if (parsed.tokens.some(({ kind }) => kind === 'illegal')) {
     return { reason: 'the text has a character that is not part of SQL', hint: 'remove it' };
   }
@@ -312,14 +324,14 @@ const refuseMisread = (parsed: ParsedStatement): Refusal | undefined => {
   return { reason: 'a virtual table takes no parameters', hint: 'use literal arguments' };
 };
 
-const keysOffAlone: Refusal = {
+const ineffectiveKeysOffRefusal: Refusal = {
   reason:
     'PRAGMA foreign_keys=OFF ends with its request, so later requests would still enforce foreign keys and cascade deletes',
   hint: 'send it in one request with the statements that need it, before them',
 };
 
 /** A client that ends its request with keys turned off expects them to be off in the next one. */
-const disablesKeysInVain = (texts: readonly StatementText[]): boolean => {
+const hasIneffectiveKeysOff = (texts: readonly StatementText[]): boolean => {
   let isUnused = false;
   for (const { pragma, access } of texts.flatMap(({ statements }) => statements)) {
     if (pragma?.name === 'foreign_keys' && pragma.argument !== undefined) {

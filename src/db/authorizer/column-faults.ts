@@ -1,7 +1,7 @@
 // Refuses two kinds of DDL with which SQLite would corrupt an index: indexed calls of functions
 // that build JSON, and REAL columns added with a large integer default.
 import { definitionsOf, generatedColumnsOf } from '#sql/generated-columns.ts';
-import { closeOf, createdKind, tableConstraints } from '#sql/schema-rules.ts';
+import { closingParenIndex, createdKind, tableConstraints } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
@@ -27,40 +27,44 @@ const columnsIn = (text: string, tokens: readonly Token[]): readonly string[] =>
     )
     .map((token) => nameOf(text, token));
 
-const namesOneOf = (text: string, tokens: readonly Token[], names: ReadonlySet<string>): boolean =>
-  columnsIn(text, tokens).some((name) => names.has(name));
+const mentionsAnyColumn = (
+  text: string,
+  tokens: readonly Token[],
+  names: ReadonlySet<string>,
+): boolean => columnsIn(text, tokens).some((name) => names.has(name));
 
 /** Generated columns that depend on subtypes, directly or through another column. */
 const unstableColumns = (sql: string): ReadonlySet<string> => {
-  const found = new Set<string>();
-  if (!subtypeFunction.test(sql)) return found;
-  const users = new Map<string, string[]>();
+  const unstable = new Set<string>();
+  if (!subtypeFunction.test(sql)) return unstable;
+  const dependents = new Map<string, string[]>();
   for (const { name: column, expression } of generatedColumnsOf(sql)) {
-    if (callsSubtypeFunction(sql, expression)) found.add(column);
+    if (callsSubtypeFunction(sql, expression)) unstable.add(column);
     for (const name of new Set(columnsIn(sql, expression))) {
-      if (users.get(name)?.push(column) === undefined) users.set(name, [column]);
+      if (dependents.get(name)?.push(column) === undefined) dependents.set(name, [column]);
     }
   }
   // Iterating over a Set also visits the elements added meanwhile.
-  for (const name of found) for (const user of users.get(name) ?? []) found.add(user);
-  return found;
+  for (const name of unstable)
+    for (const dependent of dependents.get(name) ?? []) unstable.add(dependent);
+  return unstable;
 };
 
-const isInIndex = (schemaDb: SchemaDb, { text, tokens }: ParsedStatement): boolean => {
-  const on = tokens.findIndex((token) => keywordOf(text, token) === 'ON');
-  const terms = tokens.slice(on + 2);
-  const sql = schemaDb.textOfTable(nameOf(text, tokens[on + 1]));
-  return callsSubtypeFunction(text, terms) || namesOneOf(text, terms, unstableColumns(sql));
+const indexDependsOnSubtype = (schemaDb: SchemaDb, { text, tokens }: ParsedStatement): boolean => {
+  const onIndex = tokens.findIndex((token) => keywordOf(text, token) === 'ON');
+  const terms = tokens.slice(onIndex + 2);
+  const sql = schemaDb.textOfTable(nameOf(text, tokens[onIndex + 1]));
+  return callsSubtypeFunction(text, terms) || mentionsAnyColumn(text, terms, unstableColumns(sql));
 };
 
-const isUnique = ({ text, tokens }: ParsedStatement): boolean => {
+const uniqueKeyDependsOnSubtype = ({ text, tokens }: ParsedStatement): boolean => {
   const unstable = unstableColumns(text);
   return (unstable.size > 0 ? definitionsOf(tokens) : []).some(
-    (one) =>
-      one.some((token) => keywordOf(text, token) === 'UNIQUE') &&
-      (tableConstraints.has(keywordOf(text, one[0]))
-        ? namesOneOf(text, one, unstable)
-        : unstable.has(nameOf(text, one[0]))),
+    (definition) =>
+      definition.some((token) => keywordOf(text, token) === 'UNIQUE') &&
+      (tableConstraints.has(keywordOf(text, definition[0]))
+        ? mentionsAnyColumn(text, definition, unstable)
+        : unstable.has(nameOf(text, definition[0]))),
   );
 };
 
@@ -74,7 +78,11 @@ export const refuseJsonSubtype = (
   parsed: ParsedStatement,
 ): Refusal | undefined => {
   const kind = createdKind(parsed);
-  if (!(kind === 'INDEX' ? isInIndex(schemaDb, parsed) : kind === 'TABLE' && isUnique(parsed)))
+  if (
+    !(kind === 'INDEX'
+      ? indexDependsOnSubtype(schemaDb, parsed)
+      : kind === 'TABLE' && uniqueKeyDependsOnSubtype(parsed))
+  )
     return undefined;
   return {
     reason: 'a function that builds JSON would corrupt this index',
@@ -85,7 +93,7 @@ export const refuseJsonSubtype = (
 const afterType = /^(?:CONSTRAINT|DEFAULT|NULL|NOT|PRIMARY|UNIQUE|CHECK|REFERENCES|COLLATE|AS)$/;
 
 /** Whether the tokens after a column's name may give it REAL affinity. */
-const isReal = (text: string, tokens: readonly Token[]): boolean => {
+const mayHaveRealAffinity = (text: string, tokens: readonly Token[]): boolean => {
   const end = tokens.findIndex((token) => afterType.test(keywordOf(text, token)));
   // SQLite includes comments inside the type name.
   const type = end < 1 ? '' : text.slice(tokens[0]?.start, tokens[end - 1]?.end);
@@ -94,7 +102,7 @@ const isReal = (text: string, tokens: readonly Token[]): boolean => {
 
 const integerPattern = /^['"`[]?\s*[+-]?(0x[\da-f]+|\d+(?![\d.]))/i;
 
-const mayBeWide = (text: string, token: Token): boolean => {
+const mayBeLargeInteger = (text: string, token: Token): boolean => {
   if (token.kind === 'blob' || nameOf(text, token) === 'cast') return true;
   const digits = integerPattern.exec(text.slice(token.start, token.end).replaceAll('_', ''))?.[1];
   return Number(digits) > Number.MAX_SAFE_INTEGER;
@@ -104,18 +112,31 @@ const mayBeWide = (text: string, token: Token): boolean => {
 const defaultsIn = (text: string, tokens: readonly Token[]): readonly Token[] =>
   tokens.flatMap((token, at) => {
     if (keywordOf(text, token) !== 'DEFAULT') return [];
-    return tokens.slice(at + 1, tokens[at + 1]?.kind === 'open' ? closeOf(tokens, at + 1) : at + 3);
+    return tokens.slice(
+      at + 1,
+      tokens[at + 1]?.kind === 'open' ? closingParenIndex(tokens, at + 1) : at + 3,
+    );
   });
 
 /**
  * Refuses adding a REAL column whose default may be an integer above 2^53. For existing rows SQLite
  * indexes the exact integer, but rounds it when DROP COLUMN rewrites them.
  */
-export const refuseWideDefault = ({ verb, text, tokens }: ParsedStatement): Refusal | undefined => {
-  const add = verb === 'ALTER' ? tokens.findIndex((one) => keywordOf(text, one) === 'ADD') : -1;
-  if (add < 0) return undefined;
-  const rest = tokens.slice(add + (keywordOf(text, tokens[add + 1]) === 'COLUMN' ? 3 : 2));
-  if (!isReal(text, rest) || !defaultsIn(text, rest).some((token) => mayBeWide(text, token))) {
+export const refuseLargeRealDefault = ({
+  verb,
+  text,
+  tokens,
+}: ParsedStatement): Refusal | undefined => {
+  const addIndex =
+    verb === 'ALTER' ? tokens.findIndex((token) => keywordOf(text, token) === 'ADD') : -1;
+  if (addIndex < 0) return undefined;
+  const rest = tokens.slice(
+    addIndex + (keywordOf(text, tokens[addIndex + 1]) === 'COLUMN' ? 3 : 2),
+  );
+  if (
+    !mayHaveRealAffinity(text, rest) ||
+    !defaultsIn(text, rest).some((token) => mayBeLargeInteger(text, token))
+  ) {
     return undefined;
   }
   return {

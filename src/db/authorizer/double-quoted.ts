@@ -3,7 +3,7 @@
 // logged, so every replica runs the same text whatever its settings.
 
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import { folded, literal } from '#sql/names.ts';
+import { foldCase, quoteString } from '#sql/names.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
@@ -16,11 +16,11 @@ export const withSingleQuotes = (parsed: ParsedStatement, schemaDb: SchemaDb): P
   const candidates = parsed.tokens.filter((_token, at) => mayBeString(parsed, at));
   if (candidates.length === 0) return parsed;
   const strings = resolvesNamesLater(parsed)
-    ? storedStrings(parsed, schemaDb.objects())
-    : preparedStrings(parsed, candidates, schemaDb);
+    ? findStringsByExecuting(parsed, schemaDb.objects())
+    : findStringsByPreparing(parsed, candidates, schemaDb);
   return strings.size === 0
     ? parsed
-    : (parseText(rewritten(parsed, strings)).statements[0] ?? parsed);
+    : (parseText(requoteStrings(parsed, strings)).statements[0] ?? parsed);
 };
 
 /**
@@ -32,16 +32,16 @@ export const singleQuotedSchema = <Row extends SchemaObject>(
 ): readonly Row[] => {
   if (!objects.some(({ sql }) => sql.includes('"'))) return [];
   // The file is untrusted: run only single CREATE statements that pass the token rules.
-  const plain = objects.filter(({ sql }) => {
+  const safeObjects = objects.filter(({ sql }) => {
     const [parsed, ...others] = parseText(sql).statements;
     return parsed?.verb === 'CREATE' && parsed.refusal === undefined && others.length === 0;
   });
-  const scratch = new SchemaDb(plain, scratchOptions);
+  const scratch = new SchemaDb(safeObjects, scratchOptions);
   try {
     const before = new Set(scratch.objects().map(({ sql }) => sql));
     const changed = fixQuotes(scratch).filter(({ sql }) => !before.has(sql));
     const sqlByKey = new Map(changed.map((object) => [keyOf(object), object.sql]));
-    return plain.flatMap((object) => {
+    return safeObjects.flatMap((object) => {
       const sql = sqlByKey.get(keyOf(object));
       return sql === undefined ? [] : [{ ...object, sql }];
     });
@@ -73,12 +73,12 @@ const mayBeString = ({ text, tokens }: ParsedStatement, at: number): boolean => 
 const contentOf = (text: string, { start, end }: Token): string =>
   text.slice(start + 1, end - 1).replaceAll('""', '"');
 
-const rewritten = ({ text, tokens }: ParsedStatement, strings: ReadonlySet<Token>): string => {
+const requoteStrings = ({ text, tokens }: ParsedStatement, strings: ReadonlySet<Token>): string => {
   let result = '';
   let copied = 0;
-  for (const token of tokens.filter((one) => strings.has(one))) {
+  for (const token of tokens.filter((candidate) => strings.has(candidate))) {
     const separator = text[token.end] === "'" ? ' ' : '';
-    result += text.slice(copied, token.start) + literal(contentOf(text, token)) + separator;
+    result += text.slice(copied, token.start) + quoteString(contentOf(text, token)) + separator;
     copied = token.end;
   }
   return result + text.slice(copied);
@@ -91,7 +91,7 @@ const resolvesNamesLater = (parsed: ParsedStatement): boolean =>
     parsed.tokens.some((token) => ['CHECK', 'AS'].includes(keywordOf(parsed.text, token))));
 
 /** Runs DDL on a copy of the objects that it names, and sees which quotes SQLite changes. */
-const storedStrings = (
+const findStringsByExecuting = (
   parsed: ParsedStatement,
   schema: readonly SchemaObject[],
 ): ReadonlySet<Token> => {
@@ -123,33 +123,33 @@ const objectsNamedBy = (text: string, schema: readonly SchemaObject[]): readonly
   const namesIn = (sql: string): readonly string[] =>
     tokensOf(sql).map((token) => nameOf(sql, token));
   const relations = schema.filter(({ type }) => type === 'table' || type === 'view');
-  const byName = new Map(relations.map((object) => [folded(object.name), object]));
+  const byName = new Map(relations.map((object) => [foldCase(object.name), object]));
   const names = new Set(namesIn(text));
   for (const name of names) {
     const object = byName.get(name);
     if (object?.type === 'view') for (const inner of namesIn(object.sql)) names.add(inner);
   }
-  return relations.filter(({ name }) => names.has(folded(name)));
+  return relations.filter(({ name }) => names.has(foldCase(name)));
 };
 
 const misquotedError =
   /^no such column: "(.*)" - should this be a string literal in single-quotes\?$/s;
 
 /** Prepares the statement repeatedly: each time, SQLite's error names one more string. */
-const preparedStrings = (
+const findStringsByPreparing = (
   parsed: ParsedStatement,
   candidates: readonly Token[],
   schemaDb: SchemaDb,
 ): ReadonlySet<Token> => {
   const strings = new Set(insertedValues(parsed, candidates));
-  const misquoted = (): string | undefined =>
-    misquotedError.exec(schemaDb.errorOf(rewritten(parsed, strings)) ?? '')?.[1];
+  const nextMisquoted = (): string | undefined =>
+    misquotedError.exec(schemaDb.errorOf(requoteStrings(parsed, strings)) ?? '')?.[1];
   const byContent = Map.groupBy(
     candidates.filter((token) => !strings.has(token)),
     (token) => contentOf(parsed.text, token),
   );
   const repeated: Token[] = [];
-  for (let content = misquoted(); content !== undefined; content = misquoted()) {
+  for (let content = nextMisquoted(); content !== undefined; content = nextMisquoted()) {
     const tokens = byContent.get(content);
     if (tokens === undefined) return strings;
     byContent.delete(content);
@@ -159,7 +159,7 @@ const preparedStrings = (
   // The same word may be a string in one place and a column in another.
   for (const token of repeated) {
     strings.delete(token);
-    if (misquoted() !== undefined) strings.add(token);
+    if (nextMisquoted() !== undefined) strings.add(token);
   }
   return strings;
 };
@@ -170,10 +170,10 @@ const insertedValues = (
   candidates: readonly Token[],
 ): readonly Token[] => {
   if (verb !== 'INSERT' && verb !== 'REPLACE') return [];
-  const words = tokens.map((token) => keywordOf(text, token));
-  if (words.some((word) => ['SELECT', 'WITH', 'IN'].includes(word))) return [];
-  const from = tokens[words.indexOf('VALUES')]?.start ?? text.length;
-  const clause = words.findIndex((word) => word === 'ON' || word === 'RETURNING');
+  const keywords = tokens.map((token) => keywordOf(text, token));
+  if (keywords.some((keyword) => ['SELECT', 'WITH', 'IN'].includes(keyword))) return [];
+  const from = tokens[keywords.indexOf('VALUES')]?.start ?? text.length;
+  const clause = keywords.findIndex((keyword) => keyword === 'ON' || keyword === 'RETURNING');
   const until = tokens[clause]?.start ?? text.length;
   return candidates.filter(({ start }) => from < start && start < until);
 };

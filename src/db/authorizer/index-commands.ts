@@ -1,6 +1,7 @@
 // Settings of FTS5 indexes (`INSERT INTO ft(ft, rank) VALUES('pgsz', 4072)`), read from tokens.
 // Some values damage the index or make replicas differ, so a setting must be a literal. A trigger
 // on the table of settings cannot check them: SQLite would recurse without end.
+import { closingParenIndex } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 
@@ -16,18 +17,11 @@ const settingsMax: ReadonlyMap<string, number> = new Map([
 ]);
 
 /** Index of the token after the parenthesis that closes the one at `open`. */
-const afterClose = (tokens: readonly Token[], open: number): number => {
-  let depth = 0;
-  for (let at = open; at < tokens.length; at += 1) {
-    if (tokens[at]?.kind === 'open') depth += 1;
-    if (tokens[at]?.kind === 'close') depth -= 1;
-    if (depth === 0) return at + 1;
-  }
-  return tokens.length;
-};
+const afterClose = (tokens: readonly Token[], open: number): number =>
+  Math.min(closingParenIndex(tokens, open) + 1, tokens.length);
 
 /** Splits tokens at top-level commas. */
-const listOf = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
+const splitAtCommas = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
   const list: Token[][] = [[]];
   let depth = 0;
   for (const token of tokens) {
@@ -41,15 +35,15 @@ const listOf = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
 
 /** The items of the parenthesised list that starts at `open`. */
 const listAt = (tokens: readonly Token[], open: number): readonly (readonly Token[])[] =>
-  listOf(tokens.slice(open + 1, afterClose(tokens, open) - 1));
+  splitAtCommas(tokens.slice(open + 1, afterClose(tokens, open) - 1));
 
 /** Keywords that add further rows to a SELECT. */
-const compounds = new Set(['UNION', 'EXCEPT', 'INTERSECT', 'VALUES']);
+const compoundKeywords = new Set(['UNION', 'EXCEPT', 'INTERSECT', 'VALUES']);
 
 type Row = readonly (readonly Token[])[];
 
 /** The expressions of each inserted row; undefined if the tokens do not determine them. */
-const rowsFrom = (
+const parseRows = (
   text: string,
   tokens: readonly Token[],
   from: number,
@@ -59,12 +53,12 @@ const rowsFrom = (
     let at = from + 1;
     let end = -1;
     while (at < tokens.length && tokens[at]?.kind !== 'semicolon') {
-      const word = keywordOf(text, tokens[at]);
-      if (compounds.has(word)) return undefined;
-      if (word === 'FROM' && end < 0) end = at;
+      const keyword = keywordOf(text, tokens[at]);
+      if (compoundKeywords.has(keyword)) return undefined;
+      if (keyword === 'FROM' && end < 0) end = at;
       at = tokens[at]?.kind === 'open' ? afterClose(tokens, at) : at + 1;
     }
-    return [listOf(tokens.slice(from + 1, end < 0 ? at : end))];
+    return [splitAtCommas(tokens.slice(from + 1, end < 0 ? at : end))];
   }
   if (verb !== 'VALUES') return undefined;
   const rows: Row[] = [];
@@ -73,20 +67,20 @@ const rowsFrom = (
     rows.push(listAt(tokens, at + 1));
     at = afterClose(tokens, at + 1);
   }
-  return compounds.has(keywordOf(text, tokens[at])) ? undefined : rows;
+  return compoundKeywords.has(keywordOf(text, tokens[at])) ? undefined : rows;
 };
 
-const unreadable: Refusal = {
+const nonLiteralRefusal: Refusal = {
   reason: 'the name of an FTS5 setting must be a literal',
   hint: "write it as in VALUES('automerge', 8)",
 };
 
-const tooHigh: Refusal = {
+const tooHighRefusal: Refusal = {
   reason: `crisismerge is limited to ${crisisMergeMax}, pgsz to ${indexPageBytesMax}`,
   hint: 'use a smaller number, written as a literal',
 };
 
-const twoSpellings: Refusal = {
+const upperCaseRefusal: Refusal = {
   reason: 'an FTS5 setting in upper case would be stored separately from the one in lower case',
   hint: 'write its name in lower case',
 };
@@ -98,17 +92,17 @@ interface IndexCommand {
   readonly hasCapitals: boolean;
 }
 
-const numberFrom = (text: string, tokens: readonly Token[] = []): number => {
+const parseNumber = (text: string, tokens: readonly Token[] = []): number => {
   const [sign] = tokens;
   const isNegative = sign?.kind === 'operator' && text[sign.start] === '-';
-  const [number, ...more] = isNegative ? tokens.slice(1) : tokens;
-  if (number?.kind !== 'number' || more.length > 0) return Number.NaN;
+  const [number, ...extra] = isNegative ? tokens.slice(1) : tokens;
+  if (number?.kind !== 'number' || extra.length > 0) return Number.NaN;
   const value = Number(text.slice(number.start, number.end));
   return isNegative ? -value : value;
 };
 
 /** The commands of the INSERT whose INTO is at `into`; undefined when they cannot be read. */
-const commandsAt = (
+const parseCommands = (
   text: string,
   tokens: readonly Token[],
   into: number,
@@ -123,32 +117,32 @@ const commandsAt = (
   if (command < 0 || !columns.includes('rank') || !isIndex(index)) return [];
   if (new Set(columns).size < columns.length) return undefined;
   const rank = columns.indexOf('rank');
-  const rows = rowsFrom(text, tokens, afterClose(tokens, open));
-  const found = rows?.flatMap((row) => {
-    const [name, ...more] = row[command] ?? [];
+  const rows = parseRows(text, tokens, afterClose(tokens, open));
+  const commands = rows?.flatMap((row) => {
+    const [name, ...extra] = row[command] ?? [];
     // `*` stands for any number of results.
     const isShifted = row
       .slice(0, Math.max(command, rank))
       .some((result) => text[result.at(-1)?.start ?? 0] === '*');
-    const isWritten = name?.kind === 'string' && more.length === 0 && !isShifted;
-    const value = numberFrom(text, row[rank]);
-    if (!isWritten) return [];
+    const isLiteral = name?.kind === 'string' && extra.length === 0 && !isShifted;
+    const value = parseNumber(text, row[rank]);
+    if (!isLiteral) return [];
     const hasCapitals = /[A-Z]/.test(text.slice(name.start, name.end));
     return [{ name: nameOf(text, name), value, hasCapitals }];
   });
-  return found?.length === rows?.length ? found : undefined;
+  return commands?.length === rows?.length ? commands : undefined;
 };
 
 const isTooHigh = ({ name, value }: IndexCommand): boolean =>
   settingsMax.has(name) && !(value >= 0 && value <= (settingsMax.get(name) ?? 0));
 
-/** All others are settings. */
+/** FTS5 commands that perform an action. All others change a setting. */
 const actions = /^(?:delete|delete-all|rebuild|optimize|merge|integrity-check|flush)$/;
 
 /** With two spellings, a running writer uses the one set last, a restarted one the last sorted. */
 const refusalOf = (command: IndexCommand): Refusal | undefined => {
-  if (isTooHigh(command)) return tooHigh;
-  return command.hasCapitals && !actions.test(command.name) ? twoSpellings : undefined;
+  if (isTooHigh(command)) return tooHighRefusal;
+  return command.hasCapitals && !actions.test(command.name) ? upperCaseRefusal : undefined;
 };
 
 /** Checks a statement or a trigger's body. `isIndex` recognises FTS5 tables by lower-case name. */
@@ -158,9 +152,9 @@ export const refuseIndexSettings = (
 ): Refusal | undefined => {
   for (const [at, token] of tokens.entries()) {
     if (keywordOf(text, token) !== 'INTO') continue;
-    const commands = commandsAt(text, tokens, at, isIndex);
-    if (commands === undefined) return unreadable;
-    const refusal = commands.map(refusalOf).find((found) => found !== undefined);
+    const commands = parseCommands(text, tokens, at, isIndex);
+    if (commands === undefined) return nonLiteralRefusal;
+    const refusal = commands.map(refusalOf).find((candidate) => candidate !== undefined);
     if (refusal !== undefined) return refusal;
   }
   return undefined;

@@ -2,7 +2,7 @@
 // succeeds. The writer stops a request where that assumption fails (see `affectsAuthorization`).
 
 import { isPragmaOn } from '#sql/pragmas.ts';
-import { selectedText } from '#sql/schema-rules.ts';
+import { tableQueryOf } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
@@ -43,7 +43,7 @@ export const initialState = (foreignKeys: boolean, isHeld: boolean): RequestStat
 
 /** The statement as it runs on a database without rows. */
 export const changeOf = (parsed: ParsedStatement, { settings }: RequestState): SchemaChange => ({
-  text: selectedText(parsed)?.emptied ?? parsed.text,
+  text: tableQueryOf(parsed)?.withoutRows ?? parsed.text,
   settings,
 });
 

@@ -4,30 +4,30 @@ import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objec
 import { statementBytesMax } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { refuseBuiltins, refuseUnstableColumns } from '#sql/generated-columns.ts';
-import { folded, quoted, rowidNames } from '#sql/names.ts';
+import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
 import {
   argumentsOf,
   createdKind,
-  refuseHiding,
+  refuseBooleanColumnName,
+  refuseBuiltinShadowing,
   refuseSchemaText,
-  refuseTruthColumn,
-  selectedText,
   tableConstraints,
+  tableQueryOf,
 } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import { type ParsedStatement, parseText, recordedError } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
-import { fts4ArgumentsOf, virtualTableFrom } from '#sql/virtual-tables.ts';
-import { refuseJsonSubtype, refuseWideDefault } from './column-faults.ts';
+import { parseFts4Arguments, parseVirtualTable } from '#sql/virtual-tables.ts';
+import { refuseJsonSubtype, refuseLargeRealDefault } from './column-faults.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import type { SchemaChange } from './request-state.ts';
 import { SchemaDb } from './schema-database.ts';
-import { reachOf } from './table-access.ts';
+import { analyzeStatement } from './table-access.ts';
 
 /** The source of statements: a client request, a loaded file, or a snapshot from the cluster. */
 export type Origin = 'request' | 'file' | 'snapshot';
 
-const firstOf = <Item>(items: Iterable<Item>, refuse: (item: Item) => Refusal | undefined) => {
+const firstRefusal = <Item>(items: Iterable<Item>, refuse: (item: Item) => Refusal | undefined) => {
   for (const item of items) {
     const refusal = refuse(item);
     if (refusal !== undefined) return refusal;
@@ -35,7 +35,7 @@ const firstOf = <Item>(items: Iterable<Item>, refuse: (item: Item) => Refusal | 
   return undefined;
 };
 
-const strayReference = (table: string | undefined): Refusal | undefined =>
+const refuseSystemParent = (table: string | undefined): Refusal | undefined =>
   table === undefined
     ? undefined
     : {
@@ -67,35 +67,35 @@ const refuseRaise = (parsed: ParsedStatement): Refusal | undefined => {
 
 /** Authorizes the query of CREATE TABLE AS like that of an INSERT, and checks its column names. */
 const refuseTableQuery = (schemaDb: SchemaDb, select: string): Refusal | undefined =>
-  firstOf(parseText(select).statements, (parsed) => {
-    const { prepared } = reachOf(schemaDb, { ...parsed, access: 'write' });
+  firstRefusal(parseText(select).statements, (parsed) => {
+    const { prepared } = analyzeStatement(schemaDb, { ...parsed, access: 'write' });
     if (prepared.kind === 'refused') return prepared.refusal;
     // SQLite numbers repeated names up to `a:4`, then at random.
-    const named = schemaDb.prepare(`SELECT * FROM (${parsed.text})`, () => undefined);
-    const columns = named.kind === 'prepared' ? named.columns : [];
-    const random = columns.find((name) => Number(/:(\d+)$/.exec(name)?.[1]) > 4);
-    if (random === undefined) return undefined;
-    const reason = `the column name ${random.replace(/:\d+$/, '')} occurs more than five times`;
+    const subquery = schemaDb.prepare(`SELECT * FROM (${parsed.text})`, () => undefined);
+    const columns = subquery.kind === 'prepared' ? subquery.columns : [];
+    const randomName = columns.find((name) => Number(/:(\d+)$/.exec(name)?.[1]) > 4);
+    if (randomName === undefined) return undefined;
+    const reason = `the column name ${randomName.replace(/:\d+$/, '')} occurs more than five times`;
     return { reason, hint: 'give each column a name of its own with AS, without a colon' };
   });
 
 /** ALTER TABLE accepts SQL that CREATE TABLE rejects, such as a misspelt double-quoted name. */
 const refuseUnrecreatable = ({ sql }: SchemaObject): Refusal | undefined => {
   // Leave a margin: the effective limit varies with the allocator, by a factor of two.
-  const empty = new SchemaDb([], { instructionsMax: 250_000 });
-  const reason = empty.execute(sql);
-  empty.close();
+  const scratch = new SchemaDb([], { instructionsMax: 250_000 });
+  const reason = scratch.execute(sql);
+  scratch.close();
   return reason ? { reason, hint: 'the table could not be recreated from its SQL' } : undefined;
 };
 
 /** Checks a new or altered table. */
 const refuseTable = (schemaDb: SchemaDb, table: SchemaObject): Refusal | undefined => {
-  const prepared = schemaDb.prepare(`SELECT * FROM ${quoted(table.name)}`, () => undefined);
+  const prepared = schemaDb.prepare(`SELECT * FROM ${quoteName(table.name)}`, () => undefined);
   if (prepared.kind === 'error') {
     const reason = `its table could not be read: ${prepared.message}`;
     return { reason, hint: 'use another name, or fewer generated columns' };
   }
-  const columns = prepared.kind === 'prepared' ? prepared.columns.map(folded) : [];
+  const columns = prepared.kind === 'prepared' ? prepared.columns.map(foldCase) : [];
   if (!hasRowids(table) || !rowidNames.every((name) => columns.includes(name))) return undefined;
   return { reason: 'columns would hide all names of the rowid', hint: 'rename one of them' };
 };
@@ -107,7 +107,7 @@ const refuseObject = (schemaDb: SchemaDb, object: SchemaObject): Refusal | undef
     return { reason, hint: 'use shorter names and expressions' };
   }
   return (
-    firstOf(
+    firstRefusal(
       parseText(object.sql).statements,
       (parsed) => parsed.refusal ?? refuseSchemaText(parsed),
     ) ??
@@ -123,17 +123,19 @@ const refuseVirtual = (
   name: string,
   objects: readonly SchemaObject[],
 ): Refusal | undefined => {
-  const virtual = schemaDb.virtualTables().get(folded(name));
+  const virtual = schemaDb.virtualTables().get(foldCase(name));
   if (virtual === undefined) return undefined;
-  const near = objects.filter((object) => virtual.reserved.includes(folded(object.name)));
-  const existing = near.find(
-    (one) => one.type !== 'table' || !virtual.made.includes(folded(one.name)),
+  const reservedObjects = objects.filter((object) =>
+    virtual.reserved.includes(foldCase(object.name)),
+  );
+  const existing = reservedObjects.find(
+    (object) => object.type !== 'table' || !virtual.shadowTables.includes(foldCase(object.name)),
   );
   if (existing !== undefined) {
     const reason = `the ${existing.type} ${existing.name} would belong to the virtual table`;
     return { reason, hint: 'give one of them another name' };
   }
-  if (virtual.module === 'fts5' && near.length < virtual.made.length) {
+  if (virtual.module === 'fts5' && reservedObjects.length < virtual.shadowTables.length) {
     return {
       reason: 'SQLite would leave a table of this index behind',
       hint: 'drop and recreate the index',
@@ -141,8 +143,10 @@ const refuseVirtual = (
   }
   const triggers = objects.filter(({ type }) => type === 'trigger');
   return (
-    strayReference(schemaDb.strayReferences().find((parent) => virtual.made.includes(parent))) ??
-    firstOf(
+    refuseSystemParent(
+      schemaDb.systemParentTables().find((parent) => virtual.shadowTables.includes(parent)),
+    ) ??
+    firstRefusal(
       triggers.flatMap(({ sql }) => parseText(sql).statements),
       (parsed) => refuseIndexSettings(parsed, schemaDb.isFullText),
     )
@@ -151,7 +155,7 @@ const refuseVirtual = (
 
 const refuseChanged = (schemaDb: SchemaDb, before: ReadonlySet<string>): Refusal | undefined => {
   const objects = schemaDb.objects();
-  return firstOf(
+  return firstRefusal(
     objects.filter(({ name, sql }) => !before.has(sql) && !name.startsWith('sqlite_')),
     (object) => refuseObject(schemaDb, object) ?? refuseVirtual(schemaDb, object.name, objects),
   );
@@ -166,41 +170,42 @@ const refuseTemporary = (schemaDb: SchemaDb, object: SchemaObject): Refusal | un
 };
 
 /** Other statements only add their own SQL to the schema, so they need no comparison. */
-const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
+const mayChangeOtherObjects = /\b(?:alter|virtual|_rowid_)\b/i;
 
 /** Applies DDL to the schema-only database. Returns a result only if it fails or is refused. */
-export const trySchema = (
+export const applySchemaChange = (
   schemaDb: SchemaDb,
   parsed: ParsedStatement,
   change: SchemaChange,
   origin: Origin,
 ): AuthorizationResult | undefined => {
-  const selected = selectedText(parsed);
-  const early =
+  const tableQuery = tableQueryOf(parsed);
+  const textRefusal =
     refuseSchemaText(parsed) ??
     (origin === 'request'
       ? (refuseUnstableColumns(parsed) ??
-        refuseWideDefault(parsed) ??
+        refuseLargeRealDefault(parsed) ??
         refuseJsonSubtype(schemaDb, parsed))
       : undefined) ??
     refuseBuiltins(parsed, (name) => schemaDb.textOfTable(name)) ??
     (origin === 'snapshot' ? undefined : refuseVirtualText(parsed, origin === 'request')) ??
-    (selected && refuseTableQuery(schemaDb, selected.select));
-  if (early !== undefined) return refused(early);
-  const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(parsed.text));
-  const before = compares ? new Set(schemaDb.objects().map(({ sql }) => sql)) : undefined;
+    (tableQuery && refuseTableQuery(schemaDb, tableQuery.select));
+  if (textRefusal !== undefined) return refusedResult(textRefusal);
+  const mustCompare =
+    origin === 'request' && (tableQuery !== undefined || mayChangeOtherObjects.test(parsed.text));
+  const before = mustCompare ? new Set(schemaDb.objects().map(({ sql }) => sql)) : undefined;
   const error = schemaDb.apply(change);
-  if (error !== undefined) return failed(error);
+  if (error !== undefined) return errorResult(error);
   if (origin === 'snapshot') return undefined;
-  const later =
-    firstOf(schemaDb.temporaryObjects(), (object) => refuseTemporary(schemaDb, object)) ??
-    refuseHiding(parsed, (name) => schemaDb.has(name)) ??
-    refuseTruthColumn(parsed) ??
+  const schemaRefusal =
+    firstRefusal(schemaDb.temporaryObjects(), (object) => refuseTemporary(schemaDb, object)) ??
+    refuseBuiltinShadowing(parsed, (name) => schemaDb.has(name)) ??
+    refuseBooleanColumnName(parsed) ??
     refuseRaise(parsed) ??
-    strayReference(namesAfter(parsed, 'REFERENCES').find(schemaDb.isSystemTable)) ??
+    refuseSystemParent(namesAfter(parsed, 'REFERENCES').find(schemaDb.isSystemTable)) ??
     refuseShadowIndex(schemaDb, parsed) ??
     (before && refuseChanged(schemaDb, before));
-  return later && refused(later);
+  return schemaRefusal && refusedResult(schemaRefusal);
 };
 
 /** A constraint in place of a column is harmless, so it is accepted in loaded files. */
@@ -215,12 +220,12 @@ const namesColumn = (text: string, [first, second]: readonly Token[], isNew: boo
  * An R-tree pastes the first token of each argument into a CREATE TABLE and assumes that each
  * becomes a column. `+--` comments out the rest, and an INSERT then crashes the process.
  */
-const refuseOddColumns = (
+const refuseInvalidRtreeColumns = (
   { text, tokens }: ParsedStatement,
   isNew: boolean,
 ): Refusal | undefined => {
   const open = tokens.findIndex(({ kind }) => kind === 'open');
-  if (open < 0 || argumentsOf(tokens, open).every((one) => namesColumn(text, one, isNew)))
+  if (open < 0 || argumentsOf(tokens, open).every((argument) => namesColumn(text, argument, isNew)))
     return undefined;
   return {
     reason: 'an argument of this R-tree is not a column',
@@ -229,7 +234,7 @@ const refuseOddColumns = (
 };
 
 const refuseFts4Options = ({ text, tokens }: ParsedStatement): Refusal | undefined => {
-  const { options, columns } = fts4ArgumentsOf(text, tokens);
+  const { options, columns } = parseFts4Arguments(text, tokens);
   if (options.has('compress') || options.has('uncompress')) {
     const reason = 'compress and uncompress call functions that the authorizer cannot see';
     return { reason, hint: 'remove both options' };
@@ -242,16 +247,17 @@ const refuseFts4Options = ({ text, tokens }: ParsedStatement): Refusal | undefin
 
 /** Why a virtual table may not be created. `isNew` is false for one in a loaded file. */
 const refuseVirtualText = (parsed: ParsedStatement, isNew: boolean): Refusal | undefined => {
-  const created = parsed.verb === 'CREATE' ? virtualTableFrom('', parsed.text) : undefined;
-  if (created === undefined) return undefined;
-  if (created.module === 'fts4') return refuseFts4Options(parsed);
-  if (!created.module.startsWith('fts')) return refuseOddColumns(parsed, isNew);
-  if (!isNew || created.lacksLocales !== true) return undefined;
+  const table = parsed.verb === 'CREATE' ? parseVirtualTable('', parsed.text) : undefined;
+  if (table === undefined) return undefined;
+  if (table.module === 'fts4') return refuseFts4Options(parsed);
+  if (!table.module.startsWith('fts')) return refuseInvalidRtreeColumns(parsed, isNew);
+  if (!isNew || table.lacksLocales !== true) return undefined;
   const reason = 'with locale and contentless_unindexed, SQLite reports every row as corrupt';
   return { reason, hint: 'remove locale' };
 };
 
-export const refused = ({
+/** The result for a text that may not run. */
+export const refusedResult = ({
   reason,
   hint,
 }: Refusal): Extract<AuthorizationResult, { kind: 'refused' }> => ({
@@ -261,7 +267,7 @@ export const refused = ({
 });
 
 /** The result for a text that SQLite cannot prepare. */
-export const failed = (message: string): AuthorizationResult => ({
+export const errorResult = (message: string): AuthorizationResult => ({
   kind: 'error',
   message,
   instead: recordedError(message),

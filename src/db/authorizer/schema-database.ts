@@ -8,14 +8,14 @@
 import { constants, DatabaseSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { currentFunctionNames } from '#db/determinism/time-functions.ts';
-import { type Instruction, instructionFrom } from '#db/sqlite/explain.ts';
+import { type Instruction, parseInstruction } from '#db/sqlite/explain.ts';
 import { inLoadOrder, type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
-import { folded, quoted } from '#sql/names.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import type { VirtualTable } from '#sql/virtual-tables.ts';
-import { computedAmong } from './program-faults.ts';
+import { computedIndexRoots } from './program-faults.ts';
 import type { SchemaChange, Settings } from './request-state.ts';
 
 /** An object of the schema that cannot be created, and SQLite's error. */
@@ -24,17 +24,17 @@ export interface BrokenObject {
   readonly error: string;
 }
 
-/** One call of SQLite's authorizer; `through` names the trigger or view that causes it. */
-export interface Report {
+/** One call of SQLite's authorizer; `source` names the trigger or view that causes it. */
+export interface AuthorizerCall {
   readonly action: number;
   readonly first: string | null;
   readonly second: string | null;
   readonly database: string | null;
-  readonly through: string | null;
+  readonly source: string | null;
 }
 
-/** Decides on one report; undefined allows it. */
-type AuthorizerCallback = (report: Report) => Refusal | undefined;
+/** Decides on one call; undefined allows it. */
+type AuthorizerCallback = (call: AuthorizerCall) => Refusal | undefined;
 
 export type Preparation =
   | {
@@ -70,7 +70,7 @@ export class SchemaDb {
   #authorizer: AuthorizerCallback | undefined;
   #refusal: Refusal | undefined;
   /** Caches, cleared when the schema changes. */
-  #computed: ReadonlySet<number> | undefined;
+  #computedIndexRoots: ReadonlySet<number> | undefined;
   #shadows: ReadonlySet<string> | undefined;
   #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
 
@@ -109,13 +109,13 @@ export class SchemaDb {
 
   /** Like `apply`, but not tracked by `moveTo`. For throwaway databases. */
   execute(text: string): string | undefined {
-    this.#computed = undefined;
-    if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#forgetSchema();
+    this.#computedIndexRoots = undefined;
+    if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#clearCaches();
     try {
       this.#database.exec(text);
       return undefined;
     } catch (thrown) {
-      this.#forgetSchema();
+      this.#clearCaches();
       return messageOf(thrown);
     }
   }
@@ -130,7 +130,7 @@ export class SchemaDb {
     this.#settings = settings;
   }
 
-  /** Prepares a statement and passes each report to `authorizer`. */
+  /** Prepares a statement and passes each action that SQLite reports to `authorizer`. */
   prepare(text: string, authorizer: AuthorizerCallback): Preparation {
     this.virtualTables();
     this.#authorizer = authorizer;
@@ -166,7 +166,7 @@ export class SchemaDb {
     const statement = this.#database.prepare(explained ? text : `EXPLAIN ${text}`);
     statement.setReturnArrays(true);
     // Node's types do not reflect setReturnArrays().
-    return statement.all().map((row) => instructionFrom(row as unknown as readonly unknown[]));
+    return statement.all().map((row) => parseInstruction(row as unknown as readonly unknown[]));
   }
 
   /** All objects, including temporary ones. */
@@ -180,7 +180,7 @@ export class SchemaDb {
 
   /** The lower-case table of the TEMP trigger with this name, if there is one. */
   readonly tablesOfTemporaryTrigger = (name: string): readonly string[] =>
-    this.#column(
+    this.#queryColumn(
       "SELECT lower(tbl_name) FROM temp.sqlite_schema WHERE type = 'trigger' AND name = ?",
       name,
     );
@@ -191,36 +191,40 @@ export class SchemaDb {
     const candidates = this.#objectsIn('(SELECT * FROM main.sqlite_schema WHERE rootpage = 0)');
     this.#virtuals = new Map(
       tablesAmong(candidates).flatMap(({ name, virtual }) =>
-        virtual === undefined ? [] : [[folded(name), virtual] as const],
+        virtual === undefined ? [] : [[foldCase(name), virtual] as const],
       ),
     );
     // Connect them now, or their own queries would be reported for the next statement.
-    for (const name of this.#virtuals.keys()) this.errorOf(`SELECT 1 FROM ${quoted(name)}`);
+    for (const name of this.#virtuals.keys()) this.errorOf(`SELECT 1 FROM ${quoteName(name)}`);
     return this.#virtuals;
   }
 
   /** Lower-case names of the tables in which virtual tables store their data. */
   shadowTables(): ReadonlySet<string> {
-    this.#shadows ??= new Set([...this.virtualTables().values()].flatMap(({ made }) => made));
+    this.#shadows ??= new Set(
+      [...this.virtualTables().values()].flatMap(({ shadowTables }) => shadowTables),
+    );
     return this.#shadows;
   }
 
   /** The table of the main database to which a root page, its own or an index's, belongs. */
   tableAt(root: number): string {
     return (
-      this.#column('SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?', root)[0] ?? ''
+      this.#queryColumn('SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?', root)[0] ?? ''
     );
   }
 
   /** Parent tables of foreign keys that only SQLite or a virtual table writes to. */
-  strayReferences(): readonly string[] {
-    return this.#column(parentsQuery).filter(this.isSystemTable);
+  systemParentTables(): readonly string[] {
+    return this.#queryColumn(parentsQuery).filter(this.isSystemTable);
   }
 
   /** Root pages of the partial UNIQUE indexes whose WHERE clause computes a value. */
   computedIndexes(): ReadonlySet<number> {
-    this.#computed ??= computedAmong(this.#database.prepare(partialIndexesQuery).all());
-    return this.#computed;
+    this.#computedIndexRoots ??= computedIndexRoots(
+      this.#database.prepare(partialIndexesQuery).all(),
+    );
+    return this.#computedIndexRoots;
   }
 
   /** Whether a table (lower case) belongs to SQLite or to a virtual table. */
@@ -231,11 +235,11 @@ export class SchemaDb {
   readonly isFullText = (name: string): boolean =>
     this.virtualTables().get(name)?.module === 'fts5';
 
-  readonly isView = (name: string): boolean => this.#named(name, "type = 'view'").length > 0;
+  readonly isView = (name: string): boolean => this.#sqlByName(name, "type = 'view'").length > 0;
 
   /** The SQL of the view and the trigger with this name. */
   readonly textsOf = (name: string): readonly string[] =>
-    this.#named(name, "type IN ('view', 'trigger')");
+    this.#sqlByName(name, "type IN ('view', 'trigger')");
 
   /** Whether no two rows of a table can be equal in all of these lower-case columns. */
   readonly isUnique = (table: string, columns: readonly string[]): boolean => {
@@ -249,17 +253,17 @@ export class SchemaDb {
   };
 
   has(name: string): boolean {
-    return this.#named(name, '1').length > 0;
+    return this.#sqlByName(name, '1').length > 0;
   }
 
   /** Whether a temporary object hides a permanent one with this name. */
   isHidden(name: string): boolean {
-    return this.#named(name, "type <> 'trigger'").length > 1;
+    return this.#sqlByName(name, "type <> 'trigger'").length > 1;
   }
 
   /** The SQL of a table; empty if there is none. */
   textOfTable(name: string): string {
-    return this.#named(name, "type = 'table'")[0] ?? '';
+    return this.#sqlByName(name, "type = 'table'")[0] ?? '';
   }
 
   close(): void {
@@ -284,7 +288,7 @@ export class SchemaDb {
   #load(): void {
     this.#changes = [];
     this.#settings = {};
-    this.#forgetSchema();
+    this.#clearCaches();
     const shadows = tablesAmong(this.#schema).filter(({ kind }) => kind === 'shadow');
     const shadowNames = new Set(shadows.map(({ name }) => name));
     this.#database.enableDefensive(false);
@@ -296,16 +300,16 @@ export class SchemaDb {
     }
     this.#database.exec(sqliteTables);
     this.#database.enableDefensive(this.#options.defensive ?? true);
-    this.#database.setAuthorizer((action, first, second, database, through) => {
-      const refusal = this.#authorizer?.({ action, first, second, database, through });
+    this.#database.setAuthorizer((action, first, second, database, source) => {
+      const refusal = this.#authorizer?.({ action, first, second, database, source });
       if (refusal === undefined) return constants.SQLITE_OK;
       this.#refusal ??= refusal;
       return constants.SQLITE_DENY;
     });
   }
 
-  #forgetSchema(): void {
-    this.#computed = undefined;
+  #clearCaches(): void {
+    this.#computedIndexRoots = undefined;
     this.#shadows = undefined;
     this.#virtuals = undefined;
   }
@@ -317,12 +321,12 @@ export class SchemaDb {
       .map(({ type, name, sql }) => ({ type: String(type), name: String(name), sql: String(sql) }));
   }
 
-  #named(name: string, condition: string): readonly string[] {
+  #sqlByName(name: string, condition: string): readonly string[] {
     const query = `SELECT sql FROM ${bothSchemas} WHERE name = ? COLLATE NOCASE AND ${condition}`;
-    return this.#column(query, name);
+    return this.#queryColumn(query, name);
   }
 
-  #column(query: string, ...values: readonly (string | number)[]): readonly string[] {
+  #queryColumn(query: string, ...values: readonly (string | number)[]): readonly string[] {
     const rows = this.#database.prepare(query).all(...values);
     return rows.map((row) => String(Object.values(row)[0]));
   }

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
-import { makeDirectory } from '#db/storage/database-files.ts';
+import { ensureDirectory } from '#db/storage/database-files.ts';
 import { backupsDirectory } from '#db/storage/generations.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
@@ -20,9 +20,14 @@ export interface BackupSource {
 const nameBytes = 12;
 
 /** A new, unique path for a temporary file. */
-export const backupPath = ({ dataDirectory, files, random, prefix = '' }: BackupSource): string => {
+export const newBackupPath = ({
+  dataDirectory,
+  files,
+  random,
+  prefix = '',
+}: BackupSource): string => {
   const directory = backupsDirectory(dataDirectory);
-  makeDirectory(directory, files);
+  ensureDirectory(directory, files);
   return join(directory, `${prefix}${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
 };
 
@@ -40,10 +45,10 @@ export const removeBackupFile = (path: string, files: FileSystem): void => {
 export const openBackupCopy = async (
   source: BackupSource,
   path: string,
-  times: number,
+  spaceFactor: number,
   inspect?: (snapshot: Engine) => void,
 ): Promise<Engine> => {
-  await copyDatabase(source.dataDirectory, path, times, source.files, inspect);
+  await copyDatabase(source.dataDirectory, path, spaceFactor, source.files, inspect);
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     engine.execute('PRAGMA journal_mode = DELETE');

@@ -1,7 +1,7 @@
 // Computes the position and content hash that describe a backup, and verifies backup files.
 
 import { hashContent } from '#db/reader/content-hash.ts';
-import { damagedPages, damagedPagesOfCopy } from '#db/snapshot/find-damage.ts';
+import { findPageDamage, findPageDamageInCopy } from '#db/snapshot/find-damage.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
@@ -41,14 +41,14 @@ const invalidBackupError = (reason: string, cause?: unknown): CodedError =>
     ...(cause === undefined ? {} : { cause }),
   });
 
-const checkContent = (engine: Engine, copy: string | undefined): FileContent => {
+const checkContent = (engine: Engine, copyPath: string | undefined): FileContent => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
   engine.execute('PRAGMA trusted_schema = OFF');
   // The writable connection would change the header of a file in WAL mode.
-  const isPlain = copy !== undefined && engine.value('PRAGMA journal_mode') !== 'wal';
-  const found = isPlain ? damagedPagesOfCopy(engine, copy) : damagedPages(engine);
-  if (found !== undefined) throw invalidBackupError(found);
+  const mayOpenWritable = copyPath !== undefined && engine.value('PRAGMA journal_mode') !== 'wal';
+  const damage = mayOpenWritable ? findPageDamageInCopy(engine, copyPath) : findPageDamage(engine);
+  if (damage !== undefined) throw invalidBackupError(damage);
   const { digest, rows } = hashContent(engine, false);
   return { digest, rows };
 };
@@ -56,14 +56,14 @@ const checkContent = (engine: Engine, copy: string | undefined): FileContent => 
 /**
  * Opens a database file, checks its structure and hashes its content.
  *
- * @param isOwnCopy it may be opened for writing, so that no virtual column need be computed
+ * @param isPrivateCopy it may be opened for writing, so that no virtual column need be computed
  * @throws CodedError `backup_invalid`
  */
-export const contentOfFile = (path: string, isOwnCopy = false): FileContent => {
+export const verifyBackupFile = (path: string, isPrivateCopy = false): FileContent => {
   try {
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
     try {
-      return checkContent(engine, isOwnCopy ? path : undefined);
+      return checkContent(engine, isPrivateCopy ? path : undefined);
     } finally {
       engine.close();
     }

@@ -1,7 +1,7 @@
 // A VACUUM INTO that preserves the content hash.
 
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { literal } from '#sql/names.ts';
+import { quoteString } from '#sql/names.ts';
 
 const hasCounters = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;
@@ -12,7 +12,7 @@ const hasCounters = (engine: Engine): boolean =>
  * @throws SQLite errors
  */
 export const compactCopy = (engine: Engine, path: string): void => {
-  engine.execute(`VACUUM INTO ${literal(path)}`);
+  engine.execute(`VACUUM INTO ${quoteString(path)}`);
   if (!hasCounters(engine)) return;
   const copy = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {

@@ -15,13 +15,13 @@ export interface GzipChunks {
   close(): void;
 }
 
-function* untilEnd(next: () => Buffer | undefined): Generator<Buffer> {
+function* iterateChunks(next: () => Buffer | undefined): Generator<Buffer> {
   for (let chunk = next(); chunk !== undefined; chunk = next()) yield chunk;
 }
 
 /** Compresses at the fastest level, because a client is waiting. */
 export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
-  const source = Readable.from(untilEnd(next), { objectMode: false });
+  const source = Readable.from(iterateChunks(next), { objectMode: false });
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: gzipChunkBytes });
   source.on('error', (error) => gzip.destroy(error));
   // The iterator listens only from its first `next`, which then reports any earlier error.
@@ -40,14 +40,14 @@ export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
 };
 
 /** The first bytes of every gzip file. */
-const gzipStart = Buffer.from([0x1f, 0x8b]);
+const gzipMagic = Buffer.from([0x1f, 0x8b]);
 
 /** Whether the bytes start with the gzip signature. */
 export const isGzip = (start: Uint8Array): boolean =>
-  Buffer.compare(start.subarray(0, gzipStart.length), gzipStart) === 0;
+  Buffer.compare(start.subarray(0, gzipMagic.length), gzipMagic) === 0;
 
 /** Decompresses a gzip stream. Throws if it is corrupt or truncated. */
-export async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+export async function* gunzipChunks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const source = Readable.from(chunks, { objectMode: false });
   const gunzip = createGunzip({ chunkSize: gzipChunkBytes });
   source.on('error', (error) => gunzip.destroy(error));
@@ -62,16 +62,16 @@ export async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<
 const chunkBytes = 1024 * 1024;
 
 /** A backup ready for upload. It allows random access, so a failed part can be sent again. */
-export interface StoredForm extends CreatedBackup {
+export interface UploadableBackup extends CreatedBackup {
   /** Hexadecimal. */
   readonly sha256: string;
 }
 
-const chunksOf = (created: CreatedBackup): (() => Buffer | undefined) => {
+const createChunkReader = (backup: CreatedBackup): (() => Buffer | undefined) => {
   let at = 0;
   return () => {
-    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, created.bytes - at));
-    const length = created.read(chunk, at);
+    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, backup.bytes - at));
+    const length = backup.read(chunk, at);
     at += length;
     return length === 0 ? undefined : chunk.subarray(0, length);
   };
@@ -86,7 +86,7 @@ export const spool = async (
   chunks: AsyncIterable<Uint8Array>,
   path: string,
   files: FileSystem,
-): Promise<StoredForm> => {
+): Promise<UploadableBackup> => {
   const file = files.create(path);
   files.remove(path);
   const hash = createHash('sha256');
@@ -109,8 +109,8 @@ export const spool = async (
   };
 };
 
-async function* gzipped(created: CreatedBackup): AsyncGenerator<Buffer> {
-  const gzip = gzipChunks(chunksOf(created));
+async function* gzipBackup(backup: CreatedBackup): AsyncGenerator<Buffer> {
+  const gzip = gzipChunks(createChunkReader(backup));
   try {
     for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) yield chunk;
   } finally {
@@ -119,25 +119,25 @@ async function* gzipped(created: CreatedBackup): AsyncGenerator<Buffer> {
 }
 
 /**
- * Hashes a backup, after compressing it if asked to. Takes ownership of `created`.
+ * Hashes a backup, after compressing it if asked to. Takes ownership of `backup`.
  *
  * @param path an unused name for a temporary file
  */
-export const storedForm = async (
-  created: CreatedBackup,
+export const prepareForUpload = async (
+  backup: CreatedBackup,
   compress: boolean,
   path: string,
   files: FileSystem,
-): Promise<StoredForm> => {
+): Promise<UploadableBackup> => {
   if (!compress) {
     const hash = createHash('sha256');
-    const next = chunksOf(created);
+    const next = createChunkReader(backup);
     for (let chunk = next(); chunk !== undefined; chunk = next()) hash.update(chunk);
-    return { ...created, sha256: hash.digest('hex') };
+    return { ...backup, sha256: hash.digest('hex') };
   }
   try {
-    return await spool(gzipped(created), path, files);
+    return await spool(gzipBackup(backup), path, files);
   } finally {
-    created.close();
+    backup.close();
   }
 };

@@ -4,7 +4,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { type Engine, noBindings, type SqlValue } from '#db/sqlite/connection.ts';
-import { unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import {
   columnsOf,
   objectsOf,
@@ -13,7 +13,7 @@ import {
   tablesAmong,
 } from '#db/sqlite/schema-objects.ts';
 import { CodedError } from '#errors.ts';
-import { folded, literal, quoted } from '#sql/names.ts';
+import { foldCase, quoteName, quoteString } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
 
@@ -27,11 +27,14 @@ const statementOf = ({ sql }: SchemaObject): string =>
   `${sql.slice(0, tokensOf(sql).at(-1)?.end)};\n`;
 
 const canRead = (engine: Engine, table: string, columns: readonly string[]): boolean => {
-  const counts = columns.map((column) => `count(${quoted(column)})`).join(', ');
-  return unlessFailing(() => engine.value(`SELECT ${counts} FROM ${quoted(table)}`)) !== undefined;
+  const counts = columns.map((column) => `count(${quoteName(column)})`).join(', ');
+  return (
+    ignoreStatementError(() => engine.value(`SELECT ${counts} FROM ${quoteName(table)}`)) !==
+    undefined
+  );
 };
 
-const unfit = (reason: string): CodedError =>
+const cannotDumpError = (reason: string): CodedError =>
   new CodedError('bad_request', `${reason}, so it cannot be written as SQL`, {
     hint: 'Make a backup as a database file, or name the tables to dump.',
   });
@@ -42,88 +45,93 @@ const columnWithNull = (engine: Engine, table: string): SqlValue | undefined => 
     .prepare('SELECT name FROM temp.pragma_table_xinfo(?) WHERE "notnull"')
     .all({ anonymous: [table] }, false)
     // SQLite would optimize IS NULL away.
-    .map(([name]) => `WHEN typeof(${quoted(String(name))}) THEN ${literal(String(name))}`);
+    .map(([name]) => `WHEN typeof(${quoteName(String(name))}) THEN ${quoteString(String(name))}`);
   if (cases.length === 0) return undefined;
   const column = `CASE 'null' ${cases.join(' ')} END`;
-  return engine.value(`SELECT ${column} FROM ${quoted(table)} WHERE ${column} NOTNULL LIMIT 1`);
+  return engine.value(`SELECT ${column} FROM ${quoteName(table)} WHERE ${column} NOTNULL LIMIT 1`);
 };
 
 /** Refuses a table whose dump would not load. */
-const requireFit = (engine: Engine, { name, virtual }: Table): void => {
+const requireDumpable = (engine: Engine, { name, virtual }: Table): void => {
   if (virtual?.isDerived === true) return;
-  if (virtual?.content === '') throw unfit(`the full-text index ${name} is contentless`);
+  if (virtual?.content === '') throw cannotDumpError(`the full-text index ${name} is contentless`);
   const { computed } = columnsOf(engine, name);
   if (computed.length > 0 && !canRead(engine, name, computed)) {
-    throw unfit(`the table ${name} has a row for which a generated column fails`);
+    throw cannotDumpError(`the table ${name} has a row for which a generated column fails`);
   }
   const column = columnWithNull(engine, name);
   if (typeof column === 'string') {
-    throw unfit(`the table ${name} has NULL in its NOT NULL column ${column}`);
+    throw cannotDumpError(`the table ${name} has NULL in its NOT NULL column ${column}`);
   }
 };
 
 /** Quoted column names, and the text after FROM. */
-interface Selected {
+interface RowSource {
   readonly columns: readonly string[];
   readonly from: string;
 }
 
-const mayBeReplaced = (value: SqlValue): value is string =>
+const hasReplacementCharacter = (value: SqlValue): value is string =>
   typeof value === 'string' && value.includes('\ufffd');
 
 /**
  * Invalid UTF-8 is read as U+FFFD, which could merge two keys. From the first row with that
  * character, a second cursor reads the same rows as bytes.
  */
-function* rowsOf(engine: Engine, { columns, from }: Selected, insert: string): Generator<string> {
+function* dumpRows(
+  engine: Engine,
+  { columns, from }: RowSource,
+  insert: string,
+): Generator<string> {
   const select = (list: readonly string[], offset: number) =>
     engine
       .prepare(`SELECT ${list.join(', ')} FROM ${from} LIMIT -1 OFFSET ${offset}`)
       .iterate(noBindings, true);
   // No index covers a subquery, so both cursors use the same plan and order.
   const asBytes = columns.map((column) => `CAST((SELECT ${column}) AS BLOB)`);
-  let stored: Iterator<readonly SqlValue[]> | undefined;
+  let rawRows: Iterator<readonly SqlValue[]> | undefined;
   let count = 0;
   try {
     for (const row of select(columns, 0)) {
-      if (stored === undefined && row.some(mayBeReplaced))
-        stored = select(asBytes, count)[Symbol.iterator]();
-      const next = stored?.next();
+      if (rawRows === undefined && row.some(hasReplacementCharacter))
+        rawRows = select(asBytes, count)[Symbol.iterator]();
+      const next = rawRows?.next();
       const bytes = next?.done === false ? next.value : [];
       count += 1;
       yield `${insert} VALUES(`;
       for (const [at, value] of row.entries()) {
         if (at > 0) yield ',';
         const raw = bytes[at];
-        const isBroken = mayBeReplaced(value) && raw instanceof Uint8Array && !isUtf8(raw);
-        yield* isBroken ? textOfBytes(raw) : literalOf(value);
+        const isInvalidUtf8 =
+          hasReplacementCharacter(value) && raw instanceof Uint8Array && !isUtf8(raw);
+        yield* isInvalidUtf8 ? textOfBytes(raw) : literalOf(value);
       }
       yield ');\n';
     }
   } finally {
-    stored?.return?.();
+    rawRows?.return?.();
   }
 }
 
-function* plainRows(engine: Engine, table: string, condition = ''): Generator<string> {
-  const columns = columnsOf(engine, table).stored.map(quoted);
+function* dumpTableRows(engine: Engine, table: string, condition = ''): Generator<string> {
+  const columns = columnsOf(engine, table).stored.map(quoteName);
   if (columns.length === 0) return;
-  const from = `${quoted(table)}${condition}`;
-  yield* rowsOf(engine, { columns, from }, `INSERT INTO ${quoted(table)}`);
+  const from = `${quoteName(table)}${condition}`;
+  yield* dumpRows(engine, { columns, from }, `INSERT INTO ${quoteName(table)}`);
 }
 
 /** `ordinary`: the ordinary tables of the dump, in lower case. */
-function* virtualRows(
+function* dumpVirtualRows(
   engine: Engine,
   { name, virtual }: Table,
   ordinary: ReadonlySet<string>,
 ): Generator<string> {
   if (virtual === undefined || virtual.isDerived === true) return;
-  const table = quoted(name);
+  const table = quoteName(name);
   if (virtual.module === 'fts5') {
     // Settings of a full-text index are set by inserting them.
-    const from = `${quoted(`${name}_config`)} WHERE k <> 'version' ORDER BY k`;
-    yield* rowsOf(engine, { columns: ['k', 'v'], from }, `INSERT INTO ${table}(${table}, rank)`);
+    const from = `${quoteName(`${name}_config`)} WHERE k <> 'version' ORDER BY k`;
+    yield* dumpRows(engine, { columns: ['k', 'v'], from }, `INSERT INTO ${table}(${table}, rank)`);
   }
   const { stored, rowid } = columnsOf(engine, name);
   if (virtual.content !== undefined) {
@@ -135,84 +143,89 @@ function* virtualRows(
   // The first column of an R-tree is its rowid.
   const key = rowid === undefined || virtual.module.startsWith('rtree') ? [] : [rowid];
   const language = virtual.module === 'fts4' ? (virtual.contentRowid ?? []) : [];
-  const columns = [...key, ...stored.concat(language).map(quoted)];
+  const columns = [...key, ...stored.concat(language).map(quoteName)];
   const from = `${table} ORDER BY ${columns[0]}`;
-  yield* rowsOf(engine, { columns, from }, `INSERT INTO ${table}(${columns.join(', ')})`);
+  yield* dumpRows(engine, { columns, from }, `INSERT INTO ${table}(${columns.join(', ')})`);
 }
 
 /** Replaces the `rebuild` command, which fails if the content comes from a virtual table. */
-const refillOf = (engine: Engine, { name }: Table): string => {
-  const columns = ['rowid', ...columnsOf(engine, name).stored.map(quoted)].join(', ');
-  return `INSERT INTO ${quoted(name)}(${columns}) SELECT ${columns} FROM ${quoted(name)};\n`;
+const refillStatement = (engine: Engine, { name }: Table): string => {
+  const columns = ['rowid', ...columnsOf(engine, name).stored.map(quoteName)].join(', ');
+  return `INSERT INTO ${quoteName(name)}(${columns}) SELECT ${columns} FROM ${quoteName(name)};\n`;
 };
 
 /** For a partial dump, which must not reset the counters of other tables when it is loaded. */
-function* countersOf(engine: Engine, tables: readonly Table[]): Generator<string> {
+function* dumpCounters(engine: Engine, tables: readonly Table[]): Generator<string> {
   for (const { name } of tables) {
     const where = ` WHERE name = ${[...literalOf(name)].join('')}`;
-    const rows = [...plainRows(engine, 'sqlite_sequence', where)];
+    const rows = [...dumpTableRows(engine, 'sqlite_sequence', where)];
     if (rows.length > 0) yield* [`DELETE FROM "sqlite_sequence"${where};\n`, ...rows];
   }
 }
 
 /** The rows of sqlite_sequence and of the statistics tables. */
-function* ownRows(engine: Engine, tables: readonly Table[]): Generator<string> {
+function* dumpSystemRows(engine: Engine, tables: readonly Table[]): Generator<string> {
   const has = (name: string): boolean => tables.some((table) => table.name === name);
   if (has('sqlite_sequence')) {
     yield 'DELETE FROM "sqlite_sequence";\n';
-    yield* plainRows(engine, 'sqlite_sequence');
+    yield* dumpTableRows(engine, 'sqlite_sequence');
   }
   if (!has('sqlite_stat1')) return;
   yield 'ANALYZE "sqlite_schema";\n';
-  const ofUsers = " WHERE substr(lower(tbl), 1, 10) <> '_stockade_'";
-  yield* plainRows(engine, 'sqlite_stat1', ofUsers);
-  if (has('sqlite_stat4')) yield* plainRows(engine, 'sqlite_stat4', ofUsers);
+  const userTablesFilter = " WHERE substr(lower(tbl), 1, 10) <> '_stockade_'";
+  yield* dumpTableRows(engine, 'sqlite_stat1', userTablesFilter);
+  if (has('sqlite_stat4')) yield* dumpTableRows(engine, 'sqlite_stat4', userTablesFilter);
 }
 
 /**
  * Yields the dump in chunks. The database must not change meanwhile.
  *
- * @param only if not empty, dump just these tables with their indexes and triggers, and no views
+ * @param tableNames if not empty, dump just these tables with their indexes and triggers, and no
+ * views
  * @throws CodedError `bad_request` for a table that cannot be dumped
  */
-export function* dumpSql(engine: Engine, only: readonly string[]): Generator<string> {
-  const wanted = new Set(only.map(folded));
-  const isWanted = (name: string): boolean => wanted.size === 0 || wanted.has(folded(name));
-  const schema = objectsOf(engine).filter(({ table }) => !isInternalName(folded(table)));
-  const all = tablesAmong(schema);
-  const shadows = new Set(all.flatMap(({ virtual }) => virtual?.made ?? []));
-  const shown = all
-    .filter(({ name }) => !name.startsWith('sqlite_') && !shadows.has(folded(name)))
-    .filter(({ name }) => isWanted(name))
+export function* dumpSql(engine: Engine, tableNames: readonly string[]): Generator<string> {
+  const requestedNames = new Set(tableNames.map(foldCase));
+  const isRequested = (name: string): boolean =>
+    requestedNames.size === 0 || requestedNames.has(foldCase(name));
+  const schema = objectsOf(engine).filter(({ table }) => !isInternalName(foldCase(table)));
+  const allTables = tablesAmong(schema);
+  const shadows = new Set(allTables.flatMap(({ virtual }) => virtual?.shadowTables ?? []));
+  const dumpedTables = allTables
+    .filter(({ name }) => !name.startsWith('sqlite_') && !shadows.has(foldCase(name)))
+    .filter(({ name }) => isRequested(name))
     .sort(byName);
   // Check before the first byte, because a later error could only truncate the output.
-  for (const table of shown) requireFit(engine, table);
+  for (const table of dumpedTables) requireDumpable(engine, table);
   yield 'PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n';
-  for (const table of shown) {
+  for (const table of dumpedTables) {
     yield statementOf(table);
-    if (table.virtual === undefined) yield* plainRows(engine, table.name);
+    if (table.virtual === undefined) yield* dumpTableRows(engine, table.name);
   }
-  const ordinary = new Set(shown.flatMap(({ name, virtual }) => (virtual ? [] : [folded(name)])));
-  for (const table of shown) yield* virtualRows(engine, table, ordinary);
-  if (wanted.size === 0) yield* ownRows(engine, all);
-  else if (all.some(({ name }) => name === 'sqlite_sequence')) yield* countersOf(engine, shown);
+  const ordinary = new Set(
+    dumpedTables.flatMap(({ name, virtual }) => (virtual ? [] : [foldCase(name)])),
+  );
+  for (const table of dumpedTables) yield* dumpVirtualRows(engine, table, ordinary);
+  if (requestedNames.size === 0) yield* dumpSystemRows(engine, allTables);
+  else if (allTables.some(({ name }) => name === 'sqlite_sequence'))
+    yield* dumpCounters(engine, dumpedTables);
   const views = new Set(
-    schema.filter(({ type }) => type === 'view').map(({ name }) => folded(name)),
+    schema.filter(({ type }) => type === 'view').map(({ name }) => foldCase(name)),
   );
   yield* schema
-    .filter(({ type, table }) => type !== 'table' && isWanted(table))
-    .filter(({ table }) => wanted.size === 0 || !views.has(folded(table)))
+    .filter(({ type, table }) => type !== 'table' && isRequested(table))
+    .filter(({ table }) => requestedNames.size === 0 || !views.has(foldCase(table)))
     .map(statementOf);
   yield 'COMMIT;\n';
-  if (wanted.size > 0) return;
+  if (requestedNames.size > 0) return;
   // After COMMIT, because reading a view may fail or never finish.
-  const virtuals = shown.filter(
+  const virtuals = dumpedTables.filter(
     ({ virtual }) => virtual !== undefined && virtual.isDerived !== true,
   );
-  const names = new Set([...views, ...virtuals.map(({ name }) => folded(name))]);
+  const names = new Set([...views, ...virtuals.map(({ name }) => foldCase(name))]);
   for (const table of virtuals) {
     const content = table.virtual?.content;
-    if (content !== undefined && names.has(content)) yield refillOf(engine, table);
+    if (content !== undefined && names.has(content)) yield refillStatement(engine, table);
   }
 }
 

@@ -1,13 +1,18 @@
 // Creates a backup as a plain SQLite file without Stockade's internal tables. Unless it is
 // vacuumed, deleted rows may remain in free pages. Runs in a separate process.
 
-import { damagedPagesQuickly } from '#db/snapshot/find-damage.ts';
+import { findPageDamageQuickly } from '#db/snapshot/find-damage.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { dropFile } from '#io/large-file.ts';
-import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
+import {
+  type BackupSource,
+  newBackupPath,
+  openBackupCopy,
+  removeBackupFile,
+} from './backup-copy.ts';
 import { compactCopy } from './compact-copy.ts';
 
 /** An unlinked backup file, which disappears when it is closed or the process exits. */
@@ -19,23 +24,23 @@ export interface CreatedBackup {
 }
 
 /** The free space required, in multiples of the database's size. */
-const [plainTimes, vacuumTimes] = [1, 2];
+const [plainSpaceFactor, vacuumSpaceFactor] = [1, 2];
 
-const ownTablesText =
+const internalTablesSql =
   "SELECT name FROM sqlite_schema WHERE type = 'table' AND substr(lower(name), 1, 10) = '_stockade_'";
 
 /** Uses secure_delete, so that cluster metadata cannot be recovered from a backup. */
-const dropOwnTables = (engine: Engine): void => {
-  const names = engine.prepare(ownTablesText).all(noBindings, false);
+const dropInternalTables = (engine: Engine): void => {
+  const names = engine.prepare(internalTablesSql).all(noBindings, false);
   engine.execute('PRAGMA secure_delete = ON');
   for (const [name] of names) engine.execute(`DROP TABLE "${String(name)}"`);
 };
 
 /** Pages are copied verbatim, so corruption would otherwise surface only at restore. */
 const requireIntact = (engine: Engine): void => {
-  const found = damagedPagesQuickly(engine);
-  if (found === undefined) return;
-  throw new CodedError('storage_failed', `the database of this node is damaged: ${found}`, {
+  const damage = findPageDamageQuickly(engine);
+  if (damage === undefined) return;
+  throw new CodedError('storage_failed', `the database of this node is damaged: ${damage}`, {
     hint: `Take the backup from another node; ${damageAdvice}`,
   });
 };
@@ -47,27 +52,32 @@ const requireIntact = (engine: Engine): void => {
  * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a corrupt
  *   database; SQLite and file system errors
  */
-export const makeBackup = async (
+export const createBackup = async (
   source: BackupSource,
   vacuum: boolean,
   inspect?: (snapshot: Engine) => void,
 ): Promise<CreatedBackup> => {
-  const copy = backupPath(source);
-  const compact = vacuum ? backupPath(source) : copy;
+  const copyPath = newBackupPath(source);
+  const resultPath = vacuum ? newBackupPath(source) : copyPath;
   const { files } = source;
   let file: OpenFile;
   try {
-    const engine = await openBackupCopy(source, copy, vacuum ? vacuumTimes : plainTimes, inspect);
+    const engine = await openBackupCopy(
+      source,
+      copyPath,
+      vacuum ? vacuumSpaceFactor : plainSpaceFactor,
+      inspect,
+    );
     try {
-      dropOwnTables(engine);
-      if (vacuum) compactCopy(engine, compact);
+      dropInternalTables(engine);
+      if (vacuum) compactCopy(engine, resultPath);
       else requireIntact(engine);
     } finally {
       engine.close();
     }
-    file = files.open(compact, 'write');
+    file = files.open(resultPath, 'write');
   } finally {
-    for (const path of new Set([copy, compact])) removeBackupFile(path, files);
+    for (const path of new Set([copyPath, resultPath])) removeBackupFile(path, files);
   }
   return {
     bytes: file.status().bytes,

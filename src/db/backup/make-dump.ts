@@ -2,7 +2,12 @@
 // Runs in a separate process.
 import type { Engine } from '#db/sqlite/connection.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
+import {
+  type BackupSource,
+  newBackupPath,
+  openBackupCopy,
+  removeBackupFile,
+} from './backup-copy.ts';
 import { dumpSql } from './dump-sql.ts';
 
 /** A dump in progress. */
@@ -32,14 +37,19 @@ const nextChunk = (chunks: Iterator<string>): Buffer | undefined => {
   return parts.length === 0 ? undefined : Buffer.from(parts.join(''));
 };
 
-const dumpOf = (engine: Engine, path: string, only: readonly string[], files: FileSystem) => {
-  const chunks = dumpSql(engine, only);
+const startDump = (
+  engine: Engine,
+  path: string,
+  tableNames: readonly string[],
+  files: FileSystem,
+) => {
+  const chunks = dumpSql(engine, tableNames);
   let closed = false;
-  let first: Buffer | undefined;
+  let firstChunk: Buffer | undefined;
   const dump: SqlDump = {
     next: () => {
-      const chunk = first ?? nextChunk(chunks);
-      first = undefined;
+      const chunk = firstChunk ?? nextChunk(chunks);
+      firstChunk = undefined;
       return chunk;
     },
     close: () => {
@@ -52,7 +62,7 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
   };
   try {
     // Fail now, while the client can still get an error response.
-    first = nextChunk(chunks);
+    firstChunk = nextChunk(chunks);
   } catch (thrown) {
     dump.close();
     throw thrown;
@@ -63,14 +73,17 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
 /**
  * Starts a dump of the committed state.
  *
- * @param only the tables to dump; empty for all
+ * @param tableNames the tables to dump; empty for all
  * @throws CodedError `bad_request`, `disk_full`, `data_directory_foreign`; SQLite and file system
  *   errors
  */
-export const makeDump = async (source: BackupSource, only: readonly string[]): Promise<SqlDump> => {
-  const path = backupPath(source);
+export const createDump = async (
+  source: BackupSource,
+  tableNames: readonly string[],
+): Promise<SqlDump> => {
+  const path = newBackupPath(source);
   try {
-    return dumpOf(await openBackupCopy(source, path, 1), path, only, source.files);
+    return startDump(await openBackupCopy(source, path, 1), path, tableNames, source.files);
   } catch (thrown) {
     removeBackupFile(path, source.files);
     throw thrown;

@@ -6,7 +6,7 @@
 import { WalTail, type WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
 import type { OpenFile } from '#io/file-system.ts';
-import { bytesOf, type GapReason, gapEvent } from './change-event.ts';
+import { eventBytes, type GapReason, gapEvent } from './change-event.ts';
 import type { ChangeStore, EntryEvents, StoredPosition } from './change-store.ts';
 import { CommitReader } from './commit-changes.ts';
 import { entryEventBytesMax } from './limits.ts';
@@ -14,7 +14,7 @@ import { PageVersions } from './page-versions.ts';
 
 export interface CaptureOptions {
   readonly database: OpenFile;
-  readonly log: OpenFile;
+  readonly wal: OpenFile;
   readonly store: ChangeStore;
   readonly generation: string;
   /** The index of the VACUUM entry that created this generation, if one did. */
@@ -32,7 +32,7 @@ export class Capture {
   /** Every change up to this entry is stored or about to be. */
   #index: number;
   #entries: EntryEvents[] = [];
-  #waitingBytes = 0;
+  #pendingBytes = 0;
   /** The first entry whose events could not be stored; 0 if there is none. */
   #lostFrom = 0;
   #gaps = 0;
@@ -40,8 +40,8 @@ export class Capture {
   /** Resumes from the stored position. */
   constructor(options: CaptureOptions) {
     this.#options = options;
-    this.#tail = new WalTail(options.log);
-    this.#versions = new PageVersions(options.database, options.log);
+    this.#tail = new WalTail(options.wal);
+    this.#versions = new PageVersions(options.database, options.wal);
     const stored = options.store.position;
     this.#index = stored.index;
     if (this.#skipTo(stored)) {
@@ -53,8 +53,8 @@ export class Capture {
     const { index, timeMs } = this.#reader.position;
     const vacuumed = index === options.vacuumedAt && index === stored.index + 1;
     if (vacuumed && options.generation !== stored.generation) this.#index = index;
-    if (index > this.#index) this.#gap(index, timeMs, 'missed');
-    this.#store();
+    if (index > this.#index) this.#recordGap(index, timeMs, 'missed');
+    this.#flush();
   }
 
   /** Advances to the stored position. Returns false if that is not in this WAL. */
@@ -63,9 +63,9 @@ export class Capture {
       return false;
     }
     while (this.#tail.position.frames < frames) {
-      const written = this.#tail.next();
-      if (written === undefined) return false;
-      this.#skip(written);
+      const writtenPages = this.#tail.next();
+      if (writtenPages === undefined) return false;
+      this.#skip(writtenPages);
     }
     return this.#tail.position.frames === frames;
   }
@@ -77,8 +77,8 @@ export class Capture {
     return new CommitReader(this.#versions);
   }
 
-  #skip(written: WrittenPages): void {
-    this.#versions.begin(written);
+  #skip(writtenPages: WrittenPages): void {
+    this.#versions.begin(writtenPages);
     this.#versions.advance();
   }
 
@@ -90,36 +90,36 @@ export class Capture {
   /** Captures new commits. Never throws: a failure becomes a gap. */
   follow(): void {
     try {
-      if (this.#tail.detectRestart()) this.#versions.forgetLog();
+      if (this.#tail.detectRestart()) this.#versions.resetWal();
       for (let next = this.#tail.next(); next !== undefined; next = this.#tail.next()) {
-        this.#take(next);
+        this.#captureCommit(next);
       }
     } catch (thrown) {
       this.#options.onProblem(thrown);
       this.#resumeAtEnd();
     }
-    this.#store();
+    this.#flush();
   }
 
-  #take(written: WrittenPages): void {
-    const { position, events } = this.#reader.read(written);
+  #captureCommit(writtenPages: WrittenPages): void {
+    const { position, events } = this.#reader.read(writtenPages);
     const { index, timeMs } = position;
     // Entries may be applied again after a power failure.
     if (index <= this.#index) return;
-    const bytes = events?.reduce((sum, event) => sum + bytesOf(event), 0) ?? 0;
+    const bytes = events?.reduce((sum, event) => sum + eventBytes(event), 0) ?? 0;
     if (events === undefined || bytes > entryEventBytesMax) {
-      this.#gap(index, timeMs, 'too_large');
+      this.#recordGap(index, timeMs, 'too_large');
       return;
     }
     if (events.length > 0) this.#entries.push({ index, timeMs, events });
-    this.#waitingBytes += bytes;
+    this.#pendingBytes += bytes;
     this.#index = index;
     // Bounds memory: a batch may have a thousand entries of the maximum size.
-    if (this.#waitingBytes > entryEventBytesMax) this.#store();
+    if (this.#pendingBytes > entryEventBytesMax) this.#flush();
   }
 
   /** Records a gap from the last captured entry up to `index`. */
-  #gap(index: number, timeMs: number, reason: GapReason): void {
+  #recordGap(index: number, timeMs: number, reason: GapReason): void {
     this.#gaps += 1;
     this.#entries.push({ index, timeMs, events: [gapEvent(this.#index + 1, reason)] });
     this.#index = index;
@@ -128,18 +128,18 @@ export class Capture {
   /** After a failure, resumes at the end of the WAL. */
   #resumeAtEnd(): void {
     try {
-      const { database, log } = this.#options;
-      this.#tail = new WalTail(log);
-      this.#versions = new PageVersions(database, log);
+      const { database, wal } = this.#options;
+      this.#tail = new WalTail(wal);
+      this.#versions = new PageVersions(database, wal);
       this.#reader = this.#skipToEnd();
       const { index, timeMs } = this.#reader.position;
-      if (index > this.#index) this.#gap(index, timeMs, 'failed');
+      if (index > this.#index) this.#recordGap(index, timeMs, 'failed');
     } catch (thrown) {
       this.#options.onProblem(thrown);
     }
   }
 
-  #store(): void {
+  #flush(): void {
     const { store, generation } = this.#options;
     const position = {
       ...this.#tail.position,
@@ -147,18 +147,18 @@ export class Capture {
       index: this.#index,
     };
     try {
-      store.append(this.#withLost(), position);
+      store.append(this.#entriesWithGap(), position);
       this.#lostFrom = 0;
     } catch (thrown) {
       this.#options.onProblem(thrown);
       if (this.#lostFrom === 0) this.#lostFrom = this.#entries[0]?.index ?? 0;
     }
     this.#entries = [];
-    this.#waitingBytes = 0;
+    this.#pendingBytes = 0;
   }
 
   /** The pending entries, starting with a gap if an earlier append failed. */
-  #withLost(): readonly EntryEvents[] {
+  #entriesWithGap(): readonly EntryEvents[] {
     if (this.#lostFrom === 0) return this.#entries;
     // The position must not advance without the gap, or a restart would hide the loss.
     const last = { index: this.#index, timeMs: this.#reader.position.timeMs };

@@ -4,7 +4,7 @@ import type { SqlValue } from '#db/sqlite/connection.ts';
 import { jsonReal, jsonString } from '#db/sqlite/json-text.ts';
 import { eventOverheadBytes } from './limits.ts';
 import type { RowChange } from './row-changes.ts';
-import { rowFrom, type TableShape } from './table-shapes.ts';
+import { decodeRow, type TableShape } from './table-shapes.ts';
 
 /** A changed row, or a gap. */
 export interface ChangeEvent {
@@ -17,7 +17,7 @@ export interface ChangeEvent {
 }
 
 /** The size of an event, as counted against limits. */
-export const bytesOf = ({ table, head, images }: ChangeEvent): number =>
+export const eventBytes = ({ table, head, images }: ChangeEvent): number =>
   eventOverheadBytes +
   Buffer.byteLength(table) +
   Buffer.byteLength(head) +
@@ -42,7 +42,7 @@ export const gapEvent = (from: number, reason: GapReason): ChangeEvent => ({
 /** Checks the operation, because '' is a valid table name. */
 export const isGap = ({ head }: ChangeEvent): boolean => head.startsWith('"op":"GAP"');
 
-const valueText = (value: SqlValue): string => {
+const formatValue = (value: SqlValue): string => {
   if (value === null) return 'null';
   if (typeof value === 'bigint') return String(value);
   if (typeof value === 'number') return jsonReal(value);
@@ -52,8 +52,8 @@ const valueText = (value: SqlValue): string => {
 
 type Row = ReadonlyMap<string, SqlValue>;
 
-const rowText = (row: Row): string =>
-  `{${[...row].map(([name, value]) => `${jsonString(name)}:${valueText(value)}`).join(',')}}`;
+const formatRow = (row: Row): string =>
+  `{${[...row].map(([name, value]) => `${jsonString(name)}:${formatValue(value)}`).join(',')}}`;
 
 /** Caches the last value found equal to a column's default. Both may be long and in every row. */
 const equalsDefault = new WeakMap<object, SqlValue>();
@@ -62,17 +62,22 @@ const equalsDefault = new WeakMap<object, SqlValue>();
  * Compares a row across ALTER TABLE. A new column name is a rename if the old name at its position
  * is gone. Otherwise the column was added, and its old value is the default.
  */
-const differ = (before: Row, after: Row, { columns = [] }: TableShape): boolean => {
+const rowsDiffer = (before: Row, after: Row, { columns = [] }: TableShape): boolean => {
   const names = [...before.keys()];
   const stored = columns.filter(({ at }) => at !== undefined);
   return stored.some((column, at) => {
-    const { name, fallback } = column;
-    const inPlace = names[at] ?? name;
-    const was = before.get(before.has(name) || after.has(inPlace) ? name : inPlace);
-    const [old, now] = [was === undefined ? fallback : was, after.get(name) ?? null];
-    if (now === fallback && equalsDefault.get(column) === old) return false;
-    if (old !== now && valueText(old) !== valueText(now)) return true;
-    if (now === fallback) equalsDefault.set(column, old);
+    const { name, defaultValue } = column;
+    const nameAtPosition = names[at] ?? name;
+    const storedValue = before.get(
+      before.has(name) || after.has(nameAtPosition) ? name : nameAtPosition,
+    );
+    const [oldValue, newValue] = [
+      storedValue === undefined ? defaultValue : storedValue,
+      after.get(name) ?? null,
+    ];
+    if (newValue === defaultValue && equalsDefault.get(column) === oldValue) return false;
+    if (oldValue !== newValue && formatValue(oldValue) !== formatValue(newValue)) return true;
+    if (newValue === defaultValue) equalsDefault.set(column, oldValue);
     return false;
   });
 };
@@ -80,20 +85,28 @@ const differ = (before: Row, after: Row, { columns = [] }: TableShape): boolean 
 /** The event of a changed row; undefined when only the table's definition changed. */
 export const rowEvent = (
   { rowid, before, after }: RowChange,
-  was: TableShape,
-  is: TableShape,
+  oldShape: TableShape,
+  newShape: TableShape,
 ): ChangeEvent | undefined => {
-  const old = before === undefined ? undefined : rowFrom(was, rowid, before);
-  const now = after === undefined ? undefined : rowFrom(is, rowid, after);
-  if (was !== is && old !== undefined && now !== undefined && !differ(old, now, is))
+  const oldRow = before === undefined ? undefined : decodeRow(oldShape, rowid, before);
+  const newRow = after === undefined ? undefined : decodeRow(newShape, rowid, after);
+  if (
+    oldShape !== newShape &&
+    oldRow !== undefined &&
+    newRow !== undefined &&
+    !rowsDiffer(oldRow, newRow, newShape)
+  )
     return undefined;
-  const op = old === undefined ? 'INSERT' : now === undefined ? 'DELETE' : 'UPDATE';
-  const parts = [`"op":"${op}","table":${jsonString(is.name)}`];
-  if (rowid !== undefined && now !== undefined) parts.push(`"new_row_id":${rowid}`);
-  if (rowid !== undefined && old !== undefined) parts.push(`"old_row_id":${rowid}`);
-  if (is.columns === undefined) parts.push('"error":"the columns of this table cannot be read"');
+  const op = oldRow === undefined ? 'INSERT' : newRow === undefined ? 'DELETE' : 'UPDATE';
+  const parts = [`"op":"${op}","table":${jsonString(newShape.name)}`];
+  if (rowid !== undefined && newRow !== undefined) parts.push(`"new_row_id":${rowid}`);
+  if (rowid !== undefined && oldRow !== undefined) parts.push(`"old_row_id":${rowid}`);
+  if (newShape.columns === undefined)
+    parts.push('"error":"the columns of this table cannot be read"');
   const images: string[] = [];
-  if (old !== undefined && was.columns !== undefined) images.push(`,"before":${rowText(old)}`);
-  if (now !== undefined && is.columns !== undefined) images.push(`,"after":${rowText(now)}`);
-  return { table: is.name, head: parts.join(','), images: images.join('') };
+  if (oldRow !== undefined && oldShape.columns !== undefined)
+    images.push(`,"before":${formatRow(oldRow)}`);
+  if (newRow !== undefined && newShape.columns !== undefined)
+    images.push(`,"after":${formatRow(newRow)}`);
+  return { table: newShape.name, head: parts.join(','), images: images.join('') };
 };

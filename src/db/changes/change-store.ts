@@ -7,12 +7,12 @@ import {
   noBindings,
   openEngine,
 } from '#db/sqlite/connection.ts';
-import { fileBytes, makeDirectory, syncFile } from '#db/storage/database-files.ts';
+import { ensureDirectory, fileBytes, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { resyncWal } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { bytesOf, type ChangeEvent } from './change-event.ts';
+import { type ChangeEvent, eventBytes } from './change-event.ts';
 import { eventOverheadBytes, evictedFraction } from './limits.ts';
 
 const formatVersion = 1;
@@ -37,12 +37,12 @@ export const changeStorePath = (dataDirectory: string): string =>
   join(dataDirectory, 'changes', 'changes.sqlite');
 
 /** Deletes all events, which the next writer reports as a gap. The store must be closed. */
-export const forgetChanges = (dataDirectory: string, files: FileSystem): void => {
+export const clearChanges = (dataDirectory: string, files: FileSystem): void => {
   const path = changeStorePath(dataDirectory);
   if (fileBytes(path, files) === 0) return;
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
   try {
-    engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${tables} DELETE FROM events;
+    engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${createTablesSql} DELETE FROM events;
       UPDATE position SET generation = '', stored_index = dropped_index,
         bytes = 0; COMMIT`);
   } finally {
@@ -50,7 +50,7 @@ export const forgetChanges = (dataDirectory: string, files: FileSystem): void =>
   }
 };
 
-const tables = `
+const createTablesSql = `
   CREATE TABLE IF NOT EXISTS position (
     key INTEGER PRIMARY KEY CHECK (key = 0),
     format INTEGER NOT NULL,
@@ -79,7 +79,7 @@ export class ChangeStore {
   readonly #path: string;
   readonly #bytesMax: number;
   readonly #insert: EngineStatement;
-  readonly #move: EngineStatement;
+  readonly #updatePosition: EngineStatement;
   #bytes: number;
 
   private constructor(engine: Engine, path: string, bytesMax: number, files: FileSystem) {
@@ -88,7 +88,7 @@ export class ChangeStore {
     this.#files = files;
     this.#bytesMax = bytesMax;
     this.#insert = engine.prepare('INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)');
-    this.#move = engine.prepare(
+    this.#updatePosition = engine.prepare(
       `UPDATE position SET generation = ?, salts = ?, frames = ?, stored_index = ?,
         bytes = ?`,
     );
@@ -107,13 +107,13 @@ export class ChangeStore {
     files: FileSystem,
   ): ChangeStore {
     const path = changeStorePath(dataDirectory);
-    makeDirectory(join(dataDirectory, 'changes'), files);
+    ensureDirectory(join(dataDirectory, 'changes'), files);
     if (files.status(path) === undefined) files.create(path).close();
     resyncWal(`${path}-wal`, files);
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
     try {
       engine.execute('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL');
-      engine.execute(`BEGIN IMMEDIATE; ${tables}`);
+      engine.execute(`BEGIN IMMEDIATE; ${createTablesSql}`);
       engine
         .prepare("INSERT OR IGNORE INTO position VALUES (0, ?, '', '', 0, ?, ?, 0, 0)")
         .run({ anonymous: [formatVersion, appliedIndex, appliedIndex] });
@@ -152,7 +152,7 @@ export class ChangeStore {
       for (const entry of entries) this.#insertEntry(entry);
       if (this.#bytes > this.#bytesMax) this.#dropOldest();
       const { generation, salts, frames, index } = position;
-      this.#move.run({
+      this.#updatePosition.run({
         anonymous: [generation, salts, frames, index, this.#bytes],
       });
       this.#engine.execute('COMMIT');
@@ -167,7 +167,7 @@ export class ChangeStore {
     for (const [number, event] of events.entries()) {
       const { table, head, images } = event;
       this.#insert.run({ anonymous: [index, number, timeMs, table, head, images] });
-      this.#bytes += bytesOf(event);
+      this.#bytes += eventBytes(event);
     }
   }
 
@@ -178,16 +178,16 @@ export class ChangeStore {
       `SELECT entry, sum(${eventOverheadBytes} + octet_length(table_name) + octet_length(head)
         + octet_length(images)) FROM events GROUP BY entry ORDER BY entry`,
     );
-    let through = 0;
+    let lastDropped = 0;
     for (const [entry, bytes] of oldest.iterate(noBindings, false)) {
       if (this.#bytes <= target) break;
-      through = Number(entry);
+      lastDropped = Number(entry);
       this.#bytes -= Number(bytes);
     }
-    this.#engine.prepare('DELETE FROM events WHERE entry <= ?').run({ anonymous: [through] });
+    this.#engine.prepare('DELETE FROM events WHERE entry <= ?').run({ anonymous: [lastDropped] });
     this.#engine
       .prepare('UPDATE position SET dropped_index = max(dropped_index, ?)')
-      .run({ anonymous: [through] });
+      .run({ anonymous: [lastDropped] });
   }
 
   /** Records delivery up to this entry. The mark never decreases and is not synced. */

@@ -1,13 +1,13 @@
 // Turns the pages written by each transaction into change events.
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
-import { bytesOf, type ChangeEvent, rowEvent } from './change-event.ts';
+import { type ChangeEvent, eventBytes, rowEvent } from './change-event.ts';
 import { entryEventBytesMax, rewrittenValuesMax } from './limits.ts';
 import type { PageReader, PageVersions } from './page-versions.ts';
 import { changedRows, type RowChange } from './row-changes.ts';
-import { type Shapes, shapesOf, type TableShape } from './table-shapes.ts';
+import { readShapes, type Shapes, type TableShape } from './table-shapes.ts';
 import { TreeMap } from './tree-map.ts';
-import { payloadOf, readTreePage, rowidOf, treeBelow, valuesOf } from './tree-page.ts';
+import { decodeRecord, readPayload, readTreePage, rowidOf, walkTree } from './tree-page.ts';
 
 /** The applied position after a transaction. */
 export interface CommitPosition {
@@ -23,13 +23,13 @@ export interface CommitChanges {
 }
 
 /** Offset of the schema cookie in page 1. Every schema change updates it. */
-const cookieAt = 40;
+const schemaCookieOffset = 40;
 
 const positionIn = (reader: PageReader, { metaRoot }: Shapes): CommitPosition => {
   const page = metaRoot === 0 ? undefined : readTreePage(reader, metaRoot);
   const cell = page?.cells()[0];
   if (cell === undefined) return { index: 0, timeMs: 0 };
-  const [, index, , timeMs] = valuesOf(payloadOf(reader, cell));
+  const [, index, , timeMs] = decodeRecord(readPayload(reader, cell));
   return {
     index: Number(index),
     timeMs: Number(timeMs),
@@ -39,8 +39,8 @@ const positionIn = (reader: PageReader, { metaRoot }: Shapes): CommitPosition =>
 const byName = (a: TableShape, b: TableShape): number =>
   a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 
-/** Collects events within the bound. */
-class Events {
+/** Collects events up to the size limit. */
+class EventCollector {
   readonly #events: ChangeEvent[] = [];
   #bytes = 0;
   #rewrittenValues = 0;
@@ -53,18 +53,21 @@ class Events {
     return this.full ? undefined : this.#events;
   }
 
-  add(rows: Iterable<RowChange>, was: TableShape, is: TableShape): void {
+  add(rows: Iterable<RowChange>, oldShape: TableShape, newShape: TableShape): void {
     for (const row of rows) {
       // Avoid serializing a huge row only to find that it is too large.
       const bytes = Math.max(row.before?.length ?? 0, row.after?.length ?? 0);
       if (bytes > entryEventBytesMax) this.#bytes += bytes;
       if (this.full) return;
-      const event = rowEvent(row, was, is);
+      const event = rowEvent(row, oldShape, newShape);
       if (event === undefined) {
-        this.#rewrittenValues += Math.max(was.columns?.length ?? 0, is.columns?.length ?? 0);
+        this.#rewrittenValues += Math.max(
+          oldShape.columns?.length ?? 0,
+          newShape.columns?.length ?? 0,
+        );
         continue;
       }
-      this.#bytes += bytesOf(event);
+      this.#bytes += eventBytes(event);
       this.#events.push(event);
     }
   }
@@ -79,7 +82,7 @@ export class CommitReader {
   /** Starts from `versions.before`. */
   constructor(versions: PageVersions) {
     this.#versions = versions;
-    this.#shapes = shapesOf(versions.before);
+    this.#shapes = readShapes(versions.before);
     for (const { root } of this.#shapes.tables.values()) this.#map.add(versions.before, root);
   }
 
@@ -92,65 +95,73 @@ export class CommitReader {
    *
    * @throws InvariantError for malformed pages
    */
-  read(written: WrittenPages): CommitChanges {
+  read(writtenPages: WrittenPages): CommitChanges {
     const versions = this.#versions;
-    versions.begin(written);
-    const next = this.#schemaChanged(written)
-      ? shapesOf(versions.after, this.#shapes)
+    versions.begin(writtenPages);
+    const next = this.#schemaChanged(writtenPages)
+      ? readShapes(versions.after, this.#shapes)
       : this.#shapes;
-    const events = new Events();
-    const known = this.#readRows(written, next, events);
+    const events = new EventCollector();
+    const existingTables = this.#readRows(writtenPages, next, events);
     const changed = next !== this.#shapes;
-    if (changed && known !== undefined) this.#readNewTables(next, known, events);
+    if (changed && existingTables !== undefined) this.#readNewTables(next, existingTables, events);
     this.#shapes = next;
     const position = positionIn(versions.after, next);
     if (changed) for (const { root } of next.tables.values()) this.#map.add(versions.after, root);
     versions.advance();
-    return { position, events: known === undefined ? undefined : events.all };
+    return { position, events: existingTables === undefined ? undefined : events.all };
   }
 
-  #schemaChanged(written: WrittenPages): boolean {
-    if (!written.has(1)) return false;
+  #schemaChanged(writtenPages: WrittenPages): boolean {
+    if (!writtenPages.has(1)) return false;
     const { before, after } = this.#versions;
-    return before.page(1).readUInt32BE(cookieAt) !== after.page(1).readUInt32BE(cookieAt);
+    return (
+      before.page(1).readUInt32BE(schemaCookieOffset) !==
+      after.page(1).readUInt32BE(schemaCookieOffset)
+    );
   }
 
   /** Adds the events of existing tables and returns their new shapes; undefined if too large. */
   #readRows(
-    written: WrittenPages,
+    writtenPages: WrittenPages,
     next: Shapes,
-    events: Events,
+    events: EventCollector,
   ): ReadonlySet<TableShape> | undefined {
     const before = byRoot(this.#shapes);
     const after = next === this.#shapes ? before : byRoot(next);
     const persists = (root: number): boolean =>
-      before.get(root)?.keyValues === after.get(root)?.keyValues;
+      before.get(root)?.keyColumnCount === after.get(root)?.keyColumnCount;
     for (const root of before.keys())
       if (!persists(root)) this.#map.remove(this.#versions.before, root);
-    const changes = changedRows(this.#versions, this.#map, written);
+    const changes = changedRows(this.#versions, this.#map, writtenPages);
     if (changes === undefined) return undefined;
-    const known = new Set<TableShape>();
-    for (const [root, was] of before) {
-      const is = after.get(root);
-      if (is === undefined || !persists(root)) continue;
+    const existingTables = new Set<TableShape>();
+    for (const [root, oldShape] of before) {
+      const newShape = after.get(root);
+      if (newShape === undefined || !persists(root)) continue;
       const changed = changes.get(root) ?? [];
-      const rows = isKeyed(was) ? pairedByKey(changed, was, is) : changed;
+      const rows = isWithoutRowid(oldShape) ? pairByKey(changed, oldShape, newShape) : changed;
       // If rows or columns changed along with the name, a new table may have reused a dropped one's
       // pages. Report it as new, so that the old rows do not leak to its readers.
-      if (was.name === is.name) events.add(rows, was, is);
-      else if (!keepsColumns(was, is) || rows[Symbol.iterator]().next().done !== true) continue;
-      known.add(is);
+      if (oldShape.name === newShape.name) events.add(rows, oldShape, newShape);
+      else if (!keepsColumns(oldShape, newShape) || rows[Symbol.iterator]().next().done !== true)
+        continue;
+      existingTables.add(newShape);
     }
-    return known;
+    return existingTables;
   }
 
   /** Reports every row of a newly created table as an insert. */
-  #readNewTables(next: Shapes, known: ReadonlySet<TableShape>, events: Events): void {
+  #readNewTables(
+    next: Shapes,
+    existingTables: ReadonlySet<TableShape>,
+    events: EventCollector,
+  ): void {
     for (const table of byRoot(next).values()) {
-      if (known.has(table) || events.full) continue;
+      if (existingTables.has(table) || events.full) continue;
       const rows = rowsOf(this.#versions.after, table.root);
       events.add(
-        isKeyed(table) ? pairedByKey(boundedRows(rows), table, table) : rows,
+        isWithoutRowid(table) ? pairByKey(boundedRows(rows), table, table) : rows,
         table,
         table,
       );
@@ -163,10 +174,10 @@ const byRoot = ({ tables }: Shapes): ReadonlyMap<number, TableShape> =>
   new Map([...tables.values()].sort(byName).map((table) => [table.root, table]));
 
 /** Allows for appended columns. */
-const keepsColumns = (was: TableShape, is: TableShape): boolean =>
-  (was.columns ?? []).every(({ name }, at) => is.columns?.[at]?.name === name);
+const keepsColumns = (oldShape: TableShape, newShape: TableShape): boolean =>
+  (oldShape.columns ?? []).every(({ name }, at) => newShape.columns?.[at]?.name === name);
 
-const isKeyed = ({ keyValues }: TableShape): boolean => keyValues > 0;
+const isWithoutRowid = ({ keyColumnCount }: TableShape): boolean => keyColumnCount > 0;
 
 /** Stops once the payloads alone exceed the limit for an entry's events. */
 function* boundedRows(rows: Iterable<RowChange>): Generator<RowChange> {
@@ -179,9 +190,9 @@ function* boundedRows(rows: Iterable<RowChange>): Generator<RowChange> {
 }
 
 function* rowsOf(reader: PageReader, root: number): Generator<RowChange> {
-  for (const [, page] of treeBelow(reader, root)) {
+  for (const [, page] of walkTree(reader, root)) {
     for (const cell of page.cells()) {
-      yield { rowid: rowidOf(cell), before: undefined, after: payloadOf(reader, cell) };
+      yield { rowid: rowidOf(cell), before: undefined, after: readPayload(reader, cell) };
     }
   }
 }
@@ -200,13 +211,13 @@ const compare = (a: SqlValue, b: SqlValue): number => {
   return a < b ? -1 : a > b ? 1 : 0;
 };
 
-interface Keyed {
+interface KeyedRow {
   readonly key: readonly SqlValue[];
   before: Buffer | undefined;
   after: Buffer | undefined;
 }
 
-const byKey = (a: Keyed, b: Keyed): number => {
+const byKey = (a: KeyedRow, b: KeyedRow): number => {
   for (const [at, value] of a.key.entries()) {
     const order = compare(value, b.key[at] ?? null);
     if (order !== 0) return order;
@@ -215,7 +226,7 @@ const byKey = (a: Keyed, b: Keyed): number => {
 };
 
 /** Encodes a key as a string that distinguishes storage classes. */
-const nameOf = (key: readonly SqlValue[]): string =>
+const encodeKey = (key: readonly SqlValue[]): string =>
   JSON.stringify(
     key.map((value) =>
       value instanceof Uint8Array
@@ -225,11 +236,11 @@ const nameOf = (key: readonly SqlValue[]): string =>
   );
 
 /** The primary key of a row, or all its values if the columns are unknown. */
-const keyOf = ({ keyValues, columns }: TableShape, payload: Buffer): readonly SqlValue[] => {
+const keyOf = ({ keyColumnCount, columns }: TableShape, payload: Buffer): readonly SqlValue[] => {
   // latin1 keeps keys distinct even if they are invalid UTF-8.
-  const values = valuesOf(payload, (bytes) => bytes.toString('latin1'));
+  const values = decodeRecord(payload, (bytes) => bytes.toString('latin1'));
   if (columns === undefined) return values;
-  return values.slice(0, keyValues).map((value, at) => {
+  return values.slice(0, keyColumnCount).map((value, at) => {
     const { real = false } = columns.find((column) => column.at === at) ?? {};
     return real && typeof value === 'bigint' ? Number(value) : value;
   });
@@ -239,29 +250,29 @@ const keyOf = ({ keyValues, columns }: TableShape, payload: Buffer): readonly Sq
  * Pairs the old and new rows of a WITHOUT ROWID table by primary key, so a changed key becomes a
  * delete and an insert. Returns deletes first, each group in key order, without unchanged rows.
  */
-const pairedByKey = (
+const pairByKey = (
   changes: Iterable<RowChange>,
-  was: TableShape,
-  is: TableShape,
+  oldShape: TableShape,
+  newShape: TableShape,
 ): readonly RowChange[] => {
-  const rows = new Map<string, Keyed>();
-  const rowOf = (shape: TableShape, payload: Buffer): Keyed => {
+  const rows = new Map<string, KeyedRow>();
+  const rowOf = (shape: TableShape, payload: Buffer): KeyedRow => {
     const key = keyOf(shape, payload);
-    const name = nameOf(key);
+    const name = encodeKey(key);
     const row = rows.get(name) ?? { key, before: undefined, after: undefined };
     rows.set(name, row);
     return row;
   };
   for (const { before, after } of changes) {
-    if (before !== undefined) rowOf(was, before).before = before;
-    if (after !== undefined) rowOf(is, after).after = after;
+    if (before !== undefined) rowOf(oldShape, before).before = before;
+    if (after !== undefined) rowOf(newShape, after).after = after;
   }
   const changed = [...rows.values()].filter(
     ({ before, after }) => before === undefined || after?.equals(before) !== true,
   );
-  const isGone = ({ after }: Keyed): boolean => after === undefined;
+  const isDeleted = ({ after }: KeyedRow): boolean => after === undefined;
   return [
-    ...changed.filter(isGone).toSorted(byKey),
-    ...changed.filter((row) => !isGone(row)).toSorted(byKey),
+    ...changed.filter(isDeleted).toSorted(byKey),
+    ...changed.filter((row) => !isDeleted(row)).toSorted(byKey),
   ].map(({ before, after }) => ({ rowid: undefined, before, after }));
 };

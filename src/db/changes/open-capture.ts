@@ -36,7 +36,7 @@ export interface OpenCapture {
 }
 
 /** Captures nothing. The missed entries become a gap when capture resumes. */
-const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'sync' | 'metrics'> => ({
+const disabledCapture = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'sync' | 'metrics'> => ({
   follow: () => undefined,
   sync: () => undefined,
   metrics: () => ({ storedIndex: store.position.index, retainedBytes: store.bytes, gaps: 0 }),
@@ -48,14 +48,14 @@ const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'sync' | 'met
  *
  * @throws CodedError `data_directory_foreign` for a store of another version; file system errors
  */
-export const captureFrom = (
+export const openCapture = (
   { retainedBytes, onProblem }: CaptureSettings,
   { database, writeAheadLog }: DatabasePaths,
   appliedIndex: number,
   { files, dataDirectory }: { readonly files: FileSystem; readonly dataDirectory: string },
 ): OpenCapture => {
   const store = ChangeStore.open(dataDirectory, appliedIndex, retainedBytes, files);
-  const opened = [files.open(database, 'read'), files.open(writeAheadLog, 'read')] as const;
+  const openFiles = [files.open(database, 'read'), files.open(writeAheadLog, 'read')] as const;
   const common = {
     noteHighWater: (index: number) => {
       try {
@@ -67,13 +67,13 @@ export const captureFrom = (
     },
     close: () => {
       store.close();
-      for (const file of opened) file.close();
+      for (const file of openFiles) file.close();
     },
   };
-  const [databaseFile, log] = opened;
+  const [databaseFile, wal] = openFiles;
   const generation = { generation: database, vacuumedAt: vacuumedAt(database) };
   try {
-    const capture = new Capture({ database: databaseFile, log, store, ...generation, onProblem });
+    const capture = new Capture({ database: databaseFile, wal, store, ...generation, onProblem });
     return {
       ...common,
       follow: () => capture.follow(),
@@ -82,6 +82,6 @@ export const captureFrom = (
     };
   } catch (thrown) {
     onProblem(thrown);
-    return { ...common, ...without(store) };
+    return { ...common, ...disabledCapture(store) };
   }
 };

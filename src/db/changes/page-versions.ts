@@ -13,7 +13,7 @@ export interface PageReader {
    *
    * @throws InvariantError if it does not exist
    */
-  page(number: number): Buffer;
+  page(pageNumber: number): Buffer;
 }
 
 const fileHeaderBytes = 100;
@@ -21,75 +21,79 @@ const fileHeaderBytes = 100;
 /** The database before and after the current transaction. */
 export class PageVersions {
   readonly #database: OpenFile;
-  readonly #log: OpenFile;
+  readonly #wal: OpenFile;
   /** The latest WAL offset of each page that earlier transactions wrote. */
-  readonly #places = new Map<number, number>();
-  #written: WrittenPages = new Map();
+  readonly #walOffsets = new Map<number, number>();
+  #writtenPages: WrittenPages = new Map();
   #pageBytes = 0;
   readonly before: PageReader;
   readonly after: PageReader;
 
-  constructor(database: OpenFile, log: OpenFile) {
+  constructor(database: OpenFile, wal: OpenFile) {
     this.#database = database;
-    this.#log = log;
+    this.#wal = wal;
     const usable = (): number => this.#usableBytes;
     this.before = {
       get usableBytes() {
         return usable();
       },
-      page: (number) => this.#read(number, this.#places.get(number)),
+      page: (pageNumber) => this.#read(pageNumber, this.#walOffsets.get(pageNumber)),
     };
     this.after = {
       get usableBytes() {
         return usable();
       },
-      page: (number) => this.#read(number, this.#written.get(number) ?? this.#places.get(number)),
+      page: (pageNumber) =>
+        this.#read(
+          pageNumber,
+          this.#writtenPages.get(pageNumber) ?? this.#walOffsets.get(pageNumber),
+        ),
     };
   }
 
-  #reserved = 0;
+  #reservedBytes = 0;
 
   get #usableBytes(): number {
-    return this.#pageBytes - this.#reserved;
+    return this.#pageBytes - this.#reservedBytes;
   }
 
   /** Sets the current transaction. */
-  begin(written: WrittenPages): void {
-    this.#written = written;
+  begin(writtenPages: WrittenPages): void {
+    this.#writtenPages = writtenPages;
     if (this.#pageBytes === 0) this.#readSizes();
   }
 
   /** Makes the current transaction part of `before`. */
   advance(): void {
-    for (const [number, place] of this.#written) this.#places.set(number, place);
-    this.#written = new Map();
+    for (const [pageNumber, offset] of this.#writtenPages) this.#walOffsets.set(pageNumber, offset);
+    this.#writtenPages = new Map();
   }
 
   /** Call this when the WAL has restarted: its pages are now in the database file. */
-  forgetLog(): void {
-    this.#places.clear();
+  resetWal(): void {
+    this.#walOffsets.clear();
   }
 
   /** The sizes never change, so any version of page 1 will do. */
   #readSizes(): void {
-    const place = this.#places.get(1) ?? this.#written.get(1);
+    const offset = this.#walOffsets.get(1) ?? this.#writtenPages.get(1);
     const header = Buffer.alloc(fileHeaderBytes);
-    const read =
-      place === undefined ? this.#database.read(header, 0) : this.#log.read(header, place);
-    invariant(read === header.length, 'a database that was written to has a first page');
+    const bytesRead =
+      offset === undefined ? this.#database.read(header, 0) : this.#wal.read(header, offset);
+    invariant(bytesRead === header.length, 'a database that was written to has a first page');
     this.#pageBytes = pageBytesFrom(header);
-    this.#reserved = header[20] ?? 0;
+    this.#reservedBytes = header[20] ?? 0;
     invariant(header.readUInt32BE(56) <= 1, 'only databases in UTF-8 are read');
   }
 
-  #read(number: number, place: number | undefined): Buffer {
+  #read(pageNumber: number, offset: number | undefined): Buffer {
     if (this.#pageBytes === 0) this.#readSizes();
     const page = Buffer.allocUnsafe(this.#pageBytes);
-    const read =
-      place === undefined
-        ? this.#database.read(page, (number - 1) * this.#pageBytes)
-        : this.#log.read(page, place);
-    invariant(number > 0 && read === page.length, 'a referenced page exists');
+    const bytesRead =
+      offset === undefined
+        ? this.#database.read(page, (pageNumber - 1) * this.#pageBytes)
+        : this.#wal.read(page, offset);
+    invariant(pageNumber > 0 && bytesRead === page.length, 'a referenced page exists');
     return page;
   }
 }

@@ -7,7 +7,7 @@ import {
   openEngine,
 } from '#db/sqlite/connection.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { bytesOf } from './change-event.ts';
+import { eventBytes } from './change-event.ts';
 import { changeStorePath } from './change-store.ts';
 
 /** The range of events to read. */
@@ -33,7 +33,7 @@ export interface ReadEntry {
 }
 
 /** A page of the change stream. */
-export interface ChangesFound {
+export interface ChangesPage {
   readonly entries: readonly ReadEntry[];
   /** The last index covered. Pass it as `after` to continue. */
   readonly through: number;
@@ -73,29 +73,29 @@ export class ChangeReader {
   }
 
   /** Reads events and positions in one transaction. */
-  read(wanted: ChangesRange): ChangesFound {
+  read(range: ChangesRange): ChangesPage {
     this.#engine.execute('BEGIN');
     try {
-      return this.#read(wanted);
+      return this.#read(range);
     } finally {
       this.#engine.execute('COMMIT');
     }
   }
 
-  #read({ after, bytesMax }: ChangesRange): ChangesFound {
+  #read({ after, bytesMax }: ChangesRange): ChangesPage {
     const [position] = this.#position.all(noBindings, false);
     const storedIndex = Number(position?.[0] ?? 0);
     const droppedIndex = Number(position?.[1] ?? 0);
     const entries: { index: number; timeMs: number; events: ReadEvent[] }[] = [];
     let bytes = 0;
-    let whole = true;
+    let reachedEnd = true;
     for (const row of this.#events.iterate({ anonymous: [after] }, false)) {
       const index = Number(row[0]);
       const [, , table, head, images] = row.map(String);
       let entry = entries.at(-1);
       if (entry?.index !== index) {
         if (bytes >= bytesMax) {
-          whole = false;
+          reachedEnd = false;
           break;
         }
         entry = { index, timeMs: Number(row[1]), events: [] };
@@ -103,12 +103,12 @@ export class ChangeReader {
       }
       const event = { table: table ?? '', head: head ?? '', images: images ?? '' };
       entry.events.push(event);
-      bytes += bytesOf(event);
+      bytes += eventBytes(event);
     }
     const last = entries.at(-1)?.index ?? after;
     return {
       entries,
-      through: whole ? Math.max(storedIndex, after) : last,
+      through: reachedEnd ? Math.max(storedIndex, after) : last,
       storedIndex,
       droppedIndex,
     };

@@ -9,11 +9,11 @@ import type { TreeMap } from './tree-map.ts';
 import {
   type Cell,
   holdsRows,
-  payloadOf,
+  readPayload,
   readTreePage,
   rowidOf,
   type TreePage,
-  treeBelow,
+  walkTree,
 } from './tree-page.ts';
 
 /** A changed row. `before` is undefined for an insert, and `after` for a delete. */
@@ -30,13 +30,13 @@ type Cells = Map<Cell['id'], Cell>;
 const cellBytes = 200;
 
 /** The rows of one tree in the pages that changed. */
-interface Touched {
+interface TouchedRows {
   readonly before: Cells;
   readonly after: Cells;
 }
 
 /** A traversal of the pages that one transaction wrote. */
-class Walk {
+class PageWalk {
   readonly #before: PageReader;
   readonly #after: PageReader;
   readonly #map: TreeMap;
@@ -47,7 +47,7 @@ class Walk {
   #bytes = 0;
   /** The changed rows exceed `changedBytesMax`. */
   tooLarge = false;
-  readonly touched = new Map<number, Touched>();
+  readonly touched = new Map<number, TouchedRows>();
   /** Clean children of dirty pages, before and after the transaction. */
   readonly #detached = new Map<number, number>();
   readonly #attached = new Set<number>();
@@ -58,57 +58,58 @@ class Walk {
   readonly #overflowing = { after: [] as number[], before: [] as number[] };
   readonly #freed: number[] = [];
 
-  constructor(versions: PageVersions, map: TreeMap, written: WrittenPages) {
+  constructor(versions: PageVersions, map: TreeMap, writtenPages: WrittenPages) {
     this.#before = versions.before;
     this.#after = versions.after;
     this.#map = map;
-    this.#dirty = new Set(written.keys());
-    for (const number of written.keys()) this.#touchOwner(number);
+    this.#dirty = new Set(writtenPages.keys());
+    for (const pageNumber of writtenPages.keys()) this.#touchOwner(pageNumber);
   }
 
   /** A write to an overflow page dirties the page that holds its row. */
-  #touchOwner(number: number): void {
-    const parent = this.#map.parent(number);
+  #touchOwner(pageNumber: number): void {
+    const parent = this.#map.parent(pageNumber);
     if (parent === 0 || !holdsRows(this.#before.page(parent), parent)) return;
-    if (readTreePage(this.#before, parent).children.includes(number)) return;
-    this.#overflow.add(number);
+    if (readTreePage(this.#before, parent).children.includes(pageNumber)) return;
+    this.#overflow.add(pageNumber);
     this.#dirty.add(parent);
   }
 
   run(): void {
-    const alive: (readonly [number: number, root: number])[] = [];
-    for (const number of this.#dirty) {
-      if (!this.#map.knows(number) || this.#overflow.has(number)) continue;
-      this.#visitBefore(number, alive);
+    const reachable: (readonly [number: number, root: number])[] = [];
+    for (const pageNumber of this.#dirty) {
+      if (!this.#map.has(pageNumber) || this.#overflow.has(pageNumber)) continue;
+      this.#visitBefore(pageNumber, reachable);
     }
-    for (let next = alive.pop(); next !== undefined; next = alive.pop()) {
-      this.#visitAfter(next, alive);
+    for (let next = reachable.pop(); next !== undefined; next = reachable.pop()) {
+      this.#visitAfter(next, reachable);
     }
-    for (const [number, root] of this.#detached) {
-      if (!this.#attached.has(number)) this.#removeSubtree(number, root);
+    for (const [pageNumber, root] of this.#detached) {
+      if (!this.#attached.has(pageNumber)) this.#removeSubtree(pageNumber, root);
     }
-    this.#update();
+    this.#updateMap();
   }
 
-  #visitBefore(number: number, alive: (readonly [number: number, root: number])[]): void {
-    const root = this.#map.rootOf(number);
-    const page = readTreePage(this.#before, number);
-    this.#keep(root, 'before', number, page);
+  #visitBefore(pageNumber: number, reachable: (readonly [number: number, root: number])[]): void {
+    const root = this.#map.rootOf(pageNumber);
+    const page = readTreePage(this.#before, pageNumber);
+    this.#collectCells(root, 'before', pageNumber, page);
     for (const child of page.children) {
       this.#freed.push(child);
       if (!this.#dirty.has(child)) this.#detached.set(child, root);
     }
-    const [top, parent] = this.#unwrittenAbove(number);
+    const [top, parent] = this.#findDirtyAncestor(pageNumber);
     if (parent !== 0) {
-      if (top !== number) this.#waiting.set(top, [...(this.#waiting.get(top) ?? []), number]);
+      if (top !== pageNumber)
+        this.#waiting.set(top, [...(this.#waiting.get(top) ?? []), pageNumber]);
     } else {
-      alive.push([number, root]);
+      reachable.push([pageNumber, root]);
     }
   }
 
-  #keep(root: number, side: keyof Touched, number: number, page: TreePage): void {
+  #collectCells(root: number, side: keyof TouchedRows, pageNumber: number, page: TreePage): void {
     const cells = this.tooLarge ? page.overflowing() : page.cells();
-    if (cells.some(({ overflow }) => overflow !== 0)) this.#overflowing[side].push(number);
+    if (cells.some(({ overflow }) => overflow !== 0)) this.#overflowing[side].push(pageNumber);
     if (this.tooLarge || cells.length === 0) return;
     const tree = this.touched.get(root) ?? { before: new Map(), after: new Map() };
     this.touched.set(root, tree);
@@ -122,8 +123,8 @@ class Walk {
   }
 
   /** The nearest dirty ancestor (or 0), and the last page on the path up to it. */
-  #unwrittenAbove(number: number): readonly [top: number, written: number] {
-    let top = number;
+  #findDirtyAncestor(pageNumber: number): readonly [top: number, written: number] {
+    let top = pageNumber;
     for (let parent = this.#map.parent(top); parent !== 0; parent = this.#map.parent(top)) {
       if (this.#dirty.has(parent)) return [top, parent];
       top = parent;
@@ -132,48 +133,48 @@ class Walk {
   }
 
   #visitAfter(
-    [number, root]: readonly [number: number, root: number],
-    alive: (readonly [number: number, root: number])[],
+    [pageNumber, root]: readonly [number: number, root: number],
+    reachable: (readonly [number: number, root: number])[],
   ): void {
-    const page = readTreePage(this.#after, number);
-    this.#keep(root, 'after', number, page);
+    const page = readTreePage(this.#after, pageNumber);
+    this.#collectCells(root, 'after', pageNumber, page);
     for (const child of page.children) {
-      this.#links.push([child, number]);
+      this.#links.push([child, pageNumber]);
       if (this.#dirty.has(child)) {
-        alive.push([child, root]);
+        reachable.push([child, root]);
         continue;
       }
       invariant(this.#detached.has(child), 'a page that is added to a tree was written');
       this.#attached.add(child);
-      for (const below of this.#waiting.get(child) ?? []) alive.push([below, root]);
+      for (const below of this.#waiting.get(child) ?? []) reachable.push([below, root]);
     }
   }
 
   /** Handles a subtree that was freed without being written. */
   #removeSubtree(top: number, root: number): void {
     const skip = (page: number): boolean => this.#dirty.has(page);
-    for (const [number, page] of treeBelow(this.#before, top, skip)) {
+    for (const [pageNumber, page] of walkTree(this.#before, top, skip)) {
       this.#freed.push(...page.children);
-      this.#keep(root, 'before', number, page);
+      this.#collectCells(root, 'before', pageNumber, page);
     }
   }
 
   /** Updates the map, removing old links before adding new ones. */
-  #update(): void {
-    for (const number of this.#overflowing.before) {
+  #updateMap(): void {
+    for (const pageNumber of this.#overflowing.before) {
       this.#map.setOverflowParent(
         this.#before,
         0,
-        readTreePage(this.#before, number).overflowing(),
+        readTreePage(this.#before, pageNumber).overflowing(),
       );
     }
-    for (const number of this.#freed) this.#map.setParent(number, 0);
-    for (const [number, parent] of this.#links) this.#map.setParent(number, parent);
-    for (const number of this.#overflowing.after) {
+    for (const pageNumber of this.#freed) this.#map.setParent(pageNumber, 0);
+    for (const [pageNumber, parent] of this.#links) this.#map.setParent(pageNumber, parent);
+    for (const pageNumber of this.#overflowing.after) {
       this.#map.setOverflowParent(
         this.#after,
-        number,
-        readTreePage(this.#after, number).overflowing(),
+        pageNumber,
+        readTreePage(this.#after, pageNumber).overflowing(),
       );
     }
   }
@@ -192,15 +193,15 @@ const sameCell = (a: Cell, b: Cell): boolean =>
 export const changedRows = (
   versions: PageVersions,
   map: TreeMap,
-  written: WrittenPages,
+  writtenPages: WrittenPages,
 ): ReadonlyMap<number, Iterable<RowChange>> | undefined => {
-  for (const number of written.keys()) {
-    if (!map.knows(number) && mayBeOverflow(versions.after.page(number))) {
+  for (const pageNumber of writtenPages.keys()) {
+    if (!map.has(pageNumber) && mayBeOverflow(versions.after.page(pageNumber))) {
       map.trackOverflowPages(versions.before);
       break;
     }
   }
-  const walk = new Walk(versions, map, written);
+  const walk = new PageWalk(versions, map, writtenPages);
   walk.run();
   if (walk.tooLarge) return undefined;
   return new Map([...walk.touched].map(([root, tree]) => [root, changesOf(versions, tree)]));
@@ -212,18 +213,23 @@ const byId = (a: Cell['id'], b: Cell['id']): number => (a < b ? -1 : a > b ? 1 :
  * Yields deletes first, each group by rowid, so that the order does not depend on page layout. Only
  * one row's payloads are in memory at a time.
  */
-function* changesOf(versions: PageVersions, { before, after }: Touched): Generator<RowChange> {
-  const gone = [...before.keys()].filter((id) => !after.has(id));
-  for (const id of gone.toSorted(byId)) {
-    const old = before.get(id);
-    if (old === undefined) continue;
-    yield { rowid: rowidOf(old), before: payloadOf(versions.before, old), after: undefined };
+function* changesOf(versions: PageVersions, { before, after }: TouchedRows): Generator<RowChange> {
+  const deletedIds = [...before.keys()].filter((id) => !after.has(id));
+  for (const id of deletedIds.toSorted(byId)) {
+    const oldCell = before.get(id);
+    if (oldCell === undefined) continue;
+    yield {
+      rowid: rowidOf(oldCell),
+      before: readPayload(versions.before, oldCell),
+      after: undefined,
+    };
   }
   for (const id of [...after.keys()].toSorted(byId)) {
-    const [old, now] = [before.get(id), after.get(id)];
-    if (now === undefined || (old?.overflow === 0 && sameCell(old, now))) continue;
-    const payload = old === undefined ? undefined : payloadOf(versions.before, old);
-    const next = payloadOf(versions.after, now);
-    if (payload?.equals(next) !== true) yield { rowid: rowidOf(now), before: payload, after: next };
+    const [oldCell, newCell] = [before.get(id), after.get(id)];
+    if (newCell === undefined || (oldCell?.overflow === 0 && sameCell(oldCell, newCell))) continue;
+    const payload = oldCell === undefined ? undefined : readPayload(versions.before, oldCell);
+    const next = readPayload(versions.after, newCell);
+    if (payload?.equals(next) !== true)
+      yield { rowid: rowidOf(newCell), before: payload, after: next };
   }
 }

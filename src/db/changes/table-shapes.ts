@@ -3,10 +3,10 @@
 
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { tablesAmong } from '#db/sqlite/schema-objects.ts';
-import { folded, quoted } from '#sql/names.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
-import { payloadOf, treeBelow, valuesOf } from './tree-page.ts';
+import { decodeRecord, readPayload, walkTree } from './tree-page.ts';
 
 export interface ShapeColumn {
   readonly name: string;
@@ -15,7 +15,7 @@ export interface ShapeColumn {
   /** The column has REAL affinity. SQLite stores its whole values as integers. */
   readonly real: boolean;
   /** The value in rows that predate the column. */
-  readonly fallback: SqlValue;
+  readonly defaultValue: SqlValue;
 }
 
 /** The record layout of a table. */
@@ -28,7 +28,7 @@ export interface TableShape {
   /** Record position of the INTEGER PRIMARY KEY, which aliases the rowid; -1 for none. */
   readonly rowidAt: number;
   /** The number of leading primary key values in a WITHOUT ROWID record; otherwise 0. */
-  readonly keyValues: number;
+  readonly keyColumnCount: number;
 }
 
 /** The tables of one version of a database. */
@@ -44,7 +44,7 @@ export interface Shapes {
 /** The first page is the root of the schema. */
 export const schemaRoot = 1;
 
-const own = /^(?:sqlite_|_stockade_)/i;
+const internalName = /^(?:sqlite_|_stockade_)/i;
 
 interface SchemaRow {
   readonly type: string;
@@ -55,9 +55,9 @@ interface SchemaRow {
 
 const schemaRows = (reader: PageReader): readonly SchemaRow[] => {
   const rows: SchemaRow[] = [];
-  for (const [, page] of treeBelow(reader, schemaRoot)) {
+  for (const [, page] of walkTree(reader, schemaRoot)) {
     for (const cell of page.cells()) {
-      const [type, name, , root, sql] = valuesOf(payloadOf(reader, cell));
+      const [type, name, , root, sql] = decodeRecord(readPayload(reader, cell));
       rows.push({
         type: String(type),
         name: String(name),
@@ -78,20 +78,21 @@ const affinityOf = (type: string): string => {
   return 'NUMERIC';
 };
 
-const stored = 0;
-const virtual = 2;
+// Values of `hidden` in pragma_table_xinfo.
+const ordinaryColumn = 0;
+const virtualColumn = 2;
 
-const columnsText = `SELECT x.name, x.type, x.dflt_value, x.hidden, x.pk,
+const columnsSql = `SELECT x.name, x.type, x.dflt_value, x.hidden, x.pk,
     (SELECT strict FROM temp.pragma_table_list(?) WHERE schema = 'main')
   FROM temp.pragma_table_xinfo(?) AS x ORDER BY x.cid`;
 
 /** A WITHOUT ROWID table is stored in its primary key index, with the key columns first. */
-const keyedText = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
+const primaryKeySql = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
   JOIN temp.pragma_index_list(t.name) AS l JOIN temp.pragma_index_xinfo(l.name) AS x
   WHERE t.schema = 'main' AND t.wr = 1 AND l.origin = 'pk' ORDER BY x.seqno`;
 
 /** The value of an added column in older rows. SQLite requires it to be constant. */
-const fallbackOf = (engine: Engine, type: string, text: SqlValue): SqlValue => {
+const evaluateDefault = (engine: Engine, type: string, text: SqlValue): SqlValue => {
   if (typeof text !== 'string') return null;
   try {
     // A bare word is a string. ADD COLUMN is needed because SQLite reads a missing value
@@ -111,56 +112,57 @@ const fallbackOf = (engine: Engine, type: string, text: SqlValue): SqlValue => {
 /** Finds a table's layout by creating it in a scratch database. */
 const shapeOf = (engine: Engine, { name, root, sql }: SchemaRow): TableShape => {
   let rowidAt = -1;
-  let keyValues = 0;
+  let keyColumnCount = 0;
   try {
     engine.execute(sql);
-    const keyed = engine.prepare(keyedText).all({ anonymous: [name] }, false);
-    keyValues = keyed.filter(([, key]) => Number(key) === 1).length;
-    const placeInKey = new Map(
-      keyed.map(([column], at) => [Number(column), at] as const).toReversed(),
+    const indexColumns = engine.prepare(primaryKeySql).all({ anonymous: [name] }, false);
+    keyColumnCount = indexColumns.filter(([, key]) => Number(key) === 1).length;
+    const positionByColumn = new Map(
+      indexColumns.map(([column], at) => [Number(column), at] as const).toReversed(),
     );
-    const rows = engine.prepare(columnsText).all({ anonymous: [name, name] }, false);
+    const rows = engine.prepare(columnsSql).all({ anonymous: [name, name] }, false);
     const keys = rows.filter((row) => Number(row[4]) > 0);
-    let place = 0;
+    let position = 0;
     const columns = rows.map(([column, type, text, hidden, pk, strict], number): ShapeColumn => {
-      const written = String(type);
-      const affinity = strict === 1 && written === 'ANY' ? 'BLOB' : affinityOf(written);
-      const at = hidden === virtual ? undefined : (placeInKey.get(number) ?? place);
-      if (at !== undefined) place += 1;
-      const isKey = keys.length === 1 && pk === 1 && folded(written) === 'integer';
-      if (isKey && at !== undefined && keepsRowid(engine, name)) rowidAt = at;
-      const fallback = hidden === stored ? fallbackOf(engine, affinity, text ?? null) : null;
-      return { name: String(column), at, real: affinity === 'REAL', fallback };
+      const declaredType = String(type);
+      const affinity = strict === 1 && declaredType === 'ANY' ? 'BLOB' : affinityOf(declaredType);
+      const at = hidden === virtualColumn ? undefined : (positionByColumn.get(number) ?? position);
+      if (at !== undefined) position += 1;
+      const isKey = keys.length === 1 && pk === 1 && foldCase(declaredType) === 'integer';
+      if (isKey && at !== undefined && keyIsRowid(engine, name)) rowidAt = at;
+      const defaultValue =
+        hidden === ordinaryColumn ? evaluateDefault(engine, affinity, text ?? null) : null;
+      return { name: String(column), at, real: affinity === 'REAL', defaultValue };
     });
-    return { name, root, sql, columns, rowidAt, keyValues };
+    return { name, root, sql, columns, rowidAt, keyColumnCount };
   } catch {
-    return { name, root, sql, columns: undefined, rowidAt, keyValues };
+    return { name, root, sql, columns: undefined, rowidAt, keyColumnCount };
   } finally {
-    engine.execute(`DROP TABLE IF EXISTS ${quoted(name)}`);
+    engine.execute(`DROP TABLE IF EXISTS ${quoteName(name)}`);
   }
 };
 
 /** `INTEGER PRIMARY KEY DESC` is a key with an index of its own, not the rowid. */
-const keepsRowid = (engine: Engine, name: string): boolean =>
+const keyIsRowid = (engine: Engine, name: string): boolean =>
   engine
     .prepare("SELECT count(*) FROM temp.pragma_index_list(?) WHERE origin = 'pk'")
     .all({ anonymous: [name] }, false)[0]?.[0] === 0;
 
-/** Reads the schema of a version, reusing the shapes of unchanged tables from `known`. */
-export const shapesOf = (reader: PageReader, known?: Shapes): Shapes => {
+/** Reads the schema of a version, reusing the shapes of unchanged tables from `previous`. */
+export const readShapes = (reader: PageReader, previous?: Shapes): Shapes => {
   const rows = schemaRows(reader);
   const text = JSON.stringify(rows);
-  if (text === known?.text) return known;
+  if (text === previous?.text) return previous;
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   try {
     // Each table is created and dropped without the tables that it references.
     engine.execute('PRAGMA foreign_keys = OFF');
     const tables = new Map<string, TableShape>();
     for (const row of tablesAmong(rows)) {
-      if (row.kind !== 'table' || own.test(row.name)) continue;
-      const same = known?.tables.get(row.name);
-      const kept = same?.sql === row.sql && same.root === row.root;
-      tables.set(row.name, kept ? same : shapeOf(engine, row));
+      if (row.kind !== 'table' || internalName.test(row.name)) continue;
+      const previousShape = previous?.tables.get(row.name);
+      const isUnchanged = previousShape?.sql === row.sql && previousShape.root === row.root;
+      tables.set(row.name, isUnchanged ? previousShape : shapeOf(engine, row));
     }
     const meta = rows.find(({ type, name }) => type === 'table' && name === '_stockade_meta');
     return { text, tables, metaRoot: meta?.root ?? 0 };
@@ -170,18 +172,18 @@ export const shapesOf = (reader: PageReader, known?: Shapes): Shapes => {
 };
 
 /** A row's values by column name, without virtual columns. */
-export const rowFrom = (
+export const decodeRow = (
   { columns, rowidAt }: TableShape,
   rowid: bigint | undefined,
   payload: Buffer,
 ): ReadonlyMap<string, SqlValue> => {
   const row = new Map<string, SqlValue>();
   if (columns === undefined) return row;
-  const values = valuesOf(payload);
-  for (const { name, at, real, fallback } of columns) {
+  const values = decodeRecord(payload);
+  for (const { name, at, real, defaultValue } of columns) {
     if (at === undefined) continue;
     const value =
-      at === rowidAt ? (rowid ?? null) : at < values.length ? (values[at] ?? null) : fallback;
+      at === rowidAt ? (rowid ?? null) : at < values.length ? (values[at] ?? null) : defaultValue;
     row.set(name, real && typeof value === 'bigint' ? Number(value) : value);
   }
   return row;

@@ -31,18 +31,18 @@ export interface TreePage {
   overflowing(): readonly Cell[];
 }
 
-const innerTable = 5;
+const interiorTable = 5;
 const leafTable = 13;
-const innerKeys = 2;
-const leafKeys = 10;
+const interiorIndex = 2;
+const leafIndex = 10;
 const kinds: ReadonlySet<number | undefined> = new Set([
-  innerTable,
+  interiorTable,
   leafTable,
-  innerKeys,
-  leafKeys,
+  interiorIndex,
+  leafIndex,
 ]);
 /** The first page begins with the header of the file. */
-const headerAt = (number: number): number => (number === 1 ? 100 : 0);
+const headerAt = (pageNumber: number): number => (pageNumber === 1 ? 100 : 0);
 
 /** Decodes a SQLite varint. */
 const varintAt = (bytes: Buffer, at: number): readonly [value: bigint, end: number] => {
@@ -69,8 +69,8 @@ const payloadAt = (
     return { payloadBytes, local: page.subarray(from, from + payloadBytes), overflow: 0 };
   }
   const localMin = Math.floor(((usableBytes - 12) * 32) / 255) - 23;
-  const wanted = localMin + ((payloadBytes - localMin) % (usableBytes - 4));
-  const end = from + (wanted <= localMax ? wanted : localMin);
+  const localBytes = localMin + ((payloadBytes - localMin) % (usableBytes - 4));
+  const end = from + (localBytes <= localMax ? localBytes : localMin);
   return { payloadBytes, local: page.subarray(from, end), overflow: page.readUInt32BE(end) };
 };
 
@@ -89,30 +89,34 @@ const keyedRowAt = (page: Buffer, at: number, usableBytes: number): Cell => {
 };
 
 /** Whether a page holds rows: it is a leaf, or of a table WITHOUT ROWID. */
-export const holdsRows = (page: Buffer, number: number): boolean =>
-  page[headerAt(number)] !== innerTable;
+export const holdsRows = (page: Buffer, pageNumber: number): boolean =>
+  page[headerAt(pageNumber)] !== interiorTable;
 
 /**
  * Parses a b-tree page.
  *
  * @throws InvariantError for any other page
  */
-export const readTreePage = (reader: PageReader, number: number): TreePage => {
-  const page = reader.page(number);
-  const header = headerAt(number);
+export const readTreePage = (reader: PageReader, pageNumber: number): TreePage => {
+  const page = reader.page(pageNumber);
+  const header = headerAt(pageNumber);
   const kind = page[header];
   invariant(kinds.has(kind), 'the page is a b-tree page');
-  const isLeaf = kind === leafTable || kind === leafKeys;
+  const isLeaf = kind === leafTable || kind === leafIndex;
   const pointers = header + (isLeaf ? 8 : 12);
-  const places: number[] = [];
+  const cellOffsets: number[] = [];
   for (let at = 0, count = page.readUInt16BE(header + 3); at < count; at += 1) {
-    places.push(page.readUInt16BE(pointers + 2 * at));
+    cellOffsets.push(page.readUInt16BE(pointers + 2 * at));
   }
   const children = isLeaf
     ? []
-    : [...places.map((place) => page.readUInt32BE(place)), page.readUInt32BE(header + 8)];
+    : [...cellOffsets.map((offset) => page.readUInt32BE(offset)), page.readUInt32BE(header + 8)];
   // An interior cell starts with its child's page number.
-  const starts = isLeaf ? places : kind === innerKeys ? places.map((place) => place + 4) : [];
+  const starts = isLeaf
+    ? cellOffsets
+    : kind === interiorIndex
+      ? cellOffsets.map((offset) => offset + 4)
+      : [];
   const cellAt = (at: number): Cell =>
     (kind === leafTable ? rowAt : keyedRowAt)(page, at, reader.usableBytes);
   // A payload with a one-byte length never overflows a page of 1,024 bytes or more.
@@ -142,12 +146,12 @@ export const overflowPages = (reader: PageReader, cell: Cell): readonly number[]
 };
 
 /** A row's whole payload. */
-export const payloadOf = (reader: PageReader, cell: Cell): Buffer => {
+export const readPayload = (reader: PageReader, cell: Cell): Buffer => {
   if (cell.overflow === 0) return cell.local;
   const parts: Buffer[] = [cell.local];
   let rest = cell.payloadBytes - cell.local.length;
-  for (const number of overflowPages(reader, cell)) {
-    const page = reader.page(number);
+  for (const pageNumber of overflowPages(reader, cell)) {
+    const page = reader.page(pageNumber);
     parts.push(page.subarray(4, 4 + Math.min(rest, reader.usableBytes - 4)));
     rest -= reader.usableBytes - 4;
   }
@@ -155,21 +159,21 @@ export const payloadOf = (reader: PageReader, cell: Cell): Buffer => {
 };
 
 /** Walks a tree in preorder, skipping the subtrees for which `skip` is true. */
-export function* treeBelow(
+export function* walkTree(
   reader: PageReader,
   root: number,
-  skip: (number: number) => boolean = () => false,
+  skip: (pageNumber: number) => boolean = () => false,
 ): Generator<readonly [number: number, page: TreePage]> {
-  const open = [root];
-  for (let number = open.pop(); number !== undefined; number = open.pop()) {
-    if (skip(number)) continue;
-    const page = readTreePage(reader, number);
-    yield [number, page];
-    open.push(...page.children.toReversed());
+  const stack = [root];
+  for (let pageNumber = stack.pop(); pageNumber !== undefined; pageNumber = stack.pop()) {
+    if (skip(pageNumber)) continue;
+    const page = readTreePage(reader, pageNumber);
+    yield [pageNumber, page];
+    stack.push(...page.children.toReversed());
   }
 }
 
-type TextOf = (bytes: Buffer) => string;
+type TextDecoding = (bytes: Buffer) => string;
 
 const integerBytes = [0, 1, 2, 3, 4, 6, 8];
 
@@ -183,7 +187,7 @@ const valueAt = (
   bytes: Buffer,
   at: number,
   type: number,
-  textOf: TextOf,
+  decodeText: TextDecoding,
 ): readonly [SqlValue, number] => {
   if (type === 0) return [null, 0];
   if (type === 8 || type === 9) return [BigInt(type - 8), 0];
@@ -192,17 +196,20 @@ const valueAt = (
   if (length !== undefined) return [integerAt(bytes, at, length), length];
   const size = Math.floor((type - 12) / 2);
   const content = bytes.subarray(at, at + size);
-  return [type % 2 === 0 ? content : textOf(content), size];
+  return [type % 2 === 0 ? content : decodeText(content), size];
 };
 
 /** The values that a record holds: integers as bigint, reals as number. */
-export const valuesOf = (payload: Buffer, textOf: TextOf = textFromBytes): readonly SqlValue[] => {
+export const decodeRecord = (
+  payload: Buffer,
+  decodeText: TextDecoding = textFromBytes,
+): readonly SqlValue[] => {
   const [headerBytes, first] = varintAt(payload, 0);
   const values: SqlValue[] = [];
   let content = Number(headerBytes);
   for (let at = first; at < Number(headerBytes); ) {
     const [type, end] = varintAt(payload, at);
-    const [value, length] = valueAt(payload, content, Number(type), textOf);
+    const [value, length] = valueAt(payload, content, Number(type), decodeText);
     values.push(value);
     content += length;
     at = end;

@@ -27,7 +27,7 @@ const valueBytesMax = 2 ** 29 - 24;
 /** The end of the year 9999, the last that SQLite's time functions know. */
 const timeMsMax = 253_402_300_799_999;
 
-const integerOf = (value: SqlValue): bigint => {
+const toInteger = (value: SqlValue): bigint => {
   if (typeof value === 'bigint') return value;
   if (typeof value === 'number') return BigInt(Math.trunc(Number.isFinite(value) ? value : 0));
   const text = value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : (value ?? '');
@@ -41,11 +41,11 @@ const randomFunctions = (source: RandomSource): readonly NamedFunction[] => [
     name: 'randomblob',
     parameters: 1,
     call: (length = null) => {
-      const wanted = integerOf(length);
-      if (wanted > valueBytesMax) {
+      const byteCount = toInteger(length);
+      if (byteCount > valueBytesMax) {
         throw new StatementError('SQLITE_TOOBIG', 'string or blob too big');
       }
-      return source.bytes(wanted < 1n ? 1 : Number(wanted));
+      return source.bytes(byteCount < 1n ? 1 : Number(byteCount));
     },
   },
 ];
@@ -64,7 +64,7 @@ const totalChanges: NamedFunction = {
 
 /** Replaces the functions of `engine`. Keeps an in-memory connection open until `close`. */
 export const defineDeterministicFunctions = (engine: Engine): DeterministicFunctions => {
-  const side = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  const builtins = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const clock: EntryClock = { timeMs: 0, reads: 0, isForbidden: false };
   const source = new RandomSource();
   const define = (functions: readonly NamedFunction[], deterministic: boolean): void => {
@@ -74,9 +74,9 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
   };
   // Constant for the length of a statement, so SQLite may compute them once. stored-times.ts keeps
   // 'now' out of indexes and generated columns.
-  define(timeFunctions(side, clock), true);
-  define(mathFunctions(side), true);
-  define([...currentFunctions(side, clock), ...randomFunctions(source), totalChanges], false);
+  define(timeFunctions(builtins, clock), true);
+  define(mathFunctions(builtins), true);
+  define([...currentFunctions(builtins, clock), ...randomFunctions(source), totalChanges], false);
   return {
     startEntry: (timeMs, seed) => {
       clock.timeMs = Math.min(Math.max(timeMs, 0), timeMsMax);
@@ -88,7 +88,7 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
     },
     clockReads: () => clock.reads,
     close: () => {
-      side.close();
+      builtins.close();
     },
   };
 };

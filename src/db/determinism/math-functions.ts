@@ -8,8 +8,8 @@ import type { NamedFunction } from './time-functions.ts';
 type Conversion = (value: SqlValue) => number | undefined;
 
 /** Converts with SQLite, whose parsing may differ from JavaScript's in the last bit. */
-const castOn = (side: Engine): Conversion => {
-  const cast = side.prepare('SELECT CAST(? AS REAL)');
+const prepareCast = (builtins: Engine): Conversion => {
+  const cast = builtins.prepare('SELECT CAST(? AS REAL)');
   return (value) => {
     const number = cast.all({ anonymous: [value] }, true)[0]?.[0];
     return typeof number === 'number' ? number : undefined;
@@ -20,7 +20,7 @@ const castOn = (side: Engine): Conversion => {
 const numeral = /^[ \t\n\f\r\v]*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?[ \t\n\f\r\v]*$/;
 
 /** Converts an argument as SQLite does: non-numeric text and BLOBs become NULL. */
-const numberOf =
+const numericConversion =
   (cast: Conversion): Conversion =>
   (value) => {
     if (typeof value === 'number') return value;
@@ -31,14 +31,14 @@ const numberOf =
 type Unary = (x: number) => number;
 
 /** The logarithm of a non-positive number is NULL. */
-const positive =
+const positiveOnly =
   (log: Unary): Unary =>
   (x) =>
     x > 0 ? log(x) : Number.NaN;
 
 const unary: Readonly<Record<string, Unary>> = {
   exp: Math.exp,
-  ln: positive(Math.log),
+  ln: positiveOnly(Math.log),
   sin: Math.sin,
   cos: Math.cos,
   tan: Math.tan,
@@ -59,40 +59,44 @@ const logarithmToBase = (base: number, x: number): number =>
 /** Larger exponents would overflow inside `power`, and give the same result as this one. */
 const exponentMax = 1e300;
 
-/** The replacements. `side` is a `:memory:` connection with SQLite's built-in functions. */
-export const mathFunctions = (side: Engine): readonly NamedFunction[] => {
-  const log10 = positive(Math.log10);
-  const log2 = positive(Math.log2);
+/** The replacements. `builtins` is a `:memory:` connection with SQLite's built-in functions. */
+export const mathFunctions = (builtins: Engine): readonly NamedFunction[] => {
+  const log10 = positiveOnly(Math.log10);
+  const log2 = positiveOnly(Math.log2);
   const pow = (x: number, y: number): number =>
     power(x, Math.min(Math.max(y, -exponentMax), exponentMax));
   const binary = { atan2: Math.atan2, pow, power: pow };
-  const cast = castOn(side);
-  const number = numberOf(cast);
-  const one =
+  const cast = prepareCast(builtins);
+  const toNumber = numericConversion(cast);
+  const wrapUnary =
     (call: Unary): SqlFunction =>
     (value = null) => {
-      const x = number(value);
+      const x = toNumber(value);
       return x === undefined ? null : call(x);
     };
-  const two =
+  const wrapBinary =
     (call: (x: number, y: number) => number): SqlFunction =>
     (left = null, right = null) => {
-      const [x, y] = [number(left), number(right)];
+      const [x, y] = [toNumber(left), toNumber(right)];
       return x === undefined || y === undefined ? null : call(x, y);
     };
   return [
     ...Object.entries({ ...unary, log: log10, log10, log2 }).map(([name, call]) => ({
       name,
       parameters: 1,
-      call: one(call),
+      call: wrapUnary(call),
     })),
-    ...Object.entries(binary).map(([name, call]) => ({ name, parameters: 2, call: two(call) })),
+    ...Object.entries(binary).map(([name, call]) => ({
+      name,
+      parameters: 2,
+      call: wrapBinary(call),
+    })),
     {
       name: 'log',
       parameters: 2,
       // SQLite casts the second argument even if it is not numeric.
       call: (left = null, right = null) => {
-        const [base, x] = [number(left), cast(right)];
+        const [base, x] = [toNumber(left), cast(right)];
         return base === undefined || x === undefined ? null : logarithmToBase(base, x);
       },
     },

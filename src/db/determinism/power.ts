@@ -3,10 +3,10 @@
 // error before the last rounding is below 2^-70 of the result, so exact powers come out exact.
 
 /** An unevaluated sum of two doubles, the second below half a unit of the first. */
-type Double2 = readonly [high: number, low: number];
+type DoubleDouble = readonly [high: number, low: number];
 
 /** Exact sum of two doubles (Knuth). */
-const twoSum = (a: number, b: number): Double2 => {
+const twoSum = (a: number, b: number): DoubleDouble => {
   const sum = a + b;
   const part = sum - a;
   return [sum, a - (sum - part) + (b - part)];
@@ -15,7 +15,7 @@ const twoSum = (a: number, b: number): Double2 => {
 const splitter = 134_217_729; // 2^27 + 1 (Dekker)
 
 /** Exact product of two doubles. */
-const twoProduct = (a: number, b: number): Double2 => {
+const twoProduct = (a: number, b: number): DoubleDouble => {
   const product = a * b;
   const aBig = splitter * a;
   const aHigh = aBig - (aBig - a);
@@ -26,7 +26,7 @@ const twoProduct = (a: number, b: number): Double2 => {
   return [product, aHigh * bHigh - product + aHigh * bLow + aLow * bHigh + aLow * bLow];
 };
 
-const add = ([aHigh, aLow]: Double2, [bHigh, bLow]: Double2): Double2 => {
+const add = ([aHigh, aLow]: DoubleDouble, [bHigh, bLow]: DoubleDouble): DoubleDouble => {
   const [high, low] = twoSum(aHigh, bHigh);
   const [lowHigh, lowLow] = twoSum(aLow, bLow);
   const [sum, rest] = twoSum(high, low + lowHigh);
@@ -40,7 +40,7 @@ const lowHalf = new Float64Array(1);
  * Evaluates a polynomial by Horner's rule. Coefficients are (high, low) pairs, highest degree
  * first. This is the hot loop, so `add(multiply(sum, x), term)` is inlined to avoid allocation.
  */
-const polynomial = (coefficients: Float64Array, [xHigh, xLow]: Double2): number => {
+const polynomial = (coefficients: Float64Array, [xHigh, xLow]: DoubleDouble): number => {
   const xBig = splitter * xHigh;
   const xTop = xBig - (xBig - xHigh);
   const xRest = xHigh - xTop;
@@ -54,11 +54,11 @@ const polynomial = (coefficients: Float64Array, [xHigh, xLow]: Double2): number 
     const big = splitter * high;
     const top = big - (big - high);
     const rest = high - top;
-    const lost = top * xTop - product + top * xRest + rest * xTop + rest * xRest;
-    const more = lost + (high * xLow + low * xHigh);
-    const timesHigh = product + more;
+    const productError = top * xTop - product + top * xRest + rest * xTop + rest * xRest;
+    const correction = productError + (high * xLow + low * xHigh);
+    const timesHigh = product + correction;
     let part = timesHigh - product;
-    const timesLow = product - (timesHigh - part) + (more - part);
+    const timesLow = product - (timesHigh - part) + (correction - part);
     // add(product, term)
     const sum = timesHigh + termHigh;
     part = sum - timesHigh;
@@ -67,23 +67,23 @@ const polynomial = (coefficients: Float64Array, [xHigh, xLow]: Double2): number 
     part = lows - timesLow;
     const lowsRest = timesLow - (lows - part) + (termLow - part);
     const below = sumRest + lows;
-    const whole = sum + below;
-    part = whole - sum;
-    const last = sum - (whole - part) + (below - part) + lowsRest;
-    high = whole + last;
-    part = high - whole;
-    low = whole - (high - part) + (last - part);
+    const total = sum + below;
+    part = total - sum;
+    const last = sum - (total - part) + (below - part) + lowsRest;
+    high = total + last;
+    part = high - total;
+    low = total - (high - part) + (last - part);
   }
   lowHalf[0] = low;
   return high;
 };
 
-const multiply = ([aHigh, aLow]: Double2, [bHigh, bLow]: Double2): Double2 => {
+const multiply = ([aHigh, aLow]: DoubleDouble, [bHigh, bLow]: DoubleDouble): DoubleDouble => {
   const [high, low] = twoProduct(aHigh, bHigh);
   return twoSum(high, low + (aHigh * bLow + aLow * bHigh));
 };
 
-const divide = (a: Double2, b: Double2): Double2 => {
+const divide = (a: DoubleDouble, b: DoubleDouble): DoubleDouble => {
   const first = a[0] / b[0];
   const rest = add(a, multiply(b, [-first, 0]));
   const second = rest[0] / b[0];
@@ -91,7 +91,7 @@ const divide = (a: Double2, b: Double2): Double2 => {
   return add(twoSum(first, second), [last, 0]);
 };
 
-const ln2: Double2 = [Math.LN2, 2.3190468138462996e-17];
+const ln2: DoubleDouble = [Math.LN2, 2.3190468138462996e-17];
 /** The remainder of ln 2 after {@link ln2}. */
 const ln2Rest = 5.707708438416212e-34;
 
@@ -124,7 +124,7 @@ const logTerms = Float64Array.from(
 );
 
 /** ln of a positive finite number: 2 atanh((m - 1) / (m + 1)) + k ln 2. */
-const logarithm = (x: number): Double2 => {
+const logarithm = (x: number): DoubleDouble => {
   const [mantissa, exponent] = split(x);
   const s = divide(twoSum(mantissa, -1), twoSum(mantissa, 1));
   const square = multiply(s, s);
@@ -136,25 +136,25 @@ const logarithm = (x: number): Double2 => {
 
 /** 1 / n! for n from 26 down to 0: the argument is at most ln 2 / 2, the next term below 2^-118. */
 const exponentialTerms = ((): Float64Array => {
-  const terms: Double2[] = [[1, 0]];
+  const terms: DoubleDouble[] = [[1, 0]];
   for (let n = 1; n <= 26; n++) terms.push(divide(terms[n - 1] ?? [0, 0], [n, 0]));
   return Float64Array.from(terms.reverse().flat());
 })();
 
 /** e^value. The caller has ruled out overflow and underflow to zero. */
-const exponential = (value: Double2): number => {
+const exponential = (value: DoubleDouble): number => {
   const k = Math.round(value[0] / ln2[0]);
   const rest = add(add(value, multiply(ln2, [-k, 0])), [-k * ln2Rest, 0]);
   const high = polynomial(exponentialTerms, rest);
-  const sum: Double2 = [high, lowHalf[0] ?? 0];
+  const sum: DoubleDouble = [high, lowHalf[0] ?? 0];
   // Scale in two steps, because 2^k itself may not be a normal double.
   const half = Math.trunc(k / 2);
   if (k >= -1021) return (sum[0] + sum[1]) * powerOfTwo(half) * powerOfTwo(k - half);
-  return scaledDown(sum, k);
+  return scaleToSubnormal(sum, k);
 };
 
 /** A subnormal result: rounded once, by adding the number whose last bit has the right weight. */
-const scaledDown = ([high, low]: Double2, k: number): number => {
+const scaleToSubnormal = ([high, low]: DoubleDouble, k: number): number => {
   if (k < -1076) return 0;
   const unit = 1.5 * powerOfTwo(-1022 - k);
   const [sum, rest] = twoSum(unit, high);
@@ -164,11 +164,11 @@ const scaledDown = ([high, low]: Double2, k: number): number => {
 const isOdd = (y: number): boolean => Math.abs(y) < 9_007_199_254_740_992 && y % 2 !== 0;
 
 /** x a zero or an infinity, y neither zero nor NaN (C17, F.10.4.4). */
-const powerOfEdge = (x: number, y: number): number => {
+const powerOfZeroOrInfinity = (x: number, y: number): number => {
   const negative = (x < 0 || Object.is(x, -0)) && isOdd(y);
   const large = (x === 0) === y < 0;
-  const size = large ? Number.POSITIVE_INFINITY : 0;
-  return negative ? -size : size;
+  const magnitude = large ? Number.POSITIVE_INFINITY : 0;
+  return negative ? -magnitude : magnitude;
 };
 
 /** y infinite, |x| neither 1 nor NaN. */
@@ -189,9 +189,9 @@ export const power = (x: number, y: number): number => {
   if (Number.isNaN(x) || Number.isNaN(y)) return Number.NaN;
   if (x === -1 && !Number.isFinite(y)) return 1;
   if (!Number.isFinite(y)) return powerToInfinity(x, y);
-  if (x === 0 || !Number.isFinite(x)) return powerOfEdge(x, y);
+  if (x === 0 || !Number.isFinite(x)) return powerOfZeroOrInfinity(x, y);
   if (x > 0) return finitePower(x, y);
   if (!Number.isInteger(y)) return Number.NaN;
-  const size = finitePower(-x, y);
-  return isOdd(y) ? -size : size;
+  const magnitude = finitePower(-x, y);
+  return isOdd(y) ? -magnitude : magnitude;
 };

@@ -13,7 +13,7 @@ import {
   type SqlValue,
 } from '#db/sqlite/connection.ts';
 import { hasRowids, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
-import { folded, literal, quoted, rowidNames } from '#sql/names.ts';
+import { foldCase, quoteName, quoteString, rowidNames } from '#sql/names.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
@@ -23,9 +23,9 @@ import { timeTriggerPrefix, timeTriggersOf } from './stored-times.ts';
  * Exclusive upper limit on rowids: 2^63 - 2^32. It rejects one random 63-bit id in two billion, and
  * leaves more rowids than one statement can allocate.
  */
-export const rowidEnd = 9_223_372_032_559_808_512n;
+export const rowidLimit = 9_223_372_032_559_808_512n;
 
-const message = `rowid_space_exhausted: rowids end at ${rowidEnd - 1n}`;
+const message = `rowid_space_exhausted: rowids end at ${rowidLimit - 1n}`;
 
 /** Code of the error that {@link rowidErrorFrom} makes. */
 export const rowidsExhausted = 'ROWIDS_EXHAUSTED';
@@ -43,7 +43,7 @@ export const rowidErrorFrom = (error: SqlError): SqlError =>
     : error;
 
 /** Called by check triggers, because `OR IGNORE` on a virtual table suppresses their error. */
-const noteRefusal = '_stockade_refused';
+const refusalFunction = '_stockade_refused';
 
 /**
  * Call before creating check triggers. The returned function reports whether one on a shadow table
@@ -51,7 +51,7 @@ const noteRefusal = '_stockade_refused';
  */
 export const watchCheckTriggers = (engine: Engine): (() => boolean) => {
   let refusals = 0;
-  engine.define(noteRefusal, 0, { deterministic: false, call: () => ++refusals });
+  engine.define(refusalFunction, 0, { deterministic: false, call: () => ++refusals });
   return () => {
     const hasRefused = refusals > 0;
     refusals = 0;
@@ -67,65 +67,73 @@ const isUserTable = (name: string): boolean => !/^(?:sqlite|_stockade)_/i.test(n
  */
 const checkedTables = (engine: Engine): ReturnType<typeof tablesOf> => {
   const tables = tablesOf(engine);
-  const passed = new Set(
+  const checkedShadows = new Set(
     tables.map(({ virtual }) =>
-      virtual?.made.findLast((name) => /_(?:content|docsize|rowid)$/.test(name)),
+      virtual?.shadowTables.findLast((name) => /_(?:content|docsize|rowid)$/.test(name)),
     ),
   );
   return tables.filter(({ kind, name }) =>
-    kind === 'table' ? isUserTable(name) : passed.has(folded(name)),
+    kind === 'table' ? isUserTable(name) : checkedShadows.has(foldCase(name)),
   );
 };
 
 /** Selects a table's name, SQL, column names and INTEGER PRIMARY KEY. */
-const tableText = `SELECT :name, :sql,
+const tableInfoSql = `SELECT :name, :sql,
   (SELECT group_concat(lower(name), char(0)) FROM temp.pragma_table_xinfo(:name, :schema)),
   (SELECT max(name) FROM temp.pragma_table_info(:name, :schema) WHERE pk > 0 AND upper(type) = 'INTEGER'
     HAVING count(*) = 1)`;
 
-const triggersText = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'trigger'";
+const triggersSql = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'trigger'";
 
-const temporaryTablesText = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'table'";
+const temporaryTablesSql = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'table'";
 
 const triggerPrefix = '_stockade_rowids_';
 
-const increments = (sql: string): boolean =>
+const hasAutoincrement = (sql: string): boolean =>
   /autoincrement/i.test(sql) &&
   tokensOf(sql).some((token) => keywordOf(sql, token) === 'AUTOINCREMENT');
 
 type Triggers = ReadonlyMap<string, string>;
 
 /** A table's check triggers by name. Their SQL omits `TEMP`, as SQLite stores it. */
-const triggersOf = (
+const buildTriggers = (
   [name, sql, columns, primaryKey]: readonly SqlValue[],
   isShadow: boolean,
   schema: string,
 ): Triggers => {
   const table = String(name);
-  const hidden = String(columns).split('\0');
+  const columnNames = String(columns).split('\0');
   const key = typeof primaryKey === 'string' ? primaryKey : undefined;
   // Without an alias or a key, a statement cannot choose the rowid.
-  const rowid = rowidNames.find((word) => !hidden.includes(word)) ?? key;
+  const rowid = rowidNames.find((alias) => !columnNames.includes(alias)) ?? key;
   if (rowid === undefined) return new Map();
   // UPDATE OF matches the names in the SET clause literally.
-  const words = [...(key === undefined ? [] : [key]), ...rowidNames].map(quoted).join(', ');
+  const updateColumns = [...(key === undefined ? [] : [key]), ...rowidNames]
+    .map(quoteName)
+    .join(', ');
   // Only for shadow tables, because the call lengthens every INSERT.
-  const noted = isShadow ? ` WHERE ${noteRefusal}()` : '';
-  const created = (event: string, kind: string, besides = ''): readonly [string, string] => {
-    const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd}${besides} BEGIN SELECT RAISE(ABORT, '${message}')${noted}; END`;
+  const refusalCall = isShadow ? ` WHERE ${refusalFunction}()` : '';
+  const defineTrigger = (
+    event: string,
+    kind: string,
+    extraCondition = '',
+  ): readonly [string, string] => {
+    const body = `WHEN new.${quoteName(rowid)} >= ${rowidLimit}${extraCondition} BEGIN SELECT RAISE(ABORT, '${message}')${refusalCall}; END`;
     const trigger = `${triggerPrefix}${schema}_${kind}_${table}`;
-    const text = `CREATE TRIGGER ${quoted(trigger)} ${event} ON ${schema}.${quoted(table)} ${body}`;
+    const text = `CREATE TRIGGER ${quoteName(trigger)} ${event} ON ${schema}.${quoteName(table)} ${body}`;
     return [trigger, text];
   };
   // SQLite evaluates the rowid separately for the trigger and the row, so random() can slip by.
-  const usedUp = ` OR (SELECT seq FROM ${schema}.sqlite_sequence
-    WHERE name = ${literal(table)}) >= ${rowidEnd}`;
+  const counterExhausted = ` OR (SELECT seq FROM ${schema}.sqlite_sequence
+    WHERE name = ${quoteString(table)}) >= ${rowidLimit}`;
   return new Map([
-    created('AFTER INSERT', 'insert'),
+    defineTrigger('AFTER INSERT', 'insert'),
     // BEFORE, because a trigger fired by a cascade could end the statement and keep the row.
-    created(`BEFORE UPDATE OF ${words}`, 'update'),
+    defineTrigger(`BEFORE UPDATE OF ${updateColumns}`, 'update'),
     // AUTOINCREMENT advances even for a row that a conflict clause skips.
-    ...(increments(String(sql)) ? [created('BEFORE INSERT', 'before', usedUp)] : []),
+    ...(hasAutoincrement(String(sql))
+      ? [defineTrigger('BEFORE INSERT', 'before', counterExhausted)]
+      : []),
   ]);
 };
 
@@ -149,52 +157,54 @@ const triggersFor = (
 ): Triggers => {
   if (!hasRowids(table)) return new Map();
   const { name, sql } = table;
-  const statement = tableStatements.get(engine) ?? engine.prepare(tableText);
+  const statement = tableStatements.get(engine) ?? engine.prepare(tableInfoSql);
   tableStatements.set(engine, statement);
   const [row = []] = statement.all({ anonymous: [], named: { name, sql, schema } }, false);
-  return triggersOf(row, isShadow, schema);
+  return buildTriggers(row, isShadow, schema);
 };
 
-const wantedTriggers = (engine: Engine): Map<string, string> => {
-  const before = triggerCache.get(engine);
-  const known = new Map<string, CachedTriggers>();
-  const wanted = new Map(timeTriggersOf(engine));
+const requiredTriggers = (engine: Engine): Map<string, string> => {
+  const oldCache = triggerCache.get(engine);
+  const newCache = new Map<string, CachedTriggers>();
+  const required = new Map(timeTriggersOf(engine));
   for (const table of checkedTables(engine)) {
     const { name, sql } = table;
-    const had = before?.get(name);
+    const cached = oldCache?.get(name);
     const isShadow = table.kind === 'shadow';
-    const isKnown = had?.sql === sql && had.isShadow === isShadow;
-    const one = isKnown ? had : { sql, isShadow, triggers: triggersFor(engine, table, isShadow) };
-    known.set(name, one);
-    for (const [trigger, text] of one.triggers) wanted.set(trigger, text);
+    const isCurrent = cached?.sql === sql && cached.isShadow === isShadow;
+    const entry = isCurrent
+      ? cached
+      : { sql, isShadow, triggers: triggersFor(engine, table, isShadow) };
+    newCache.set(name, entry);
+    for (const [trigger, text] of entry.triggers) required.set(trigger, text);
   }
-  triggerCache.set(engine, known);
-  for (const [name, sql] of engine.prepare(temporaryTablesText).all(noBindings, false)) {
+  triggerCache.set(engine, newCache);
+  for (const [name, sql] of engine.prepare(temporaryTablesSql).all(noBindings, false)) {
     const table = { type: 'table', name: String(name), sql: String(sql) };
     if (!isUserTable(table.name)) continue;
     for (const [trigger, text] of triggersFor(engine, table, false, 'temp'))
-      wanted.set(trigger, text);
+      required.set(trigger, text);
   }
-  return wanted;
+  return required;
 };
 
 const asTemporary = (text: string): string => text.replace('CREATE', 'CREATE TEMP');
 
 /** Creates missing rowid and time check triggers, and drops obsolete ones. */
 export const syncCheckTriggers = (engine: Engine): void =>
-  setTriggers(engine, wantedTriggers(engine));
+  setTriggers(engine, requiredTriggers(engine));
 
 /** Drops all check triggers, so that `syncCheckTriggers` creates them in schema order. */
 export const dropCheckTriggers = (engine: Engine): void => setTriggers(engine, new Map());
 
 const setTriggers = (engine: Engine, missing: Map<string, string>): void => {
-  const present = engine.prepare(triggersText).all(noBindings, false);
+  const present = engine.prepare(triggersSql).all(noBindings, false);
   const changes: string[] = [];
   for (const [stored, sql] of present) {
     const name = String(stored);
     if (missing.get(name) === sql) missing.delete(name);
     else if (name.startsWith(triggerPrefix) || name.startsWith(timeTriggerPrefix))
-      changes.push(`DROP TRIGGER temp.${quoted(name)}`);
+      changes.push(`DROP TRIGGER temp.${quoteName(name)}`);
   }
   for (const text of missing.values()) changes.push(asTemporary(text));
   if (changes.length > 0) engine.executeWithoutDefensive(changes.join(';\n'));
@@ -219,18 +229,19 @@ const statementStart = /^(?:SELECT|VALUES|WITH|INSERT|REPLACE|UPDATE|DELETE)$/;
 export const withRowidCheck = (parsed: ParsedStatement): string => {
   const { text, tokens } = parsed;
   if (createdKind(parsed) !== 'TRIGGER') return text;
-  const words = tokens.map((token) => keywordOf(text, token));
-  const on = words.indexOf('ON');
-  if (words[on - 2] !== 'AFTER' || words[on - 1] !== 'INSERT') return text;
+  const keywords = tokens.map((token) => keywordOf(text, token));
+  const on = keywords.indexOf('ON');
+  if (keywords[on - 2] !== 'AFTER' || keywords[on - 1] !== 'INSERT') return text;
   const isInTemp = tokens[on - 4]?.kind === 'dot' && nameOf(text, tokens[on - 5]) === 'temp';
-  if (words[1] === 'TRIGGER' && !isInTemp) return text;
+  if (keywords[1] === 'TRIGGER' && !isInTemp) return text;
   // BEGIN can also be a name.
   const begin = tokens.find(
-    (_token, at) => at > on && words[at] === 'BEGIN' && statementStart.test(words[at + 1] ?? ''),
+    (_token, at) =>
+      at > on && keywords[at] === 'BEGIN' && statementStart.test(keywords[at + 1] ?? ''),
   );
   if (begin === undefined) return text;
-  const when = tokens.find(({ start }, at) => words[at] === 'WHEN' && start < begin.start);
+  const when = tokens.find(({ start }, at) => keywords[at] === 'WHEN' && start < begin.start);
   const condition = when === undefined ? '1' : text.slice(when.end, begin.start);
-  return `${text.slice(0, (when ?? begin).start)} WHEN CASE WHEN last_insert_rowid() >= ${rowidEnd}
+  return `${text.slice(0, (when ?? begin).start)} WHEN CASE WHEN last_insert_rowid() >= ${rowidLimit}
     THEN RAISE(ABORT, '${message}') ELSE (${condition}) END ${text.slice(begin.start)}`;
 };

@@ -6,8 +6,8 @@
 // written row, with variants of the functions that fail as SQLite's do.
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { hasRowids } from '#db/sqlite/schema-objects.ts';
-import { folded, quoted, rowidNames } from '#sql/names.ts';
-import { argumentsOf, closeOf } from '#sql/schema-rules.ts';
+import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
+import { argumentsOf, closingParenIndex } from '#sql/schema-rules.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import { pureVariantOf, timeFunctionNames } from './time-functions.ts';
 
@@ -22,7 +22,7 @@ export const storesTime = ({
 }: {
   readonly type: string;
   readonly sql: string;
-}): boolean => checkOf(type, sql) !== undefined;
+}): boolean => checkExpressions(type, sql) !== undefined;
 
 /** The triggers that the schema needs, by name, with their SQL as SQLite stores it. */
 export const timeTriggersOf = (engine: Engine): ReadonlyMap<string, string> => {
@@ -35,17 +35,19 @@ export const timeTriggersOf = (engine: Engine): ReadonlyMap<string, string> => {
       .all(noBindings, false)
       .map((row) => row.map(String));
     for (const [type = '', name, table = '', sql = ''] of rows) {
-      const check = checkOf(type, sql);
+      const check = checkExpressions(type, sql);
       if (check === undefined) continue;
-      const target = `${schema}.${quoted(table)}`;
+      const target = `${schema}.${quoteName(table)}`;
       const tableSql = rows.find((row) => row[1] === table)?.[3] ?? '';
-      const conditions = keyOf(engine, schema, table, tableSql).map((key) => `${key} = new.${key}`);
+      const conditions = keyColumns(engine, schema, table, tableSql).map(
+        (key) => `${key} = new.${key}`,
+      );
       const query = `SELECT ${check} FROM ${target} WHERE ${conditions.join(' AND ') || '1'}`;
       for (const event of ['INSERT', 'UPDATE']) {
         const trigger = `${timeTriggerPrefix}${schema}_${event}_${name}`;
         triggers.set(
           trigger,
-          `CREATE TRIGGER ${quoted(trigger)} AFTER ${event} ON ${target} BEGIN ${query}; END`,
+          `CREATE TRIGGER ${quoteName(trigger)} AFTER ${event} ON ${target} BEGIN ${query}; END`,
         );
       }
     }
@@ -57,24 +59,29 @@ export const timeTriggersOf = (engine: Engine): ReadonlyMap<string, string> => {
 export const dropTimeTriggers = (engine: Engine): void => {
   const query = `SELECT name FROM temp.sqlite_schema WHERE name GLOB '${timeTriggerPrefix}*'`;
   for (const [name] of engine.prepare(query).all(noBindings, false)) {
-    engine.execute(`DROP TRIGGER temp.${quoted(String(name))}`);
+    engine.execute(`DROP TRIGGER temp.${quoteName(String(name))}`);
   }
 };
 
 /** The quoted columns that identify a row. */
-const keyOf = (engine: Engine, schema: string, name: string, sql: string): readonly string[] => {
+const keyColumns = (
+  engine: Engine,
+  schema: string,
+  name: string,
+  sql: string,
+): readonly string[] => {
   const columns = engine
     .prepare('SELECT name, pk FROM temp.pragma_table_xinfo(?, ?)')
     .all({ anonymous: [name, schema] }, false);
   const rowid = rowidNames.find(
-    (alias) => !columns.some(([column]) => folded(String(column)) === alias),
+    (alias) => !columns.some(([column]) => foldCase(String(column)) === alias),
   );
   if (rowid !== undefined && hasRowids({ type: 'table', name, sql })) return [rowid];
-  return columns.filter(([, pk]) => pk !== 0).map(([column]) => quoted(String(column)));
+  return columns.filter(([, pk]) => pk !== 0).map(([column]) => quoteName(String(column)));
 };
 
 /** Result columns that evaluate the object's expressions; undefined if none has a time function. */
-const checkOf = (type: string, sql: string): string | undefined => {
+const checkExpressions = (type: string, sql: string): string | undefined => {
   if ((type !== 'table' && type !== 'index') || !possibleCall.test(sql)) return undefined;
   const tokens = tokensOf(sql);
   const hasCall = (expression: readonly Token[]): boolean =>
@@ -82,23 +89,23 @@ const checkOf = (type: string, sql: string): string | undefined => {
   if (type === 'table') {
     const expressions = tokens.flatMap(({ kind }, at) =>
       kind === 'open' && ['AS', 'CHECK'].includes(keywordOf(sql, tokens[at - 1]))
-        ? [tokens.slice(at + 1, closeOf(tokens, at))]
+        ? [tokens.slice(at + 1, closingParenIndex(tokens, at))]
         : [],
     );
     return (
       expressions
         .filter(hasCall)
-        .map((expression) => pure(sql, expression))
+        .map((expression) => withPureCalls(sql, expression))
         .join(', ') || undefined
     );
   }
   const open = tokens.findIndex(({ kind }) => kind === 'open');
-  const where = tokens.slice(closeOf(tokens, open) + 2);
+  const where = tokens.slice(closingParenIndex(tokens, open) + 2);
   const terms = argumentsOf(tokens, open).filter(hasCall);
-  if (terms.length === 0) return hasCall(where) ? pure(sql, where) : undefined;
-  const condition = where.length === 0 ? '1' : pure(sql, where);
+  if (terms.length === 0) return hasCall(where) ? withPureCalls(sql, where) : undefined;
+  const condition = where.length === 0 ? '1' : withPureCalls(sql, where);
   return terms
-    .map((term) => `CASE WHEN ${condition} THEN ${pure(sql, withoutOrder(sql, term))} END`)
+    .map((term) => `CASE WHEN ${condition} THEN ${withPureCalls(sql, withoutOrder(sql, term))} END`)
     .join(', ');
 };
 
@@ -115,7 +122,7 @@ const isCall = (sql: string, tokens: readonly Token[], at: number): boolean =>
   tokens[at + 1]?.kind === 'open' && timeFunctionNames.includes(nameOf(sql, tokens[at]));
 
 /** The expression in parentheses, calling the pure variants. */
-const pure = (sql: string, expression: readonly Token[]): string => {
+const withPureCalls = (sql: string, expression: readonly Token[]): string => {
   const parts = expression.map((token, at) =>
     isCall(sql, expression, at)
       ? ` ${pureVariantOf(nameOf(sql, token))}`

@@ -58,10 +58,15 @@ const withTime = (
 };
 
 /** SQLite's own function on the side connection, prepared once per number of arguments. */
-const native = (side: Engine, name: string): ((values: readonly SqlValue[]) => SqlValue) => {
+const builtinFunction = (
+  builtins: Engine,
+  name: string,
+): ((values: readonly SqlValue[]) => SqlValue) => {
   const prepared: EngineStatement[] = [];
   return (values) => {
-    prepared[values.length] ??= side.prepare(`SELECT ${name}(${values.map(() => '?').join(',')})`);
+    prepared[values.length] ??= builtins.prepare(
+      `SELECT ${name}(${values.map(() => '?').join(',')})`,
+    );
     return prepared[values.length]?.all({ anonymous: values }, true)[0]?.[0] ?? null;
   };
 };
@@ -83,16 +88,16 @@ const timeValueAt: Readonly<Record<string, number>> = {
   strftime: 1,
 };
 
-const currentWords: Readonly<Record<string, string>> = {
+const currentKeywords: Readonly<Record<string, string>> = {
   current_date: 'date',
   current_time: 'time',
   current_timestamp: 'datetime',
 };
 
 /** CURRENT_DATE, CURRENT_TIME and CURRENT_TIMESTAMP. SQLite itself keeps them out of indexes. */
-export const currentFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] =>
-  Object.entries(currentWords).map(([name, delegate]) => {
-    const call = native(side, delegate);
+export const currentFunctions = (builtins: Engine, clock: EntryClock): readonly NamedFunction[] =>
+  Object.entries(currentKeywords).map(([name, delegate]) => {
+    const call = builtinFunction(builtins, delegate);
     // Cached: they are called for each row, but are constant within an entry.
     let last: { readonly timeMs: number; readonly value: SqlValue } | undefined;
     const current = (): SqlValue => {
@@ -109,10 +114,12 @@ export const timeFunctionNames: readonly string[] = [...Object.keys(timeValueAt)
 /** The variant of a function that fails for 'now' and for time zones; see stored-times.ts. */
 export const pureVariantOf = (name: string): string => `_stockade_${name}`;
 
-/** Each function and its pure variant. `side` is a `:memory:` connection that nothing else uses. */
-export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] =>
+/**
+ * Each function and its pure variant. `builtins` is a `:memory:` connection that nothing else uses.
+ */
+export const timeFunctions = (builtins: Engine, clock: EntryClock): readonly NamedFunction[] =>
   timeFunctionNames.flatMap((name): readonly NamedFunction[] => {
-    const original = native(side, name);
+    const original = builtinFunction(builtins, name);
     const at = timeValueAt[name];
     const call = (values: readonly SqlValue[], mustBePure: boolean): SqlValue => {
       const explicit =
@@ -123,7 +130,7 @@ export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFu
       if (
         mustBePure &&
         result !== null &&
-        explicit.some((value, place) => value !== values[place])
+        explicit.some((value, index) => value !== values[index])
       ) {
         const message = `non-deterministic use of ${name}() in an index, a generated column or a CHECK constraint`;
         // The same code as a rowid check: which of the two triggers fires first differs by node.
@@ -139,4 +146,4 @@ export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFu
   });
 
 /** The names of {@link currentFunctions}. */
-export const currentFunctionNames: readonly string[] = Object.keys(currentWords);
+export const currentFunctionNames: readonly string[] = Object.keys(currentKeywords);

@@ -3,12 +3,12 @@
 
 import { join } from 'node:path';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { makeDirectory } from '#db/storage/database-files.ts';
+import { ensureDirectory } from '#db/storage/database-files.ts';
 import {
   addGeneration,
   clearDirectory,
   databaseName,
-  emptyDirectory,
+  ensureEmptyDirectory,
   loadingDirectory,
 } from '#db/storage/generations.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
@@ -19,7 +19,7 @@ import { checkFile } from './check-file.ts';
 import { type LoadEnd, LoadStore } from './load-store.ts';
 
 /** The name of the generation created by the load at this index. */
-export const loadGeneration = ({ index, term }: Position): string => `l${index}t${term}`;
+export const loadGenerationName = ({ index, term }: Position): string => `l${index}t${term}`;
 
 export interface BuildOptions {
   readonly dataDirectory: string;
@@ -48,10 +48,10 @@ export const buildGeneration = (options: BuildOptions): string | undefined => {
 
 const build = (options: BuildOptions): string | undefined => {
   const { dataDirectory, files, position } = options;
-  const generation = loadGeneration(position);
+  const generation = loadGenerationName(position);
   const directory = join(loadingDirectory(dataDirectory), generation);
-  emptyDirectory(loadingDirectory(dataDirectory), files);
-  makeDirectory(directory, files);
+  ensureEmptyDirectory(loadingDirectory(dataDirectory), files);
+  ensureDirectory(directory, files);
   const path = join(directory, databaseName);
   writeChunks(path, options.chunks, files);
   try {
@@ -60,7 +60,7 @@ const build = (options: BuildOptions): string | undefined => {
     if (!(thrown instanceof CodedError) || thrown.code !== 'bad_request') throw thrown;
     return thrown.message;
   }
-  addOwnTables(path, options);
+  addInternalTables(path, options);
   const file = files.open(path, 'write');
   file.syncData();
   file.close();
@@ -82,21 +82,21 @@ const writeChunks = (path: string, chunks: Iterable<Uint8Array>, files: FileSyst
   }
 };
 
-const ownObjectsText = `SELECT type, name, sql FROM sqlite_schema
+const internalObjectsSql = `SELECT type, name, sql FROM sqlite_schema
   WHERE sql IS NOT NULL AND substr(lower(tbl_name), 1, 10) = '_stockade_'
   ORDER BY type = 'table' DESC, rowid`;
 
 /** The chunks of the finished load are not copied. */
-const withoutRows = new Set(['_stockade_load']);
+const schemaOnlyTables = new Set(['_stockade_load']);
 
-const addOwnTables = (path: string, { engine, position, step }: BuildOptions): void => {
+const addInternalTables = (path: string, { engine, position, step }: BuildOptions): void => {
   const target = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     // The whole file is synced before it is used.
     target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
-    for (const [type, name, sql] of engine.prepare(ownObjectsText).all(noBindings, false)) {
+    for (const [type, name, sql] of engine.prepare(internalObjectsSql).all(noBindings, false)) {
       target.execute(String(sql));
-      if (type === 'table' && !withoutRows.has(String(name)))
+      if (type === 'table' && !schemaOnlyTables.has(String(name)))
         copyRows(engine, target, String(name));
     }
     const store = new PositionStore(target);
@@ -110,7 +110,7 @@ const addOwnTables = (path: string, { engine, position, step }: BuildOptions): v
 
 const copyRows = (from: Engine, to: Engine, table: string): void => {
   const select = from.prepare(`SELECT * FROM "${table}"`);
-  const places = select.columns().map(() => '?');
-  const insert = to.prepare(`INSERT INTO "${table}" VALUES (${places.join(', ')})`);
+  const placeholders = select.columns().map(() => '?');
+  const insert = to.prepare(`INSERT INTO "${table}" VALUES (${placeholders.join(', ')})`);
   for (const row of select.iterate(noBindings, true)) insert.run({ anonymous: row });
 };

@@ -5,49 +5,54 @@
 import { isUtf8 } from 'node:buffer';
 import { crisisMergeMax, indexPageBytesMax } from '#db/authorizer/index-commands.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
-import { rowidEnd } from '#db/determinism/rowid-space.ts';
+import { rowidLimit } from '#db/determinism/rowid-space.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
-import { damagedPages } from '#db/snapshot/find-damage.ts';
+import { findPageDamage } from '#db/snapshot/find-damage.ts';
 import { checkHeader } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, MachineError } from '#db/sqlite/machine-errors.ts';
 import { columnsOf, hasRowids, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
-import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
-import { crowdingOf } from '#db/storage/crowded-index.ts';
+import {
+  applySettings,
+  checkSqliteVersion,
+  readerSettings,
+} from '#db/storage/connection-settings.ts';
+import { prepareSegmentCheck } from '#db/storage/crowded-index.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { folded, quoted } from '#sql/names.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
 /** Codes that blame the file here, although elsewhere they blame the disk. */
-const ofTheFile = /^SQLITE_(?:CORRUPT|NOTADB)/;
+const corruptFileCode = /^SQLITE_(?:CORRUPT|NOTADB)/;
 
 /**
  * Runs `work` and turns SQLite's errors about the file into refusals.
  *
  * @throws MachineError
  */
-export const refusingFile = <Result>(work: () => Result): Result => {
+export const withFileErrors = <Result>(work: () => Result): Result => {
   try {
     return work();
   } catch (thrown) {
     const error = sqlErrorFrom(thrown);
     if (error === undefined) throw thrown;
-    if (isMachineError(error.code) && !ofTheFile.test(error.code)) throw new MachineError(error);
-    throw refuseFile(`SQLite says "${error.message}"`, thrown);
+    if (isMachineError(error.code) && !corruptFileCode.test(error.code))
+      throw new MachineError(error);
+    throw invalidFileError(`SQLite says "${error.message}"`, thrown);
   }
 };
 
 /** @throws CodedError `bad_request` for an invalid file; MachineError for a local fault */
 export const checkFile = (path: string, files: FileSystem): void => {
-  checkHeader(path, files, refuseFile);
-  refusingFile(() => {
+  checkHeader(path, files, invalidFileError);
+  withFileErrors(() => {
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
     try {
-      checkVersion(engine);
+      checkSqliteVersion(engine);
       applySettings(engine, readerSettings);
-      checkSchema(engine, refuseFile);
-      checkRows(engine);
+      checkSchema(engine, invalidFileError);
+      checkSchemaRows(engine);
       checkContent(engine);
     } finally {
       engine.close();
@@ -56,25 +61,26 @@ export const checkFile = (path: string, files: FileSystem): void => {
 };
 
 /** Conversion drops these names. They would skip the authorizer and collide with our tables. */
-const ownNameText = `SELECT name FROM sqlite_schema
+const reservedNameSql = `SELECT name FROM sqlite_schema
   WHERE '_stockade_' IN (substr(lower(name), 1, 10), substr(lower(tbl_name), 1, 10))`;
 
 const checkContent = (engine: Engine): void => {
-  const own = engine.value(ownNameText);
-  if (own !== undefined) throw refuseFile(`the name ${String(own)} is reserved`);
+  const reservedName = engine.value(reservedNameSql);
+  if (reservedName !== undefined)
+    throw invalidFileError(`the name ${String(reservedName)} is reserved`);
   const encoding = String(engine.value('PRAGMA encoding'));
-  if (encoding !== 'UTF-8') throw refuseFile(`its encoding is ${encoding}, not UTF-8`);
+  if (encoding !== 'UTF-8') throw invalidFileError(`its encoding is ${encoding}, not UTF-8`);
   // The schema is authorized, so its expressions may now run as they will in the writer.
   engine.execute('PRAGMA trusted_schema = ON');
   const functions = defineDeterministicFunctions(engine);
   try {
-    const found = damagedPages(engine);
-    if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
-    const table = exhaustedTable(engine);
-    if (table !== undefined) throw refuseFile(`the rowids of its table ${table} are used up`);
-    const index = fullIndex(engine);
+    const damage = findPageDamage(engine);
+    if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
+    const table = findExhaustedTable(engine);
+    if (table !== undefined) throw invalidFileError(`the rowids of its table ${table} are used up`);
+    const index = findFullIndex(engine);
     if (index !== undefined)
-      throw refuseFile(
+      throw invalidFileError(
         `its full-text index ${index} is out of segments, or has unsupported settings`,
       );
     checkCounters(engine);
@@ -85,16 +91,17 @@ const checkContent = (engine: Engine): void => {
 
 const sequenceSql = 'CREATE TABLE sqlite_sequence(name,seq)';
 
-const wrongCountersText = `SELECT 1 FROM sqlite_sequence
+const invalidCountersSql = `SELECT 1 FROM sqlite_sequence
   WHERE typeof(name) <> 'text' OR typeof(seq) <> 'integer' LIMIT 1`;
 
 /** With a malformed counter, an INSERT would fail as if the disk were corrupt. */
 const checkCounters = (engine: Engine): void => {
   const sql = engine.value("SELECT sql FROM sqlite_schema WHERE name = 'sqlite_sequence'");
   if (sql === undefined) return;
-  if (sql !== sequenceSql) throw refuseFile('its sqlite_sequence has a non-standard definition');
-  if (engine.prepare(wrongCountersText).all(noBindings, false).length > 0) {
-    throw refuseFile('a counter in its sqlite_sequence is not a number');
+  if (sql !== sequenceSql)
+    throw invalidFileError('its sqlite_sequence has a non-standard definition');
+  if (engine.prepare(invalidCountersSql).all(noBindings, false).length > 0) {
+    throw invalidFileError('a counter in its sqlite_sequence is not a number');
   }
 };
 
@@ -103,7 +110,7 @@ const checkCounters = (engine: Engine): void => {
  * own namespace. SQLite ends a name at NUL when reading it, but not when dropping it. VACUUM
  * silently omits a table or index whose SQL starts in lower case.
  */
-const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
+const malformedRowSql = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
   GROUP BY type = 'trigger', lower(name) HAVING count(*) > 1
     OR type NOT IN ('table', 'index', 'view', 'trigger')
     OR typeof(type) || typeof(name) || typeof(tbl_name) <> 'texttexttext'
@@ -112,30 +119,30 @@ const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
     OR typeof(sql) <> 'text' AND NOT (sql IS NULL AND type = 'index')`;
 
 /** Read as bytes: invalid UTF-8 would be authorized, dropped and hashed under another name. */
-const bytesText = `SELECT CAST(name AS TEXT),
+const schemaBytesSql = `SELECT CAST(name AS TEXT),
   CAST(concat_ws(' ', name, tbl_name, sql) AS BLOB) FROM main.sqlite_schema`;
 
 const checkEncoding = (engine: Engine): void => {
-  for (const [name, bytes] of engine.prepare(bytesText).all(noBindings, false)) {
+  for (const [name, bytes] of engine.prepare(schemaBytesSql).all(noBindings, false)) {
     if (bytes instanceof Uint8Array && isUtf8(bytes)) continue;
-    throw refuseFile(`the definition of ${String(name)} in its schema is not UTF-8`);
+    throw invalidFileError(`the definition of ${String(name)} in its schema is not UTF-8`);
   }
 };
 
 /** Columns, keys and indexes. Declared types differ between versions of SQLite, and tools. */
-const shapeText = `SELECT
+const shapeSql = `SELECT
   (SELECT json_group_array(json_array(lower(name), pk, "notnull") ORDER BY cid)
     FROM temp.pragma_table_xinfo(:name, 'main')),
   (SELECT group_concat(origin ORDER BY origin) FROM temp.pragma_index_list(:name, 'main'))`;
 
-/** Keywords that affect storage but do not show in `shapeText`. */
-const unseen = new Set(['AUTOINCREMENT', 'CONFLICT', 'STRICT']);
+/** Keywords that affect storage but do not show in `shapeSql`. */
+const storageKeywords = new Set(['AUTOINCREMENT', 'CONFLICT', 'STRICT']);
 
 const shapeOf = (engine: Engine, table: SchemaObject): string => {
   const { name, sql } = table;
-  const [row] = engine.prepare(shapeText).all({ anonymous: [], named: { name } }, false);
-  const words = tokensOf(sql).map((token) => keywordOf(sql, token));
-  const options = words.filter((word) => unseen.has(word));
+  const [row] = engine.prepare(shapeSql).all({ anonymous: [], named: { name } }, false);
+  const keywords = tokensOf(sql).map((token) => keywordOf(sql, token));
+  const options = keywords.filter((keyword) => storageKeywords.has(keyword));
   return JSON.stringify([row, hasRowids(table), options]);
 };
 
@@ -143,17 +150,17 @@ const checkShadows = (engine: Engine): void => {
   const tables = tablesOf(engine);
   const virtuals = tables.filter(({ kind }) => kind === 'virtual');
   if (virtuals.length === 0) return;
-  const found = new Map(tables.map((table) => [folded(table.name), table]));
-  const fresh = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  const tablesByName = new Map(tables.map((table) => [foldCase(table.name), table]));
+  const scratch = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   try {
-    for (const { sql } of virtuals) fresh.prepare(sql).run(noBindings);
-    for (const created of tablesOf(fresh).filter(({ kind }) => kind === 'shadow')) {
-      const table = found.get(folded(created.name));
-      if (table !== undefined && shapeOf(engine, table) === shapeOf(fresh, created)) continue;
-      throw refuseFile(`its table ${created.name} does not match its virtual table`);
+    for (const { sql } of virtuals) scratch.prepare(sql).run(noBindings);
+    for (const expected of tablesOf(scratch).filter(({ kind }) => kind === 'shadow')) {
+      const table = tablesByName.get(foldCase(expected.name));
+      if (table !== undefined && shapeOf(engine, table) === shapeOf(scratch, expected)) continue;
+      throw invalidFileError(`its table ${expected.name} does not match its virtual table`);
     }
   } finally {
-    fresh.close();
+    scratch.close();
   }
 };
 
@@ -163,25 +170,25 @@ const checkShadows = (engine: Engine): void => {
  *
  * @throws CodedError `bad_request`
  */
-export const checkRows = (engine: Engine): void => {
-  const odd = engine.value(oddRowText);
-  if (odd !== undefined)
-    throw refuseFile(`its schema has no statement that creates ${String(odd)}`);
+export const checkSchemaRows = (engine: Engine): void => {
+  const malformedName = engine.value(malformedRowSql);
+  if (malformedName !== undefined)
+    throw invalidFileError(`its schema has no statement that creates ${String(malformedName)}`);
   checkEncoding(engine);
   checkShadows(engine);
 };
 
 /** A primary key without an index is the rowid. */
-const keyText = `SELECT name FROM temp.pragma_table_info(:table) WHERE pk > 0
+const rowidKeySql = `SELECT name FROM temp.pragma_table_info(:table) WHERE pk > 0
   AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_list(:table) WHERE origin = 'pk')`;
 
 const isExhausted = (engine: Engine, table: string): boolean => {
   const rowid =
     columnsOf(engine, table).rowid ??
-    engine.prepare(keyText).all({ anonymous: [], named: { table } }, false)[0]?.[0];
+    engine.prepare(rowidKeySql).all({ anonymous: [], named: { table } }, false)[0]?.[0];
   // Columns hide every alias of the rowid, so assume the worst.
   if (typeof rowid !== 'string') return true;
-  const text = `SELECT 1 FROM main.${quoted(table)} WHERE ${quoted(rowid)} >= ${rowidEnd} LIMIT 1`;
+  const text = `SELECT 1 FROM main.${quoteName(table)} WHERE ${quoteName(rowid)} >= ${rowidLimit} LIMIT 1`;
   return engine.value(text) === 1;
 };
 
@@ -189,14 +196,14 @@ const isExhausted = (engine: Engine, table: string): boolean => {
  * The first table that may hold a rowid near the maximum. Past the maximum, SQLite picks random
  * rowids and replicas diverge.
  */
-const exhaustedTable = (engine: Engine): string | undefined =>
+const findExhaustedTable = (engine: Engine): string | undefined =>
   tablesOf(engine)
     .filter((table) => table.kind !== 'virtual' && hasRowids(table))
     .find(({ name }) => isExhausted(engine, name))?.name;
 
 const isFull = (engine: Engine, index: string): boolean => {
-  const table = (suffix: string): string => quoted(`${index}_${suffix}`);
-  if (crowdingOf(engine, index)()) return true;
+  const table = (suffix: string): string => quoteName(`${index}_${suffix}`);
+  if (prepareSegmentCheck(engine, index)()) return true;
   // FTS5 reads a key up to its first NUL, so such a key could mean any setting.
   const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE instr(CAST(k AS BLOB), x'00')
       OR lower(k) = 'crisismerge' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}
@@ -205,12 +212,12 @@ const isFull = (engine: Engine, index: string): boolean => {
 };
 
 /** The first FTS5 index that is nearly out of segments, which would look like a full disk. */
-const fullIndex = (engine: Engine): string | undefined =>
+const findFullIndex = (engine: Engine): string | undefined =>
   tablesOf(engine).find(({ name, virtual }) => virtual?.module === 'fts5' && isFull(engine, name))
     ?.name;
 
-/** The error for an invalid database file; `reason` completes its sentence. */
-export const refuseFile = (reason: string, cause?: unknown): CodedError =>
+/** The error for an invalid database file; `reason` is appended to the message. */
+export const invalidFileError = (reason: string, cause?: unknown): CodedError =>
   new CodedError('bad_request', `the database file is refused: ${reason}`, {
     hint: 'Nothing was changed.',
     applied: 'no',

@@ -6,8 +6,8 @@ import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
-import { checkTables, damagedPages } from '#db/snapshot/find-damage.ts';
-import { chunksOf } from '#db/snapshot/snapshot-file.ts';
+import { checkTables, findPageDamage } from '#db/snapshot/find-damage.ts';
+import { readChunks } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
@@ -16,18 +16,22 @@ import {
   type StoredObject,
   tablesOf,
 } from '#db/sqlite/schema-objects.ts';
-import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
+import {
+  applySettings,
+  checkSqliteVersion,
+  readerSettings,
+} from '#db/storage/connection-settings.ts';
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { literal, quoted } from '#sql/names.ts';
-import { checkFile, checkRows, refuseFile, refusingFile } from './check-file.ts';
+import { quoteName, quoteString } from '#sql/names.ts';
+import { checkFile, checkSchemaRows, invalidFileError, withFileErrors } from './check-file.ts';
 import { createCounters, declareVirtualTables } from './run-script.ts';
 
 const headerBytes = 100;
 const pageBytes = 4096;
 
 /** The chunk size for reading and hashing. */
-const hashedBytes = 1024 * 1024;
+const hashChunkBytes = 1024 * 1024;
 
 /** A file to replicate. */
 export interface ConvertedFile {
@@ -47,23 +51,23 @@ export const convertFile = (
   files: FileSystem,
   keepStatistics = false,
 ): ConvertedFile => {
-  settleHeader(from, files);
-  refusingFile(() => convertQuotes(from));
-  refusingFile(() => convertEncoding(from, to, files));
-  rewrite(from, to);
-  refusingFile(() => dropInternalTables(to, keepStatistics));
+  normalizeHeader(from, files);
+  withFileErrors(() => convertQuotes(from));
+  withFileErrors(() => convertEncoding(from, to, files));
+  validateAndVacuum(from, to);
+  withFileErrors(() => dropInternalTables(to, keepStatistics));
   checkFile(to, files);
-  refusingFile(() => checkIndexes(to));
-  return digestOf(to, files);
+  withFileErrors(() => checkIndexes(to));
+  return hashFile(to, files);
 };
 
 /** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */
-const settleHeader = (path: string, files: FileSystem): void => {
+const normalizeHeader = (path: string, files: FileSystem): void => {
   const file = files.open(path, 'write');
   try {
     const header = Buffer.alloc(headerBytes);
     if (file.read(header, 0) < headerBytes || header.toString('latin1', 0, 16) !== headerMagic) {
-      throw refuseFile('it is not a database');
+      throw invalidFileError('it is not a database');
     }
     file.truncate(databaseBytes(header, file.status().bytes));
     if (header[18] === 2 && header[19] === 2) file.write([Buffer.of(1, 1)], 18);
@@ -77,9 +81,10 @@ const databaseBytes = (header: Buffer, fileBytes: number): number => {
   const size = pageBytesFrom(header);
   // The page count is valid only if these two counters agree (file format, section 1.3.7).
   const pages = header.readUInt32BE(24) === header.readUInt32BE(92) ? header.readUInt32BE(28) : 0;
-  if (size < 512) throw refuseFile('its page size is invalid');
+  if (size < 512) throw invalidFileError('its page size is invalid');
   const bytes = size * (pages || Math.ceil(fileBytes / size));
-  if (bytes > fileBytes) throw refuseFile(`it is truncated: it has ${fileBytes} of ${bytes} bytes`);
+  if (bytes > fileBytes)
+    throw invalidFileError(`it is truncated: it has ${fileBytes} of ${bytes} bytes`);
   return bytes;
 };
 
@@ -97,8 +102,8 @@ const readSchema = (path: string): readonly StoredObject[] => {
 /** Our SQLite could not use views and triggers that have double-quoted strings. */
 const convertQuotes = (path: string): void => {
   const updates = singleQuotedSchema(readSchema(path)).map(
-    ({ type, name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(sql)}
-      WHERE type = ${literal(type)} AND name = ${literal(name)};`,
+    ({ type, name, sql }) => `UPDATE sqlite_schema SET sql = ${quoteString(sql)}
+      WHERE type = ${quoteString(type)} AND name = ${quoteString(name)};`,
   );
   if (updates.length === 0) return;
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
@@ -118,9 +123,9 @@ const convertEncoding = (path: string, temporary: string, files: FileSystem): vo
   try {
     applySettings(source, readerSettings);
     if (source.value('PRAGMA encoding') === 'UTF-8') return;
-    checkSchema(source, refuseFile);
-    const found = damagedPages(source);
-    if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
+    checkSchema(source, invalidFileError);
+    const damage = findPageDamage(source);
+    if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
     files.create(temporary).close();
     withFunctions(temporary, false, (target) => copyContent(source, target));
   } finally {
@@ -133,12 +138,14 @@ const copyContent = (source: Engine, target: Engine): void => {
   const tables = tablesOf(source);
   const copyRows = (table: string, withRowids: boolean): void => {
     const { stored, rowid } = columnsOf(source, table);
-    const columns = [...(withRowids && rowid !== undefined ? [rowid] : []), ...stored].map(quoted);
+    const columns = [...(withRowids && rowid !== undefined ? [rowid] : []), ...stored].map(
+      quoteName,
+    );
     const values = columns.map(() => '?').join();
     const insert = target.prepare(
-      `INSERT INTO ${quoted(table)}(${columns.join()}) VALUES(${values})`,
+      `INSERT INTO ${quoteName(table)}(${columns.join()}) VALUES(${values})`,
     );
-    const select = source.prepare(`SELECT ${columns.join()} FROM ${quoted(table)}`);
+    const select = source.prepare(`SELECT ${columns.join()} FROM ${quoteName(table)}`);
     for (const anonymous of select.iterate(noBindings, true)) insert.run({ anonymous });
   };
   target.execute('PRAGMA synchronous = OFF; PRAGMA ignore_check_constraints = ON; BEGIN');
@@ -165,16 +172,16 @@ const copyContent = (source: Engine, target: Engine): void => {
   );
 };
 
-const rewrite = (from: string, to: string): void => {
-  refusingFile(() => {
+const validateAndVacuum = (from: string, to: string): void => {
+  withFileErrors(() => {
     const engine = openEngine(from, { readonly: true, busyTimeoutMs: 0 });
     try {
-      checkVersion(engine);
+      checkSqliteVersion(engine);
       applySettings(engine, readerSettings);
-      checkSchema(engine, refuseFile);
-      checkRows(engine);
-      const found = damagedPages(engine);
-      if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
+      checkSchema(engine, invalidFileError);
+      checkSchemaRows(engine);
+      const damage = findPageDamage(engine);
+      if (damage !== undefined) throw invalidFileError(`it is damaged: ${damage}`);
       engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
       // The schema is authorized, and the copy must recreate its tables with their constraints.
       engine.execute('PRAGMA trusted_schema = ON');
@@ -198,7 +205,7 @@ export const dropInternalTables = (path: string, keepStatistics: boolean): void 
       PRAGMA foreign_keys = OFF; PRAGMA secure_delete = ON`);
     const anonymous = [Number(keepStatistics)];
     for (const [type, name] of engine.prepare(internalTablesSql).all({ anonymous }, false)) {
-      engine.execute(`DROP ${String(type)} IF EXISTS ${quoted(String(name))}`);
+      engine.execute(`DROP ${String(type)} IF EXISTS ${quoteName(String(name))}`);
     }
   } finally {
     engine.close();
@@ -207,10 +214,12 @@ export const dropInternalTables = (path: string, keepStatistics: boolean): void 
 
 /** Indexes that cannot be compared with their table are built again. */
 const checkIndexes = (path: string): void => {
-  const unchecked = withFunctions(path, true, checkTables).filter(({ found }) => found !== 'ok');
-  for (const { name, found } of unchecked) {
-    if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
-    withFunctions(path, false, (engine) => engine.execute(`REINDEX main.${quoted(name)}`));
+  const unchecked = withFunctions(path, true, checkTables).filter(
+    ({ finding }) => finding !== 'ok',
+  );
+  for (const { name, finding } of unchecked) {
+    if (finding !== undefined) throw invalidFileError(`it is damaged: ${finding}`);
+    withFunctions(path, false, (engine) => engine.execute(`REINDEX main.${quoteName(name)}`));
   }
 };
 
@@ -232,12 +241,12 @@ const withFunctions = <Result>(
   }
 };
 
-const digestOf = (path: string, files: FileSystem): ConvertedFile => {
+const hashFile = (path: string, files: FileSystem): ConvertedFile => {
   const file = files.open(path, 'read');
   try {
     const { bytes } = file.status();
     const hash = createHash('sha256');
-    for (const chunk of chunksOf(file, bytes, hashedBytes)) hash.update(chunk);
+    for (const chunk of readChunks(file, bytes, hashChunkBytes)) hash.update(chunk);
     return { bytes, digest: hash.digest('hex') };
   } finally {
     file.close();

@@ -20,7 +20,7 @@ interface ActiveLoad {
 export type LoadEnd = Extract<LoadStep, { readonly kind: 'database' }>;
 
 /** Creates the table of chunks; within a transaction. */
-export const makeLoadTable = (engine: Engine): void => {
+export const createLoadTable = (engine: Engine): void => {
   engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_load (
     at INTEGER PRIMARY KEY,
     data BLOB NOT NULL
@@ -43,7 +43,7 @@ export class LoadStore {
   }
 
   /** Applies a step before the last one. Returns why it is refused, if so. Steps may repeat. */
-  take(step: Exclude<LoadStep, LoadEnd>, index: number, timeMs: number): string | undefined {
+  applyStep(step: Exclude<LoadStep, LoadEnd>, index: number, timeMs: number): string | undefined {
     const id = idOf(step);
     let active = this.#active();
     if (step.kind === 'abandon') {
@@ -83,7 +83,7 @@ export class LoadStore {
   }
 
   /** Why the chunks must not replace the database, or undefined. */
-  problemOf(step: LoadEnd, timeMs: number): string | undefined {
+  validate(step: LoadEnd, timeMs: number): string | undefined {
     const active = this.#active();
     if (active?.id !== idOf(step)) return 'another load replaced it; load it again';
     if (active.bytes !== step.bytes) return 'a chunk is missing; load it again';

@@ -44,19 +44,20 @@ export interface ScriptPlan {
 }
 
 const schemaTable = /^sqlite_(?:schema|master)$/;
-const dumpFrame = /^(?:PRAGMA foreign_keys=OFF|BEGIN TRANSACTION|COMMIT)$/;
+const dumpBoilerplate = /^(?:PRAGMA foreign_keys=OFF|BEGIN TRANSACTION|COMMIT)$/;
 const statisticsTable = /^sqlite_stat[1-4]$/;
 
 /** `.dump --preserve-rowids` writes a rowid first. */
 const counterValues = /^[^']*\bVALUES\s*\((?:\d+,)?('(?:[^']|'')*'),\s*(-?\d+)\)\s*$/i;
 
-const unquote = (written: string): string => {
-  const quote = written.charAt(0);
-  if (quote === '[') return written.slice(1, -1);
-  return `'"\``.includes(quote) ? written.slice(1, -1).replaceAll(quote + quote, quote) : written;
+const unquote = (raw: string): string => {
+  const quote = raw.charAt(0);
+  if (quote === '[') return raw.slice(1, -1);
+  return `'"\``.includes(quote) ? raw.slice(1, -1).replaceAll(quote + quote, quote) : raw;
 };
 
-export const actionOf = (text: string): ScriptAction => {
+/** Classifies one statement of a script, mostly from its first tokens. */
+export const classifyStatement = (text: string): ScriptAction => {
   const [first, second, third] = leadingTokens(text, 3);
   const verb = keywordOf(text, first);
   const other = { kind: 'other', verb } as const;
@@ -116,8 +117,8 @@ const systemTableAction = (text: string, verb: string, table: string): ScriptAct
   if (verb !== 'INSERT' || keywordOf(text, tokens.at(-12)) !== 'VALUES') return undefined;
   const sql = unquote(text.slice(tokens.at(-2)?.start, tokens.at(-2)?.end));
   if (tokensOf(sql).some(({ kind }) => kind === 'semicolon')) return undefined;
-  const created = createAction(sql);
-  return created?.kind === 'create-virtual' ? { kind: 'schema-row', row: created.row } : undefined;
+  const action = createAction(sql);
+  return action?.kind === 'create-virtual' ? { kind: 'schema-row', row: action.row } : undefined;
 };
 
 /** Whether a statement stops in the middle of a token or a clause. */
@@ -139,7 +140,7 @@ const isIncomplete = (text: string): boolean => {
 };
 
 /** Collects statements for as long as one write request can do their work. */
-class RequestText {
+class RequestBuilder {
   #parts: { readonly text: string; readonly action: ScriptAction }[] | undefined = [];
   #bytes = 0;
   #hasCounters = false;
@@ -168,7 +169,7 @@ class RequestText {
 
   finish(isDump: boolean): string | undefined {
     // The authorizer refuses foreign_keys=OFF without a following statement, as in an empty dump.
-    if (this.#parts?.length === 3 && this.#parts.every(({ text }) => dumpFrame.test(text)))
+    if (this.#parts?.length === 3 && this.#parts.every(({ text }) => dumpBoilerplate.test(text)))
       return '';
     return this.#parts
       ?.filter(({ action }) => !(isDump && action.kind === 'clear-counters'))
@@ -179,23 +180,24 @@ class RequestText {
 
 /** @throws CodedError `bad_request` for a truncated script */
 export const planScript = (statements: Iterable<ScriptStatement>): ScriptPlan => {
-  const request = new RequestText();
-  const seen = new Set<string>();
+  const request = new RequestBuilder();
+  const seenKinds = new Set<string>();
   let openedOnLine: number | undefined;
   for (const { text, line, terminated } of statements) {
-    if (!terminated && seen.size > 0 && isIncomplete(text)) {
+    if (!terminated && seenKinds.size > 0 && isIncomplete(text)) {
       throw scriptError(line, 'the last statement is incomplete; the text may be truncated');
     }
-    const action = actionOf(text);
+    const action = classifyStatement(text);
     if (action.kind === 'begin') openedOnLine = line;
     if (action.kind === 'commit' || action.kind === 'rollback') openedOnLine = undefined;
-    if (action.kind !== 'other') seen.add(action.kind);
-    else seen.add(/^(?:DELETE|UPDATE|REPLACE|ALTER)$/.test(action.verb) ? 'change' : 'other');
+    if (action.kind !== 'other') seenKinds.add(action.kind);
+    else seenKinds.add(/^(?:DELETE|UPDATE|REPLACE|ALTER)$/.test(action.verb) ? 'change' : 'other');
     request.add(text, action);
   }
   if (openedOnLine !== undefined) {
     throw scriptError(openedOnLine, 'this transaction has no COMMIT; the text may be truncated');
   }
-  const isDump = !seen.has('change') && (seen.has('create-table') || seen.has('set-counter'));
-  return { request: request.finish(isDump), isDump, commits: seen.has('commit') };
+  const isDump =
+    !seenKinds.has('change') && (seenKinds.has('create-table') || seenKinds.has('set-counter'));
+  return { request: request.finish(isDump), isDump, commits: seenKinds.has('commit') };
 };

@@ -1,5 +1,5 @@
 // Splits a stream of SQL text into statements. Memory use follows the longest statement, not the
-// script. The split is no security boundary: see `ScriptRunner.#executeOne`.
+// script. The split is not a security boundary: see `ScriptRunner.#executeOne`.
 import { isUtf8 } from 'node:buffer';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { dumpStatementBytesMax } from '#limits.ts';
@@ -17,13 +17,14 @@ export interface ScriptStatement {
 /** SQLite's messages may quote a value of any length. */
 const reasonCharactersMax = 300;
 
+/** The error for a script that fails on `line`, counted from 1. Nothing has been applied. */
 export const scriptError = (
   line: number,
   reason: string,
   code: ErrorCode = 'bad_request',
 ): CodedError => {
-  const shown = reason.slice(0, reasonCharactersMax).replaceAll(/\p{Cc}/gu, ' ');
-  return new CodedError(code, `line ${line} of the SQL text: ${shown}`, {
+  const excerpt = reason.slice(0, reasonCharactersMax).replaceAll(/\p{Cc}/gu, ' ');
+  return new CodedError(code, `line ${line} of the SQL text: ${excerpt}`, {
     hint: 'Nothing was changed.',
     applied: 'no',
   });
@@ -73,7 +74,7 @@ function* asUtf8(chunks: Iterable<Uint8Array>): Generator<Buffer> {
   }
 }
 
-const notText =
+const notTextMessage =
   'the input is neither a database file nor text in UTF-8; is it encrypted or damaged?';
 
 class Splitter {
@@ -87,7 +88,7 @@ class Splitter {
     this.#pending += chunk.toString('latin1');
     if (chunk.includes(0)) {
       this.#consume(this.#pending.indexOf('\0'));
-      throw scriptError(this.#line, notText);
+      throw scriptError(this.#line, notTextMessage);
     }
     if (this.#pending.length < this.#rescanLength) return;
     yield* this.split(false);
@@ -157,7 +158,7 @@ const decode = (raw: string, line: number): string => {
   let copied = 0;
   for (const { kind, start, end } of tokensOf(raw)) {
     if (isUtf8(bytes.subarray(start, end))) continue;
-    if (kind !== 'string') throw scriptError(line, notText);
+    if (kind !== 'string') throw scriptError(line, notTextMessage);
     const value = Buffer.from(raw.slice(start + 1, end - 1).replaceAll("''", "'"), 'latin1');
     text += `${bytes.toString('utf8', copied, start)}(CAST(x'${value.toString('hex')}' AS TEXT))`;
     copied = end;

@@ -6,10 +6,10 @@ import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
-import { folded, literal, quoted } from '#sql/names.ts';
+import { foldCase, quoteName, quoteString } from '#sql/names.ts';
 import { parseUserText } from '#sql/statement-text.ts';
 import { keywordOf } from '#sql/tokenizer.ts';
-import { actionOf, type VirtualRow } from './plan-script.ts';
+import { classifyStatement, type VirtualRow } from './plan-script.ts';
 import { leadingTokens, type ScriptStatement, scriptError } from './read-script.ts';
 
 export interface ScriptOptions {
@@ -43,12 +43,12 @@ export const createCounters = (engine: Engine): void =>
 /** Declares virtual tables whose shadow tables exist already, as ordinary tables. */
 export const declareVirtualTables = (engine: Engine, rows: readonly VirtualRow[]): void => {
   for (const { name, sql } of rows) {
-    const row = `'table', ${literal(name)}, ${literal(name)}, 0, ${literal(sql)}`;
+    const row = `'table', ${quoteString(name)}, ${quoteString(name)}, 0, ${quoteString(sql)}`;
     engine.executeWithoutDefensive(
       `PRAGMA writable_schema = ON; INSERT INTO sqlite_schema VALUES(${row})`,
     );
   }
-  if (rows.length > 0) engine.readSchemaAgain();
+  if (rows.length > 0) engine.reloadSchema();
 };
 
 /**
@@ -118,13 +118,13 @@ class ScriptRunner {
   }
 
   run({ text, line }: ScriptStatement): void {
-    const action = actionOf(text);
+    const action = classifyStatement(text);
     switch (action.kind) {
       case 'skip':
         return;
       case 'schema-row':
         // Fails if the name is taken.
-        this.#engine.prepare(`CREATE TABLE ${quoted(action.row.name)}(a)`);
+        this.#engine.prepare(`CREATE TABLE ${quoteName(action.row.name)}(a)`);
         this.#pending.add(action.row);
         return;
       case 'create-virtual':
@@ -202,7 +202,7 @@ class ScriptRunner {
       'SELECT name FROM sqlite_schema WHERE rowid > ? AND rootpage',
     );
     for (const [name] of shadows.all({ anonymous: [last] }, false)) {
-      this.#owners.set(folded(String(name)), row);
+      this.#owners.set(foldCase(String(name)), row);
     }
   }
 
@@ -210,7 +210,7 @@ class ScriptRunner {
   #dropOwner(shadow: string): void {
     const owner = this.#owners.get(shadow);
     if (owner === undefined || this.#pending.has(owner)) return;
-    this.#engine.execute(`DROP TABLE ${quoted(owner.name)}`);
+    this.#engine.execute(`DROP TABLE ${quoteName(owner.name)}`);
     this.#pending.add(owner);
   }
 }

@@ -4,11 +4,11 @@
 import { join } from 'node:path';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
-import { chunksOf, requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
-import { writeText } from '#db/sqlite/results.ts';
+import { readChunks, requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
+import { formatWriteResult } from '#db/sqlite/results.ts';
 import { recordedSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { emptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
+import { ensureEmptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
@@ -51,7 +51,7 @@ const seedBytes = 16;
 const databaseMagic = 'SQLite format';
 const failedDumpEnd = 'ROLLBACK; -- due to errors';
 
-const refuse = (message: string, hint: string): CodedError =>
+const badRequest = (message: string, hint: string): CodedError =>
   new CodedError('bad_request', message, { hint, applied: 'no' });
 
 /**
@@ -73,7 +73,7 @@ export class Upload {
     this.#options = options;
     this.#directory = uploadsDirectory(options.dataDirectory);
     // A node takes one load at a time, so anything here was left by a killed process.
-    emptyDirectory(this.#directory, options.files);
+    ensureEmptyDirectory(this.#directory, options.files);
     const prefix = join(this.#directory, Buffer.from(options.random.bytes(12)).toString('hex'));
     this.#inputPath = `${prefix}-input`;
     this.#scratchPath = `${prefix}-scratch`;
@@ -100,14 +100,14 @@ export class Upload {
     const bytes = this.#bytes;
     if (this.#peek(0).startsWith(databaseMagic)) return { kind: 'replace', bytes };
     if (this.#peek(0).startsWith('age-encryption.org/')) {
-      throw refuse('the file is encrypted', 'Use stockade restore FILE --identity KEYFILE.');
+      throw badRequest('the file is encrypted', 'Use stockade restore FILE --identity KEYFILE.');
     }
     if (
       this.#peek(Math.max(0, bytes - 32))
         .trimEnd()
         .endsWith(failedDumpEnd)
     ) {
-      throw refuse(
+      throw badRequest(
         'sqlite3 encountered an error while it wrote this dump',
         'Dump again, or use .recover.',
       );
@@ -116,7 +116,7 @@ export class Upload {
     this.#script = { ...script, replace };
     if (replace) {
       if (script.commits) return { kind: 'replace', bytes };
-      throw refuse(
+      throw badRequest(
         'invalid SQLite data',
         'Only a database file, or a dump with BEGIN and COMMIT, can replace the database.',
       );
@@ -160,7 +160,7 @@ export class Upload {
       seed,
     };
     const { lastInsertId, rowsAffected } = runScript(path, this.#statements(), options);
-    const result = writeText(0, lastInsertId, rowsAffected, 0);
+    const result = formatWriteResult(0, lastInsertId, rowsAffected, 0);
     return { ...this.#convert(path, true), baseIndex, result };
   }
 
@@ -199,6 +199,6 @@ export class Upload {
   }
 
   #statements(): Iterable<ScriptStatement> {
-    return readScript(chunksOf(this.#input, this.#bytes, chunkBytes));
+    return readScript(readChunks(this.#input, this.#bytes, chunkBytes));
   }
 }

@@ -4,7 +4,7 @@
 
 import { createHash, type Hash } from 'node:crypto';
 import { type Engine, noBindings, type SqlValue, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import {
   columnsOf,
   hasRowids,
@@ -13,7 +13,7 @@ import {
   tablesOf,
 } from '#db/sqlite/schema-objects.ts';
 import { CodedError } from '#errors.ts';
-import { folded, quoted } from '#sql/names.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 
@@ -44,7 +44,7 @@ const chunkBytes = 256 * 1024;
 const kind = { null: 0, integer: 1, real: 2, text: 3, blob: 4 } as const;
 
 /** A type byte, followed by an 8-byte length or number. */
-const headBytes = 9;
+const headerBytes = 9;
 
 /** Hashes a sequence of rows. */
 class ValueHash {
@@ -52,11 +52,11 @@ class ValueHash {
   readonly #hash: Hash = createHash('sha256');
   readonly #chunk = Buffer.allocUnsafe(chunkBytes);
   readonly #view = new DataView(this.#chunk.buffer, this.#chunk.byteOffset, chunkBytes);
-  #used = 0;
+  #usedBytes = 0;
 
-  row(values: readonly SqlValue[]): void {
+  addRow(values: readonly SqlValue[]): void {
     this.rows += 1;
-    for (const value of values) this.#value(value);
+    for (const value of values) this.#writeValue(value);
   }
 
   digest(): string {
@@ -64,56 +64,56 @@ class ValueHash {
     return this.#hash.digest('hex');
   }
 
-  #value(value: SqlValue): void {
-    if (this.#used + headBytes > chunkBytes) this.#flush();
-    if (value === null) this.#view.setUint8(this.#used++, kind.null);
+  #writeValue(value: SqlValue): void {
+    if (this.#usedBytes + headerBytes > chunkBytes) this.#flush();
+    if (value === null) this.#view.setUint8(this.#usedBytes++, kind.null);
     else if (typeof value === 'bigint') {
-      this.#view.setUint8(this.#used, kind.integer);
-      this.#view.setBigInt64(this.#used + 1, value);
-      this.#used += headBytes;
+      this.#view.setUint8(this.#usedBytes, kind.integer);
+      this.#view.setBigInt64(this.#usedBytes + 1, value);
+      this.#usedBytes += headerBytes;
     } else if (typeof value === 'number') {
-      this.#view.setUint8(this.#used, kind.real);
-      this.#view.setFloat64(this.#used + 1, value);
-      this.#used += headBytes;
-    } else if (typeof value === 'string') this.#text(value);
-    else this.#bytes(kind.blob, value);
+      this.#view.setUint8(this.#usedBytes, kind.real);
+      this.#view.setFloat64(this.#usedBytes + 1, value);
+      this.#usedBytes += headerBytes;
+    } else if (typeof value === 'string') this.#writeText(value);
+    else this.#writeBytes(kind.blob, value);
   }
 
-  #text(value: string): void {
+  #writeText(value: string): void {
     // A UTF-16 unit is at most three bytes of UTF-8.
-    if (value.length * 3 > chunkBytes - headBytes) {
-      this.#bytes(kind.text, Buffer.from(value));
+    if (value.length * 3 > chunkBytes - headerBytes) {
+      this.#writeBytes(kind.text, Buffer.from(value));
       return;
     }
-    if (this.#used + headBytes + value.length * 3 > chunkBytes) this.#flush();
-    const length = this.#chunk.write(value, this.#used + headBytes);
-    this.#head(kind.text, length);
-    this.#used += length;
+    if (this.#usedBytes + headerBytes + value.length * 3 > chunkBytes) this.#flush();
+    const length = this.#chunk.write(value, this.#usedBytes + headerBytes);
+    this.#writeHeader(kind.text, length);
+    this.#usedBytes += length;
   }
 
-  #bytes(code: number, value: Uint8Array): void {
-    const fits = value.length <= chunkBytes - headBytes;
-    if (!fits || this.#used + headBytes + value.length > chunkBytes) this.#flush();
-    this.#head(code, value.length);
+  #writeBytes(code: number, value: Uint8Array): void {
+    const fits = value.length <= chunkBytes - headerBytes;
+    if (!fits || this.#usedBytes + headerBytes + value.length > chunkBytes) this.#flush();
+    this.#writeHeader(code, value.length);
     if (fits) {
-      this.#chunk.set(value, this.#used);
-      this.#used += value.length;
+      this.#chunk.set(value, this.#usedBytes);
+      this.#usedBytes += value.length;
     } else {
       this.#flush();
       this.#hash.update(value);
     }
   }
 
-  #head(code: number, length: number): void {
-    this.#view.setUint8(this.#used, code);
-    this.#view.setUint32(this.#used + 1, 0);
-    this.#view.setUint32(this.#used + 5, length);
-    this.#used += headBytes;
+  #writeHeader(code: number, length: number): void {
+    this.#view.setUint8(this.#usedBytes, code);
+    this.#view.setUint32(this.#usedBytes + 1, 0);
+    this.#view.setUint32(this.#usedBytes + 5, length);
+    this.#usedBytes += headerBytes;
   }
 
   #flush(): void {
-    this.#hash.update(this.#chunk.subarray(0, this.#used));
-    this.#used = 0;
+    this.#hash.update(this.#chunk.subarray(0, this.#usedBytes));
+    this.#usedBytes = 0;
   }
 }
 
@@ -123,7 +123,7 @@ type Table = SchemaObject & TableKind;
 /** SQLITE_MAX_COLUMN. A table this wide needs a second query for its rowid. */
 const columnsMax = 2000;
 
-function* sideBySide(left: IterableIterator<readonly SqlValue[]>, right: Rows): Rows {
+function* zipRows(left: IterableIterator<readonly SqlValue[]>, right: Rows): Rows {
   try {
     for (const row of right) {
       const first = left.next();
@@ -141,62 +141,71 @@ const rowsOf = (engine: Engine, table: Table): Rows => {
   const order = table.kind === 'virtual' ? `ORDER BY ${rowid ?? '1'}` : 'NOT INDEXED';
   const select = (columns: readonly string[]) =>
     engine
-      .prepare(`SELECT ${columns.map(quoted).join(', ')} FROM main.${quoted(table.name)} ${order}`)
+      .prepare(
+        `SELECT ${columns.map(quoteName).join(', ')} FROM main.${quoteName(table.name)} ${order}`,
+      )
       .iterate(noBindings, true);
   if (rowid === undefined || !hasRowids(table)) return select(stored);
   if (stored.length < columnsMax) return select([rowid, ...stored]);
-  return sideBySide(select([rowid]), select(stored));
+  return zipRows(select([rowid]), select(stored));
 };
 
 /** Whether an index's content is stored data. A view may be non-deterministic or endless. */
-const showsStored = (
+const hasStoredContent = (
   engine: Engine,
   { sql }: Table,
   content: string,
   tables: readonly Table[],
 ): boolean => {
   if (content === '') return true;
-  if (tables.some(({ virtual }) => virtual?.made.includes(content))) return false;
-  if (!tables.some(({ virtual, name }) => !virtual && folded(name) === content)) return false;
-  const named = new Set(tokensOf(sql).map((token) => nameOf(sql, token)));
-  const computes = columnsOf(engine, content).computed.some((name) => named.has(folded(name)));
-  return !computes && !isStatistics(content);
+  if (tables.some(({ virtual }) => virtual?.shadowTables.includes(content))) return false;
+  if (!tables.some(({ virtual, name }) => !virtual && foldCase(name) === content)) return false;
+  const mentionedNames = new Set(tokensOf(sql).map((token) => nameOf(sql, token)));
+  const usesComputedColumn = columnsOf(engine, content).computed.some((name) =>
+    mentionedNames.has(foldCase(name)),
+  );
+  return !usesComputedColumn && !isStatistics(content);
 };
 
-const schemaText = `SELECT type, name, tbl_name, sql FROM main.sqlite_schema
+const schemaSql = `SELECT type, name, tbl_name, sql FROM main.sqlite_schema
   WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_' ORDER BY type, name`;
 
 /** The tables of ANALYZE, which are not user data. */
 const isStatistics = (name: string): boolean => /^sqlite_stat\d$/.test(name);
-const schemaOfUsersText = schemaText.replace('ORDER', "AND tbl_name NOT LIKE 'sqlite_stat_' ORDER");
+const schemaWithoutStatisticsSql = schemaSql.replace(
+  'ORDER',
+  "AND tbl_name NOT LIKE 'sqlite_stat_' ORDER",
+);
 
-const hashOf = (rows: Rows): Omit<TableHash, 'name'> => {
+const hashRows = (rows: Rows): Omit<TableHash, 'name'> => {
   const hash = new ValueHash();
-  for (const row of rows) hash.row(row);
+  for (const row of rows) hash.addRow(row);
   return { rows: hash.rows, digest: hash.digest() };
 };
 
 /** A full-text index that has no stored rows to show counts as empty. */
-const tableHashOf = (engine: Engine, table: Table, tables: readonly Table[]): TableHash => {
-  const hash = (): TableHash => ({ name: table.name, ...hashOf(rowsOf(engine, table)) });
+const hashTable = (engine: Engine, table: Table, tables: readonly Table[]): TableHash => {
+  const hash = (): TableHash => ({ name: table.name, ...hashRows(rowsOf(engine, table)) });
   const content = table.virtual?.content;
   if (content === undefined) return hash();
-  const shown = showsStored(engine, table, content, tables) ? unlessFailing(hash) : undefined;
-  return shown ?? { name: table.name, ...hashOf([]) };
+  const result = hasStoredContent(engine, table, content, tables)
+    ? ignoreStatementError(hash)
+    : undefined;
+  return result ?? { name: table.name, ...hashRows([]) };
 };
 
 const byBytes = (left: TableHash, right: TableHash): number =>
   Buffer.compare(Buffer.from(left.name), Buffer.from(right.name));
 
 /**
- * Hashes the database within the connection's open transaction. With `statistics`, the tables of
- * ANALYZE are included, as they are when replicas are compared.
+ * Hashes the database within the connection's open transaction. With `withStatistics`, the tables
+ * of ANALYZE are included, as they are when replicas are compared.
  *
  * @throws CodedError `storage_failed` when rows cannot be read
  */
-export const hashContent = (engine: Engine, statistics = true): Content => {
+export const hashContent = (engine: Engine, withStatistics = true): Content => {
   try {
-    return contentOf(engine, statistics);
+    return hashDatabase(engine, withStatistics);
   } catch (thrown) {
     const error = sqlErrorFrom(thrown);
     if (error === undefined) throw thrown;
@@ -207,19 +216,19 @@ export const hashContent = (engine: Engine, statistics = true): Content => {
   }
 };
 
-const contentOf = (engine: Engine, statistics: boolean): Content => {
-  const schema = engine.prepare(statistics ? schemaText : schemaOfUsersText);
-  const schemaDigest = hashOf(schema.iterate(noBindings, true)).digest;
-  const listed = tablesOf(engine);
+const hashDatabase = (engine: Engine, withStatistics: boolean): Content => {
+  const schema = engine.prepare(withStatistics ? schemaSql : schemaWithoutStatisticsSql);
+  const schemaDigest = hashRows(schema.iterate(noBindings, true)).digest;
+  const allTables = tablesOf(engine);
   // Shadow tables depend on batching, so their virtual table is hashed instead.
-  const tables = listed
-    .filter(({ kind, name }) => kind !== 'shadow' && !isInternalName(folded(name)))
-    .filter(({ name }) => statistics || !isStatistics(name))
-    .map((table) => tableHashOf(engine, table, listed))
+  const tables = allTables
+    .filter(({ kind, name }) => kind !== 'shadow' && !isInternalName(foldCase(name)))
+    .filter(({ name }) => withStatistics || !isStatistics(name))
+    .map((table) => hashTable(engine, table, allTables))
     .sort(byBytes);
-  const all = new ValueHash();
-  all.row([version, schemaDigest]);
-  for (const { name, rows, digest } of tables) all.row([name, BigInt(rows), digest]);
+  const totalHash = new ValueHash();
+  totalHash.addRow([version, schemaDigest]);
+  for (const { name, rows, digest } of tables) totalHash.addRow([name, BigInt(rows), digest]);
   const rows = tables.reduce((sum, table) => sum + table.rows, 0);
-  return { digest: all.digest(), schemaDigest, rows, tables };
+  return { digest: totalHash.digest(), schemaDigest, rows, tables };
 };

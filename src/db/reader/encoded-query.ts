@@ -29,11 +29,11 @@ export const encodedRowsMax = 5000;
 const rowBytesMax = 1024;
 
 /** The reserved prefix prevents collisions with user tables. */
-const sent = '_stockade_sent';
-const bounded = '_stockade_bounded';
+const queryAlias = '_stockade_sent';
+const limitedAlias = '_stockade_bounded';
 
 /** Raises an error, which ends the query at the first unsuitable row. */
-const giveUp = "json_array(x'ff')";
+const abortExpression = "json_array(x'ff')";
 
 /** Detects a REAL in the output. A string may match too, which only causes a fallback. */
 const endOfReal = /\.\d+(?:e[+-]?\d+)?[,\]]/;
@@ -42,16 +42,16 @@ const endOfReal = /\.\d+(?:e[+-]?\d+)?[,\]]/;
 const plainStep = /^(?:SCAN|SEARCH|USE TEMP B-TREE|BLOOM FILTER) (?!.*VIRTUAL TABLE)/s;
 
 /** Excludes generated columns: SQLite would embed their JSON instead of quoting it. */
-const storedText = 'SELECT 1 FROM temp.pragma_table_xinfo(?) WHERE name = ? AND hidden = 0';
+const storedColumnSql = 'SELECT 1 FROM temp.pragma_table_xinfo(?) WHERE name = ? AND hidden = 0';
 
-const areStored = (engine: Engine, statement: EngineStatement): boolean => {
-  const stored = engine.prepare(storedText);
+const selectsStoredColumns = (engine: Engine, statement: EngineStatement): boolean => {
+  const stored = engine.prepare(storedColumnSql);
   return statement
     .columns()
     .every(({ table, column }) => stored.all({ anonymous: [table, column] }, false).length > 0);
 };
 
-const wrapped = ({ text, statement }: QueryToEncode): string => {
+const buildEncodingSql = ({ text, statement }: QueryToEncode): string => {
   const names = statement.columns().map((_column, at) => `_stockade_${at}`);
   // Numbers sort before text, and BLOBs after it. The unary plus avoids conversions by affinity.
   // A BLOB might be read as JSONB, so it counts as too long.
@@ -59,23 +59,23 @@ const wrapped = ({ text, statement }: QueryToEncode): string => {
     (name) =>
       `iif(+${name} >= '', iif(+${name} >= x'', ${rowBytesMax + 1}, octet_length(${name})), 0)`,
   );
-  const unfit = `${bytes.join(' + ')} > ${rowBytesMax}`;
+  const rowTooLarge = `${bytes.join(' + ')} > ${rowBytesMax}`;
   // With a literal LIMIT, SQLite might choose another index and reorder ties.
-  const rows = `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax} + 1) AS ${bounded}`;
+  const rows = `(SELECT * FROM ${queryAlias} LIMIT ${encodedRowsMax} + 1) AS ${limitedAlias}`;
   // Under an aggregate other than count, min and max a subquery keeps its ORDER BY.
-  const json = `group_concat(iif(${unfit}, ${giveUp}, json_array(${names.join()})))`;
-  return `WITH ${sent}(${names.join()}) AS (${text}\n) SELECT count(*),
-    iif(octet_length(${json}) > ${plainCharactersMax}, ${giveUp}, ${json}) FROM ${rows}`;
+  const json = `group_concat(iif(${rowTooLarge}, ${abortExpression}, json_array(${names.join()})))`;
+  return `WITH ${queryAlias}(${names.join()}) AS (${text}\n) SELECT count(*),
+    iif(octet_length(${json}) > ${plainCharactersMax}, ${abortExpression}, ${json}) FROM ${rows}`;
 };
 
-const ownStep = new RegExp(`^(?:CO-ROUTINE|SCAN) (?:${sent}|${bounded})$`);
+const wrapperStep = new RegExp(`^(?:CO-ROUTINE|SCAN) (?:${queryAlias}|${limitedAlias})$`);
 
 const planOf = (engine: Engine, text: string, bindings: Bindings): readonly string[] =>
   engine
     .prepare(`EXPLAIN QUERY PLAN ${text}`)
     .all(bindings, false)
     .map((row) => String(row[3]))
-    .filter((step) => !ownStep.test(step));
+    .filter((step) => !wrapperStep.test(step));
 
 /** Prepares the statement for {@link readEncoded}; undefined if its rows or order could differ. */
 export const prepareEncoded = (
@@ -85,8 +85,8 @@ export const prepareEncoded = (
   try {
     const plan = planOf(engine, query.text, query.bindings);
     if (!plan.every((step) => plainStep.test(step))) return undefined;
-    if (!areStored(engine, query.statement)) return undefined;
-    const text = wrapped(query);
+    if (!selectsStoredColumns(engine, query.statement)) return undefined;
+    const text = buildEncodingSql(query);
     const isSame = planOf(engine, text, query.bindings).join('\n') === plan.join('\n');
     return isSame ? engine.prepare(text) : undefined;
   } catch (thrown) {
@@ -109,7 +109,7 @@ const runEncoded = (statement: EngineStatement, bindings: Bindings): readonly Sq
 /**
  * The rows; undefined when they have to be read one by one, or are longer than `charactersMax`.
  *
- * @throws what `sqlErrorFrom` understands
+ * @throws SQLite errors
  */
 export const readEncoded = (
   statement: EngineStatement,

@@ -6,14 +6,14 @@ import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { explain, loopsOf } from '#db/sqlite/explain.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import {
-  emptyReadText,
-  errorText,
-  NeedsExact,
-  type ResultBounds,
+  enforceByteLimit,
+  formatEmptyResult,
+  formatErrorResult,
+  PrecisionLossError,
   ResultError,
+  type ResultLimits,
   type ResultShape,
-  RowsText,
-  withinBytes,
+  RowsEncoder,
 } from '#db/sqlite/results.ts';
 import {
   type CachedStatement,
@@ -39,15 +39,15 @@ export interface QueryResult {
  * Thresholds for encoded-query.ts. A query must be frequent and large enough to repay the
  * preparation, and fast enough to be run twice if encoding fails.
  */
-const encodedFrom = { runs: 3, rows: 32, msMax: 50 };
+const encodingThresholds = { runs: 3, rows: 32, msMax: 50 };
 
-const writeInQuery = 'attempt to change database via query operation';
+const writeInQueryMessage = 'attempt to change database via query operation';
 
 /** A statement error. `running` distinguishes execution errors from preparation errors. */
 type Failure = { readonly message: string; readonly running: boolean };
 
 /** A statement that is ready to run. */
-type Ready = {
+type BoundStatement = {
   readonly parsed: ParsedStatement;
   readonly prepared: CachedStatement;
   readonly shape: ResultShape;
@@ -57,7 +57,7 @@ type Ready = {
 const spillError = 'SQLITE_IOERR_WRITE';
 
 /** File errors fail the request. Memory and lock errors fail only the statement. */
-const endsRequest = (code: string): boolean =>
+const failsRequest = (code: string): boolean =>
   isMachineError(code) &&
   code !== spillError &&
   !/^SQLITE_(NOMEM|BUSY|LOCKED|READONLY|FULL|INTERRUPT)/.test(code);
@@ -66,7 +66,7 @@ const messageFrom = (thrown: unknown): string => {
   if (thrown instanceof ResultError) return thrown.message;
   const error = sqlErrorFrom(thrown);
   if (error === undefined) throw thrown;
-  if (endsRequest(error.code)) {
+  if (failsRequest(error.code)) {
     throw new CodedError('storage_failed', `reading failed: ${error.message} (${error.code})`, {
       hint: 'check the disk',
       cause: thrown,
@@ -75,7 +75,7 @@ const messageFrom = (thrown: unknown): string => {
   // A reader writes only temporary files.
   if (error.code === spillError)
     return 'the query needs too much temporary space (db.readTempBytes)';
-  return error.code.startsWith('SQLITE_READONLY') ? writeInQuery : error.message;
+  return error.code.startsWith('SQLITE_READONLY') ? writeInQueryMessage : error.message;
 };
 
 /** Runs queries on one connection. */
@@ -100,8 +100,8 @@ export class QueryRunner {
   }
 
   /** Call after a schema change. */
-  forgetPrepared(): void {
-    this.#texts.forgetPrepared();
+  invalidatePrepared(): void {
+    this.#texts.invalidatePrepared();
   }
 
   /** @throws CodedError `storage_failed` */
@@ -111,9 +111,9 @@ export class QueryRunner {
     for (const statement of request.statements) {
       const source = request.texts[statement.text] ?? '';
       if (source === '') continue;
-      const bounds = { rowsMax: request.rowsMax, bytesMax: bytesLeft };
-      const whole = this.#runStatement(source, statement, request.render, bounds);
-      const text = withinBytes(whole, bytesLeft, request.render);
+      const limits = { rowsMax: request.rowsMax, bytesMax: bytesLeft };
+      const fullText = this.#runStatement(source, statement, request.render, limits);
+      const text = enforceByteLimit(fullText, bytesLeft, request.render);
       bytesLeft = Math.max(0, bytesLeft - Buffer.byteLength(text));
       texts.push(text);
     }
@@ -124,32 +124,34 @@ export class QueryRunner {
     source: string,
     statement: Statement,
     render: number,
-    bounds: ResultBounds,
+    limits: ResultLimits,
   ): string {
-    const started = this.#nowMs();
+    const startedMs = this.#nowMs();
     const cached = this.#texts.get(source);
-    if (cached.refusal !== undefined) return errorText(render, cached.refusal.reason, true);
+    if (cached.refusal !== undefined) return formatErrorResult(render, cached.refusal.reason, true);
     const ready = this.#prepareAll(cached, statement);
-    if (ready === undefined) return emptyReadText(render, (this.#nowMs() - started) / 1000);
+    if (ready === undefined) return formatEmptyResult(render, (this.#nowMs() - startedMs) / 1000);
     // The unified endpoint has no `rows` beside errors that came before the first row.
     const unified = (render & renderBits.rows) !== 0;
-    if ('message' in ready) return errorText(render, ready.message, ready.running || !unified);
+    if ('message' in ready)
+      return formatErrorResult(render, ready.message, ready.running || !unified);
     try {
       this.#countRun(ready);
-      const rows = this.#encodedRows(ready, render, bounds) ?? this.#rowsOf(ready, render, bounds);
-      const ms = this.#nowMs() - started;
+      const rows =
+        this.#encodedRows(ready, render, limits) ?? this.#readRows(ready, render, limits);
+      const ms = this.#nowMs() - startedMs;
       if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
       return rows.finish(render, ms / 1000);
     } catch (thrown) {
       if (thrown instanceof ResultError) ready.prepared.wasTooLarge = true;
       const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
-      return errorText(render, messageFrom(thrown), true, error?.code);
+      return formatErrorResult(render, messageFrom(thrown), true, error?.code);
     }
   }
 
   /** Every statement of the text has to be a query; the last one's rows are the result. */
-  #prepareAll(cached: CachedText, statement: Statement): Ready | Failure | undefined {
-    let ready: Ready | undefined;
+  #prepareAll(cached: CachedText, statement: Statement): BoundStatement | Failure | undefined {
+    let ready: BoundStatement | undefined;
     let parameterOffset = 0;
     for (const [at, parsed] of cached.statements.entries()) {
       const next = this.#prepareStatement(cached, at, statement, parameterOffset);
@@ -165,14 +167,14 @@ export class QueryRunner {
     at: number,
     statement: Statement,
     parameterOffset: number,
-  ): Ready | Failure | undefined {
+  ): BoundStatement | Failure | undefined {
     const parsed = cached.statements[at];
     if (parsed === undefined || parsed.refusal !== undefined) {
       return { message: parsed?.refusal?.reason ?? '', running: false };
     }
     // A read has one snapshot already, and the request-scoped pragmas only affect writes.
     if (parsed.access === 'connection') return undefined;
-    if (parsed.verb === 'VACUUM') return { message: writeInQuery, running: true };
+    if (parsed.verb === 'VACUUM') return { message: writeInQueryMessage, running: true };
     let prepared: CachedStatement;
     try {
       prepared = this.#texts.prepare(cached, at);
@@ -184,9 +186,9 @@ export class QueryRunner {
       return undefined;
     // sqlite3_stmt_readonly() is false for EXPLAIN of a write and for some harmless pragmas, so our
     // own classification decides for those.
-    const reads = parsed.explained || parsed.verb === 'PRAGMA' || prepared.statement.readonly;
-    if (parsed.access !== 'read' || !reads || shape === undefined) {
-      return { message: writeInQuery, running: true };
+    const isReadOnly = parsed.explained || parsed.verb === 'PRAGMA' || prepared.statement.readonly;
+    if (parsed.access !== 'read' || !isReadOnly || shape === undefined) {
+      return { message: writeInQueryMessage, running: true };
     }
     const bound = bindParameters(parsed, statement, parameterOffset);
     return bound.kind === 'error'
@@ -194,45 +196,54 @@ export class QueryRunner {
       : { parsed, prepared, shape, bindings: bound.bindings };
   }
 
-  #tryEncoding({ parsed, prepared, bindings }: Ready, rows: RowsText, ms: number): void {
+  #tryEncoding(
+    { parsed, prepared, bindings }: BoundStatement,
+    rows: RowsEncoder,
+    ms: number,
+  ): void {
     const { statement, runs } = prepared;
-    if (rows.count < encodedFrom.rows || rows.count > encodedRowsMax || !rows.isPlain) return;
-    if (runs < encodedFrom.runs || ms > encodedFrom.msMax) return;
-    prepared.encoded = 'unfit';
+    if (rows.count < encodingThresholds.rows || rows.count > encodedRowsMax || !rows.isPlain)
+      return;
+    if (runs < encodingThresholds.runs || ms > encodingThresholds.msMax) return;
+    prepared.encoded = 'unsupported';
     if (parsed.explained || parsed.verb !== 'SELECT') return;
     const query = { text: this.#connection.textOf(parsed), statement, bindings };
-    prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unfit';
+    prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unsupported';
   }
 
-  #encodedRows(ready: Ready, render: number, bounds: ResultBounds): RowsText | undefined {
+  #encodedRows(
+    ready: BoundStatement,
+    render: number,
+    limits: ResultLimits,
+  ): RowsEncoder | undefined {
     const { prepared, shape, bindings } = ready;
     const statement = prepared.encoded;
     if (typeof statement === 'string') return undefined;
-    const rows = new RowsText(shape, render, bounds);
+    const rows = new RowsEncoder(shape, render, limits);
     if (!rows.isPlain) return undefined;
     // Reset on success, so that a statement falls back at most once.
-    prepared.encoded = 'unfit';
-    const found = readEncoded(statement, bindings, bounds.bytesMax);
-    if (found === undefined || found.count > bounds.rowsMax) return undefined;
+    prepared.encoded = 'unsupported';
+    const encoded = readEncoded(statement, bindings, limits.bytesMax);
+    if (encoded === undefined || encoded.count > limits.rowsMax) return undefined;
     prepared.encoded = statement;
-    rows.addEncoded(found.text, found.count);
+    rows.addEncoded(encoded.text, encoded.count);
     return rows;
   }
 
   /** Reads integers as numbers first, and retries with bigints if precision was lost. */
-  #rowsOf(ready: Ready, render: number, bounds: ResultBounds): RowsText {
+  #readRows(ready: BoundStatement, render: number, limits: ResultLimits): RowsEncoder {
     const { shape } = ready;
     const needsExact = shape.needsExact || (render & renderBits.hrana) !== 0;
-    if (needsExact) return this.#read(ready, new RowsText(shape, render, bounds), true);
+    if (needsExact) return this.#read(ready, new RowsEncoder(shape, render, limits), true);
     try {
-      return this.#read(ready, new RowsText(shape, render, bounds, false), false);
+      return this.#read(ready, new RowsEncoder(shape, render, limits, false), false);
     } catch (thrown) {
-      if (!(thrown instanceof NeedsExact)) throw thrown;
-      return this.#read(ready, new RowsText(shape, render, bounds), true);
+      if (!(thrown instanceof PrecisionLossError)) throw thrown;
+      return this.#read(ready, new RowsEncoder(shape, render, limits), true);
     }
   }
 
-  #read({ prepared, bindings }: Ready, rows: RowsText, exact: boolean): RowsText {
+  #read({ prepared, bindings }: BoundStatement, rows: RowsEncoder, exact: boolean): RowsEncoder {
     const { statement, fewRows, wasTooLarge } = prepared;
     // `all` is faster but its memory use is unbounded, so it is used only for few rows.
     if (fewRows && !wasTooLarge) rows.addAll(statement.all(bindings, exact));
@@ -241,7 +252,7 @@ export class QueryRunner {
   }
 
   /** On the second run, checks whether the program is free of loops, like a lookup by key. */
-  #countRun({ parsed, prepared }: Ready): void {
+  #countRun({ parsed, prepared }: BoundStatement): void {
     prepared.runs += 1;
     if (prepared.runs !== 2 || parsed.explained || parsed.verb === 'PRAGMA') return;
     prepared.fewRows = loopsOf(explain(this.#connection.engine, parsed)).length === 0;

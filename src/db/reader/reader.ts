@@ -49,7 +49,7 @@ export interface Reader {
    * Lets the reads in `work` share a read transaction, which costs more than a lookup by key. All
    * of them must have arrived before this call, so that each sees every earlier commit.
    */
-  together(work: () => void): void;
+  withSharedSnapshot(work: () => void): void;
   /**
    * Hashes all rows, at about 500 per millisecond. `onSnapshot` receives the applied index once the
    * read transaction is open; later writes do not affect the result.
@@ -60,8 +60,8 @@ export interface Reader {
   /** The cluster's setting. */
   enforcesForeignKeys(): boolean;
   /** Frees unused prepared statements if many have accumulated. Call between requests. */
-  tidy(): void;
+  collectGarbage(): void;
   /** False if a request changed the connection's state. The reader must then be replaced. */
-  intact(): boolean;
+  isIntact(): boolean;
   close(): void;
 }

@@ -42,9 +42,9 @@ class SqliteReader implements Reader {
   readonly #store: PositionStore;
   readonly #queries: QueryRunner;
   #checkedPreparations = -1;
-  #isTogether = false;
+  #isSharing = false;
   /** Left open by a read for the next one. */
-  #shared: Snapshot | undefined;
+  #sharedSnapshot: Snapshot | undefined;
   #authorizer: Authorizer | undefined;
   #schemaIndex = -1;
 
@@ -68,14 +68,14 @@ class SqliteReader implements Reader {
   read(request: ReadRequest): ReadReply {
     const startedMs = this.#options.clock.monotonicMs();
     try {
-      const snapshot = this.#shared ?? this.#begin();
+      const snapshot = this.#sharedSnapshot ?? this.#begin();
       const { preparations } = this.#queries;
       const { json, error } = this.#queries.run(request);
       const endedMs = this.#options.clock.monotonicMs();
-      const isNew = this.#queries.preparations !== preparations;
-      const stays = this.#isTogether && !isNew && endedMs - snapshot.sinceMs < sharedMsMax;
+      const hasPrepared = this.#queries.preparations !== preparations;
+      const keepOpen = this.#isSharing && !hasPrepared && endedMs - snapshot.sinceMs < sharedMsMax;
       // Some errors end the transaction.
-      if (stays && this.#connection.engine.inTransaction) this.#shared = snapshot;
+      if (keepOpen && this.#connection.engine.inTransaction) this.#sharedSnapshot = snapshot;
       else this.#end();
       const { appliedIndex, schemaIndex } = snapshot;
       const microseconds = Math.round((endedMs - startedMs) * 1000);
@@ -86,12 +86,12 @@ class SqliteReader implements Reader {
     }
   }
 
-  together(work: () => void): void {
-    this.#isTogether = true;
+  withSharedSnapshot(work: () => void): void {
+    this.#isSharing = true;
     try {
       work();
     } finally {
-      this.#isTogether = false;
+      this.#isSharing = false;
       this.#end();
     }
   }
@@ -111,14 +111,14 @@ class SqliteReader implements Reader {
     });
   }
 
-  intact(): boolean {
+  isIntact(): boolean {
     // Only a newly prepared statement can have changed the connection.
     const { preparations } = this.#queries;
     if (preparations === this.#checkedPreparations) {
-      return this.#shared !== undefined || !this.#connection.engine.inTransaction;
+      return this.#sharedSnapshot !== undefined || !this.#connection.engine.inTransaction;
     }
-    if (this.#shared !== undefined) this.#end();
-    if (!this.#connection.unchanged()) return false;
+    if (this.#sharedSnapshot !== undefined) this.#end();
+    if (!this.#connection.isUnchanged()) return false;
     this.#checkedPreparations = preparations;
     return true;
   }
@@ -127,7 +127,7 @@ class SqliteReader implements Reader {
     return this.#connection.engine.value('PRAGMA foreign_keys') === 1;
   }
 
-  tidy(): void {
+  collectGarbage(): void {
     this.#queries.garbage.maybeCollect(this.#options.collect);
   }
 
@@ -138,7 +138,7 @@ class SqliteReader implements Reader {
 
   #inSnapshot<Reply>(work: (snapshot: Snapshot) => Reply): Reply {
     try {
-      return work(this.#shared ?? this.#begin());
+      return work(this.#sharedSnapshot ?? this.#begin());
     } finally {
       this.#end();
     }
@@ -148,14 +148,14 @@ class SqliteReader implements Reader {
     this.#connection.begin();
     const { schemaIndex, index: appliedIndex } = this.#store.readIndexes();
     if (schemaIndex !== this.#schemaIndex) {
-      this.#forgetSchema();
+      this.#invalidateSchema();
       this.#schemaIndex = schemaIndex;
     }
     return { appliedIndex, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
   }
 
   #end(): void {
-    this.#shared = undefined;
+    this.#sharedSnapshot = undefined;
     this.#connection.end();
   }
 
@@ -168,12 +168,12 @@ class SqliteReader implements Reader {
     return this.#authorizer;
   }
 
-  #forgetSchema(): void {
+  #invalidateSchema(): void {
     this.#authorizer?.close();
     this.#authorizer = undefined;
-    this.#queries.forgetPrepared();
+    this.#queries.invalidatePrepared();
     // SQLite detects schema changes by itself, but not new statistics.
-    this.#connection.engine.readSchemaAgain();
+    this.#connection.engine.reloadSchema();
   }
 }
 

@@ -1,7 +1,11 @@
 // Validates the header, pages, metadata and schema of a received snapshot. As SQLite advises for
 // untrusted files, it is opened read-only with trusted_schema off, in a process that can be killed.
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
+import {
+  applySettings,
+  checkSqliteVersion,
+  readerSettings,
+} from '#db/storage/connection-settings.ts';
 import { clusterKey, hasMetadataTables, PositionStore } from '#db/storage/position.ts';
 import { storedConfiguration } from '#db/storage/stored-configuration.ts';
 import { CodedError } from '#errors.ts';
@@ -9,7 +13,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Membership } from '#raft/membership.ts';
 import { checkSchema } from './check-schema.ts';
-import { damagedPagesOfCopy } from './find-damage.ts';
+import { findPageDamageInCopy } from './find-damage.ts';
 import { checkHeader } from './snapshot-file.ts';
 
 /** The metadata of a validated snapshot. */
@@ -40,44 +44,46 @@ export const checkSnapshot = (
   expected: ExpectedSnapshot,
   files: FileSystem,
 ): CheckedSnapshot => {
-  checkHeader(path, files, refuseSnapshot);
+  checkHeader(path, files, invalidSnapshotError);
   try {
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
     try {
-      checkVersion(engine);
+      checkSqliteVersion(engine);
       applySettings(engine, readerSettings);
-      const found = damagedPagesOfCopy(engine, path);
-      if (found !== undefined) throw refuseSnapshot(`its pages are damaged: ${found}`);
+      const damage = findPageDamageInCopy(engine, path);
+      if (damage !== undefined) throw invalidSnapshotError(`its pages are damaged: ${damage}`);
       return checkContent(engine, expected);
     } finally {
       engine.close();
     }
   } catch (thrown) {
-    const sql = sqlErrorFrom(thrown);
-    throw sql === undefined ? thrown : refuseSnapshot(`SQLite says "${sql.message}"`, thrown);
+    const error = sqlErrorFrom(thrown);
+    throw error === undefined
+      ? thrown
+      : invalidSnapshotError(`SQLite says "${error.message}"`, thrown);
   }
 };
 
 const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapshot => {
-  if (!hasMetadataTables(engine)) throw refuseSnapshot('it is not a Stockade database');
+  if (!hasMetadataTables(engine)) throw invalidSnapshotError('it is not a Stockade database');
   const store = new PositionStore(engine);
   const { index, term } = store.read();
   if (index !== expected.index || term !== expected.term) {
-    throw refuseSnapshot(
+    throw invalidSnapshotError(
       `it ends at entry ${index} of term ${term}, not ${expected.index} of ${expected.term}`,
     );
   }
   if (store.readValue(clusterKey) !== expected.cluster)
-    throw refuseSnapshot('it belongs to another cluster');
+    throw invalidSnapshotError('it belongs to another cluster');
   const { membership, clusterRecord } = storedConfiguration(store);
-  if (membership.voters.length === 0) throw refuseSnapshot('it names no voters');
+  if (membership.voters.length === 0) throw invalidSnapshotError('it names no voters');
   requireRecord(clusterRecord);
   return {
     index,
     term,
     membership,
     clusterRecord,
-    active: checkSchema(engine, refuseSnapshot, true),
+    active: checkSchema(engine, invalidSnapshotError, true),
   };
 };
 
@@ -86,12 +92,12 @@ const requireRecord = (encoded: string): void => {
   try {
     decodeClusterRecord(Buffer.from(encoded, 'base64'));
   } catch {
-    throw refuseSnapshot('its record of the members cannot be read');
+    throw invalidSnapshotError('its cluster record cannot be read');
   }
 };
 
-/** The error for an invalid snapshot; `reason` completes its sentence. */
-export const refuseSnapshot = (reason: string, cause?: unknown): CodedError =>
+/** The error for an invalid snapshot; `reason` is appended to the message. */
+export const invalidSnapshotError = (reason: string, cause?: unknown): CodedError =>
   new CodedError('bad_request', `the snapshot is refused: ${reason}`, {
     hint: 'The current database stays in use. The leader sends another snapshot automatically.',
     cause,

@@ -9,14 +9,14 @@ import { requireDiskSpace } from './snapshot-file.ts';
 /**
  * Copies the committed state to a new file at `path`.
  *
- * @param times the free space required, in multiples of the database's size
+ * @param spaceFactor the free space required, in multiples of the database's size
  * @param inspect runs before the copy, in the same read transaction
  * @throws CodedError `disk_full`, `data_directory_foreign`; SQLite and file system errors
  */
 export const copyDatabase = async (
   dataDirectory: string,
   path: string,
-  times: number,
+  spaceFactor: number,
   files: FileSystem,
   inspect: (snapshot: Engine) => void = () => undefined,
 ): Promise<void> => {
@@ -27,9 +27,9 @@ export const copyDatabase = async (
     engine.execute('BEGIN');
     const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));
     const pageBytes = Number(engine.value('SELECT page_size FROM temp.pragma_page_size'));
-    requireDiskSpace(dirname(path), times * pages * pageBytes, files);
+    requireDiskSpace(dirname(path), spaceFactor * pages * pageBytes, files);
     inspect(engine);
-    await engine.copyTo(path, () => writeOut(path, files));
+    await engine.copyTo(path, () => syncCopy(path, files));
     engine.execute('ROLLBACK');
   } finally {
     engine.close();
@@ -37,7 +37,7 @@ export const copyDatabase = async (
 };
 
 /** Syncs as the copy proceeds. One large flush at the end would stall the Raft log's syncs. */
-const writeOut = (path: string, files: FileSystem): void => {
+const syncCopy = (path: string, files: FileSystem): void => {
   const copy = files.open(path, 'read');
   try {
     copy.syncData();

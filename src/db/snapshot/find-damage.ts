@@ -3,31 +3,31 @@
 // snapshot or a restore.
 
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import { columnsOf, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
 import { generatedColumnsOf } from '#sql/generated-columns.ts';
-import { literal } from '#sql/names.ts';
+import { quoteString } from '#sql/names.ts';
 
-const ofPages = /^(?:\*\*\* in database |wrong # of entries in index )/;
+const pageFinding = /^(?:\*\*\* in database |wrong # of entries in index )/;
 
 /**
  * The first page-level problem in a file, if any.
  *
  * @throws SQLite's error if the file is unreadable
  */
-export const damagedPages = (engine: Engine): string | undefined => {
+export const findPageDamage = (engine: Engine): string | undefined => {
   const check = engine.prepare('PRAGMA quick_check(1)');
-  const found = String(unlessFailing(() => check.all(noBindings, false)[0]?.[0]));
-  return ofPages.test(found) ? found : undefined;
+  const finding = String(ignoreStatementError(() => check.all(noBindings, false)[0]?.[0]));
+  return pageFinding.test(finding) ? finding : undefined;
 };
 
 /** Whether a finding is b-tree corruption rather than an index that mismatches its table. */
-export const isTreeCorruption = (found: string | undefined): boolean =>
-  found?.startsWith('***') === true;
+export const isTreeCorruption = (finding: string | undefined): boolean =>
+  finding?.startsWith('***') === true;
 
 /** Tables with virtual columns, which SQLite's check computes for each row. */
-const computingTables = (engine: Engine): readonly SchemaObject[] =>
+const tablesWithVirtualColumns = (engine: Engine): readonly SchemaObject[] =>
   tablesOf(engine).filter(
     ({ kind, name }) => kind === 'table' && columnsOf(engine, name).computed.length > 0,
   );
@@ -43,21 +43,21 @@ const withNullExpressions = (sql: string): string => {
 };
 
 /**
- * Like `damagedPages`, in time proportional to the file's size. Virtual columns are replaced with
+ * Like `findPageDamage`, in time proportional to the file's size. Virtual columns are replaced with
  * NULL in a transaction that is rolled back, so the connection must be writable if there are any.
  */
-export const damagedPagesQuickly = (engine: Engine): string | undefined => {
+export const findPageDamageQuickly = (engine: Engine): string | undefined => {
   engine.execute('PRAGMA ignore_check_constraints = ON');
-  const changes = computingTables(engine).map(
-    ({ name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(withNullExpressions(sql))}
-      WHERE type = 'table' AND name = ${literal(name)};`,
+  const changes = tablesWithVirtualColumns(engine).map(
+    ({ name, sql }) => `UPDATE sqlite_schema SET sql = ${quoteString(withNullExpressions(sql))}
+      WHERE type = 'table' AND name = ${quoteString(name)};`,
   );
-  if (changes.length === 0) return damagedPages(engine);
+  if (changes.length === 0) return findPageDamage(engine);
   const reset = 'PRAGMA writable_schema = RESET';
   engine.execute('PRAGMA cache_spill = OFF; BEGIN');
   try {
     engine.executeWithoutDefensive(`PRAGMA writable_schema = ON; ${changes.join('')} ${reset}`);
-    return damagedPages(engine);
+    return findPageDamage(engine);
   } finally {
     if (engine.inTransaction) engine.execute('ROLLBACK');
     engine.execute(reset);
@@ -65,16 +65,16 @@ export const damagedPagesQuickly = (engine: Engine): string | undefined => {
 };
 
 /**
- * Like `damagedPagesQuickly`, for a private file that `reader` has open. It may open a writable
+ * Like `findPageDamageQuickly`, for a private file that `reader` has open. It may open a writable
  * connection, but leaves the file unchanged.
  */
-export const damagedPagesOfCopy = (reader: Engine, path: string): string | undefined => {
-  if (computingTables(reader).length === 0) return damagedPages(reader);
+export const findPageDamageInCopy = (reader: Engine, path: string): string | undefined => {
+  if (tablesWithVirtualColumns(reader).length === 0) return findPageDamage(reader);
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     applySettings(engine, readerSettings);
     engine.execute('PRAGMA journal_mode = MEMORY');
-    return damagedPagesQuickly(engine);
+    return findPageDamageQuickly(engine);
   } finally {
     engine.close();
   }
@@ -89,7 +89,7 @@ export const hasIntactPages = (path: string): boolean => {
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
     try {
       engine.execute('PRAGMA cell_size_check = ON');
-      return !isTreeCorruption(damagedPagesQuickly(engine));
+      return !isTreeCorruption(findPageDamageQuickly(engine));
     } finally {
       engine.close();
     }
@@ -101,7 +101,8 @@ export const hasIntactPages = (path: string): boolean => {
 
 const isStoredNull = (finding: string): boolean => finding.startsWith('NULL value in ');
 
-const ofFullText = /^(?:malformed inverted index |unable to validate the inverted index |fts5: )/;
+const fullTextFinding =
+  /^(?:malformed inverted index |unable to validate the inverted index |fts5: )/;
 
 /** SQLite stops the check of a single table after this many findings. */
 const tableFindingsMax = 100;
@@ -114,16 +115,16 @@ const tableFindingsMax = 100;
  */
 export const checkTable = (engine: Engine, name: string): string => {
   const findings = engine
-    .prepare(`PRAGMA main.integrity_check(${literal(name)})`)
+    .prepare(`PRAGMA main.integrity_check(${quoteString(name)})`)
     .all(noBindings, false)
     .map(([finding]) => String(finding));
   const first = findings.find((finding) => !isStoredNull(finding));
   if (first !== undefined || findings.length < tableFindingsMax) return first ?? 'ok';
   // The NULLs may hide damage. Only the check of the whole database accepts a higher limit.
-  const whole = engine.prepare('PRAGMA main.integrity_check(2147483647)');
-  for (const [value] of whole.iterate(noBindings, false)) {
+  const fullCheck = engine.prepare('PRAGMA main.integrity_check(2147483647)');
+  for (const [value] of fullCheck.iterate(noBindings, false)) {
     const finding = String(value);
-    if (!isStoredNull(finding) && !ofFullText.test(finding)) return finding;
+    if (!isStoredNull(finding) && !fullTextFinding.test(finding)) return finding;
   }
   return 'ok';
 };
@@ -132,7 +133,7 @@ export const checkTable = (engine: Engine, name: string): string => {
 export interface CheckedTable {
   readonly name: string;
   /** `ok`, or what is wrong; undefined: an expression failed before the end. */
-  readonly found: string | undefined;
+  readonly finding: string | undefined;
 }
 
 /**
@@ -147,7 +148,7 @@ export const checkTables = (engine: Engine): readonly CheckedTable[] => {
     ({ virtual }) => virtual?.content === undefined || virtual.module === 'fts5',
   );
   return tables.map(({ name, kind }) => {
-    const find = (): string => checkTable(engine, name);
-    return { name, found: kind === 'table' ? unlessFailing(find) : find() };
+    const check = (): string => checkTable(engine, name);
+    return { name, finding: kind === 'table' ? ignoreStatementError(check) : check() };
   });
 };

@@ -8,13 +8,13 @@ import { pipeline } from 'node:stream/promises';
 import { constants, createZstdCompress } from 'node:zlib';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
-import { emptyDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
+import { ensureEmptyDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, withPeriodicSync } from '#io/large-file.ts';
 import { copyDatabase } from './copy-database.ts';
-import { damagedPagesQuickly, isTreeCorruption } from './find-damage.ts';
-import { chunkBytes, chunksOf, compressionLevel, type SnapshotOffer } from './snapshot-file.ts';
+import { findPageDamageQuickly, isTreeCorruption } from './find-damage.ts';
+import { chunkBytes, compressionLevel, readChunks, type SnapshotOffer } from './snapshot-file.ts';
 
 /** An unlinked snapshot file, which disappears when it is closed or the process exits. */
 export interface CreatedSnapshot {
@@ -26,7 +26,7 @@ export interface CreatedSnapshot {
   close(): void;
 }
 
-export interface MakeSnapshotOptions {
+export interface CreateSnapshotOptions {
   readonly dataDirectory: string;
   /** Check the pages here as well as on the receiver. Off by default. */
   readonly checks?: boolean;
@@ -41,20 +41,20 @@ export interface MakeSnapshotOptions {
  * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed`; SQLite and file
  *   system errors
  */
-export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<CreatedSnapshot> => {
+export const createSnapshot = async (options: CreateSnapshotOptions): Promise<CreatedSnapshot> => {
   const { dataDirectory, files, nowMs } = options;
   const directory = snapshotsDirectory(dataDirectory);
-  emptyDirectory(directory, files);
-  const copy = join(directory, 'copy.sqlite');
-  const since = nowMs();
-  await copyDatabase(dataDirectory, copy, 2, files);
-  const readMs = nowMs() - since;
-  const { index, term } = settleCopy(copy, options.checks === true);
+  ensureEmptyDirectory(directory, files);
+  const copyPath = join(directory, 'copy.sqlite');
+  const startedMs = nowMs();
+  await copyDatabase(dataDirectory, copyPath, 2, files);
+  const readMs = nowMs() - startedMs;
+  const { index, term } = finalizeCopy(copyPath, options.checks === true);
   const path = join(directory, 'snapshot.zst');
   const snapshot = withPeriodicSync(files.create(path));
   // An unlinked file cannot be left behind.
   files.remove(path);
-  const source = files.open(copy, 'write');
+  const source = files.open(copyPath, 'write');
   try {
     const rawBytes = source.status().bytes;
     const { bytes, digest } = await compress(source, rawBytes, snapshot);
@@ -66,20 +66,20 @@ export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<Create
       close: () => dropFile(snapshot),
     };
   } finally {
-    files.remove(copy);
+    files.remove(copyPath);
     dropFile(source);
   }
 };
 
 /** Takes the copy out of WAL mode and returns its position. */
-const settleCopy = (
-  copy: string,
-  checks: boolean,
+const finalizeCopy = (
+  copyPath: string,
+  checkPages: boolean,
 ): { readonly index: number; readonly term: number } => {
-  const engine = openEngine(copy, { readonly: false, busyTimeoutMs: 0 });
+  const engine = openEngine(copyPath, { readonly: false, busyTimeoutMs: 0 });
   try {
     engine.execute('PRAGMA journal_mode = DELETE');
-    const message = checks ? damagedPagesQuickly(engine) : undefined;
+    const message = checkPages ? findPageDamageQuickly(engine) : undefined;
     // An index mismatch may exist on all nodes, so it does not count as local corruption.
     const code = isTreeCorruption(message) ? 'SQLITE_CORRUPT' : 'SQLITE_CORRUPT_INDEX';
     if (message !== undefined) throw new MachineError({ code, message });
@@ -100,7 +100,7 @@ const compress = async (
   const hash = createHash('sha256');
   let bytes = 0;
   await pipeline(
-    Readable.from(chunksOf(source, rawBytes, chunkBytes), { objectMode: false }),
+    Readable.from(readChunks(source, rawBytes, chunkBytes), { objectMode: false }),
     createZstdCompress({ params: { [constants.ZSTD_c_compressionLevel]: compressionLevel } }),
     async (compressed: AsyncIterable<Buffer>) => {
       for await (const chunk of compressed) {

@@ -11,7 +11,7 @@ import {
   claimPath,
   clearDirectory,
   databaseName,
-  emptyDirectory,
+  ensureEmptyDirectory,
   incomingDirectory,
   removeGeneration,
   snapshotGeneration,
@@ -19,10 +19,10 @@ import {
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, withPeriodicSync } from '#io/large-file.ts';
-import { type CheckedSnapshot, checkSnapshot, refuseSnapshot } from './check-snapshot.ts';
+import { type CheckedSnapshot, checkSnapshot, invalidSnapshotError } from './check-snapshot.ts';
 import {
   chunkBytes,
-  chunksOf,
+  readChunks,
   requireDiskSpace,
   type SnapshotOffer,
   windowLogMax,
@@ -42,7 +42,7 @@ export interface ReceivedSnapshot extends CheckedSnapshot {
 }
 
 /** One snapshot that is being received. */
-export class SnapshotIntake {
+export class IncomingSnapshot {
   readonly #options: ReceiveSnapshotOptions;
   readonly #file: OpenFile;
   readonly #hash = createHash('sha256');
@@ -54,16 +54,16 @@ export class SnapshotIntake {
   }
 
   /** Removes the leftovers of earlier snapshots. @throws CodedError `disk_full` */
-  static open(options: ReceiveSnapshotOptions): SnapshotIntake {
+  static open(options: ReceiveSnapshotOptions): IncomingSnapshot {
     const { dataDirectory, offer, files } = options;
     const directory = incomingDirectory(dataDirectory);
-    emptyDirectory(directory, files);
+    ensureEmptyDirectory(directory, files);
     requireDiskSpace(directory, offer.bytes + offer.rawBytes, files);
     const path = join(directory, 'snapshot.zst');
     const file = withPeriodicSync(files.create(path));
     // An unlinked file cannot be left behind.
     files.remove(path);
-    return new SnapshotIntake(options, file);
+    return new IncomingSnapshot(options, file);
   }
 
   /**
@@ -73,7 +73,7 @@ export class SnapshotIntake {
    */
   write(bytes: Uint8Array): void {
     if (this.#bytes + bytes.length > this.#options.offer.bytes) {
-      throw refuseSnapshot('it is longer than announced');
+      throw invalidSnapshotError('it is longer than announced');
     }
     this.#file.write([bytes], this.#bytes);
     this.#hash.update(bytes);
@@ -91,8 +91,9 @@ export class SnapshotIntake {
     const generation = snapshotGeneration(index, term);
     const database = join(incomingDirectory(dataDirectory), generation, databaseName);
     try {
-      if (this.#bytes !== offer.bytes) throw refuseSnapshot('it is shorter than announced');
-      if (this.#hash.digest('hex') !== digest) throw refuseSnapshot('its digest does not match');
+      if (this.#bytes !== offer.bytes) throw invalidSnapshotError('it is shorter than announced');
+      if (this.#hash.digest('hex') !== digest)
+        throw invalidSnapshotError('its digest does not match');
       files.create(claimPath(dataDirectory, generation)).close();
       files.createDirectory(dirname(database));
       await this.#decompress(database);
@@ -124,21 +125,23 @@ export class SnapshotIntake {
     let bytes = 0;
     try {
       await pipeline(
-        Readable.from(chunksOf(this.#file, offer.bytes, chunkBytes), { objectMode: false }),
+        Readable.from(readChunks(this.#file, offer.bytes, chunkBytes), { objectMode: false }),
         createZstdDecompress({ params: { [constants.ZSTD_d_windowLogMax]: windowLogMax } }),
         async (chunks: AsyncIterable<Buffer>) => {
           for await (const chunk of chunks) {
             if (bytes + chunk.length > offer.rawBytes) {
-              throw refuseSnapshot('it unpacks to more than announced');
+              throw invalidSnapshotError('it unpacks to more than announced');
             }
             database.write([chunk], bytes);
             bytes += chunk.length;
           }
         },
       ).catch((cause: unknown) => {
-        throw cause instanceof CodedError ? cause : refuseSnapshot('it cannot be unpacked', cause);
+        throw cause instanceof CodedError
+          ? cause
+          : invalidSnapshotError('it cannot be unpacked', cause);
       });
-      if (bytes !== offer.rawBytes) throw refuseSnapshot('it unpacks to less than announced');
+      if (bytes !== offer.rawBytes) throw invalidSnapshotError('it unpacks to less than announced');
       database.syncData();
     } finally {
       database.close();

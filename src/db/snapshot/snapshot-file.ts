@@ -3,7 +3,7 @@ import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import type { Refuse } from './check-schema.ts';
+import type { ErrorFactory } from './check-schema.ts';
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -38,7 +38,7 @@ export interface SnapshotOffer {
 }
 
 /** Reads the first `bytes` of a file, each chunk into a new buffer. */
-export function* chunksOf(file: OpenFile, bytes: number, chunkBytes: number): Generator<Buffer> {
+export function* readChunks(file: OpenFile, bytes: number, chunkBytes: number): Generator<Buffer> {
   for (let at = 0; at < bytes; at += chunkBytes) {
     const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - at));
     invariant(file.read(chunk, at) === chunk.length, 'a private file does not shrink');
@@ -59,11 +59,13 @@ export const requireDiskSpace = (
   share = 1,
 ): void => {
   const { freeBytes, totalBytes } = files.space(directory);
-  const kept = Math.floor(share * Math.min(reservedFreeBytes, totalBytes * reservedFreeShare));
-  if (freeBytes - bytes >= kept) return;
+  const reservedBytes = Math.floor(
+    share * Math.min(reservedFreeBytes, totalBytes * reservedFreeShare),
+  );
+  if (freeBytes - bytes >= reservedBytes) return;
   throw new CodedError(
     'disk_full',
-    `a copy of the database needs ${bytes} bytes in ${directory}; ${freeBytes} are free, ${kept} must stay free`,
+    `a copy of the database needs ${bytes} bytes in ${directory}; ${freeBytes} are free, ${reservedBytes} must stay free`,
     { hint: 'Free some space on this disk. Snapshots for other nodes are retried automatically.' },
   );
 };
@@ -73,27 +75,28 @@ const headerBytes = 100;
 /**
  * Checks a file's header before SQLite opens it (sqlite.org/fileformat2.html).
  *
- * @throws the error from `refuse` unless the file is a complete, self-contained database
+ * @throws the error from `createError` unless the file is a complete, self-contained database
  */
-export const checkHeader = (path: string, files: FileSystem, refuse: Refuse): void => {
+export const checkHeader = (path: string, files: FileSystem, createError: ErrorFactory): void => {
   const header = Buffer.alloc(headerBytes);
   const file = files.open(path, 'read');
   let fileBytes: number;
   try {
     fileBytes = file.status().bytes;
-    if (file.read(header, 0) < headerBytes) throw refuse('it is not a database');
+    if (file.read(header, 0) < headerBytes) throw createError('it is not a database');
   } finally {
     file.close();
   }
   if (header.toString('latin1', 0, headerMagic.length) !== headerMagic)
-    throw refuse('it is not a database');
+    throw createError('it is not a database');
   const pageBytes = pageBytesFrom(header);
-  const isPower = pageBytes >= 512 && (pageBytes & (pageBytes - 1)) === 0;
-  if (!isPower) throw refuse(`its pages have ${pageBytes} bytes`);
+  const isValidPageSize = pageBytes >= 512 && (pageBytes & (pageBytes - 1)) === 0;
+  if (!isValidPageSize) throw createError(`its page size of ${pageBytes} bytes is invalid`);
   // Version 2 means WAL mode, and no WAL came with the file.
-  if (header[18] !== 1 || header[19] !== 1) throw refuse('it is not complete by itself');
+  if (header[18] !== 1 || header[19] !== 1)
+    throw createError('it is in WAL mode, or has an unknown format version');
   const pages = header.readUInt32BE(28);
   if (pages * pageBytes !== fileBytes) {
-    throw refuse(`its header says ${pages} pages, the file has ${fileBytes} bytes`);
+    throw createError(`its header says ${pages} pages, the file has ${fileBytes} bytes`);
   }
 };

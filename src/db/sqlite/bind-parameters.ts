@@ -5,11 +5,11 @@ import type { ParsedStatement } from '#sql/statement-text.ts';
 import { type Bindings, noBindings, type SqlValue } from './connection.ts';
 
 /** The bindings, or the message of the statement's error. */
-export type Bound =
+export type BindResult =
   | { readonly kind: 'bound'; readonly bindings: Bindings }
   | { readonly kind: 'error'; readonly message: string };
 
-const none: Bound = { kind: 'bound', bindings: noBindings };
+const noParameters: BindResult = { kind: 'bound', bindings: noBindings };
 
 /** Converts a request value to an SQL value. Booleans become 0 and 1. */
 export const sqlValue = (value: Value): SqlValue =>
@@ -29,37 +29,39 @@ const startsWithLetter = /^\p{L}/u;
 const isBadName = ([name]: readonly [string, Value]): boolean => !startsWithLetter.test(name);
 
 /** The supplied values, indexed once for all statements of a text. */
-interface Given {
+interface ValueIndex {
   readonly badName: string | undefined;
   readonly byName: ReadonlyMap<string | undefined, Value>;
   /** By 1-based position among all values, including named ones. */
-  readonly byPlace: ReadonlyMap<number, Value>;
+  readonly byPosition: ReadonlyMap<number, Value>;
 }
 
-const known = new WeakMap<Statement, Given>();
+const indexCache = new WeakMap<Statement, ValueIndex>();
 
-const givenWith = (statement: Statement): Given => {
+const indexValues = (statement: Statement): ValueIndex => {
   const { positional, named, places } = statement;
-  const given = known.get(statement) ?? {
+  const index = indexCache.get(statement) ?? {
     badName: named.find(isBadName)?.[0],
     byName: new Map(named),
-    byPlace: new Map(positional.map((value, at) => [places?.[at] ?? at + 1, value])),
+    byPosition: new Map(positional.map((value, at) => [places?.[at] ?? at + 1, value])),
   };
-  if (positional.length + named.length > fewValuesMax) known.set(statement, given);
-  return given;
+  if (positional.length + named.length > uncachedValuesMax) indexCache.set(statement, index);
+  return index;
 };
 
 /** Up to this many values, rebuilding the index is faster than caching it. */
-const fewValuesMax = 32;
+const uncachedValuesMax = 32;
 
 /** The value of each parameter, in index order. */
 const valuesByIndex = (
   parsed: ParsedStatement,
-  { byName, byPlace }: Given,
+  { byName, byPosition }: ValueIndex,
   parameterOffset: number,
 ): readonly SqlValue[] =>
   parsed.parameters.map((name, at) =>
-    sqlValue((byName.has(name) ? byName.get(name) : byPlace.get(parameterOffset + at + 1)) ?? null),
+    sqlValue(
+      (byName.has(name) ? byName.get(name) : byPosition.get(parameterOffset + at + 1)) ?? null,
+    ),
   );
 
 const namedBindings = (parsed: ParsedStatement, values: readonly SqlValue[]): Bindings => {
@@ -81,7 +83,7 @@ export const nullBindings = (parsed: ParsedStatement): Bindings =>
   );
 
 /** Finds a name with conflicting values: better-sqlite3 binds `:a` and `@a` by the same key. */
-const boundTwice = (
+const findConflictingName = (
   { parameters }: ParsedStatement,
   values: readonly SqlValue[],
 ): string | undefined => {
@@ -91,7 +93,7 @@ const boundTwice = (
   );
 };
 
-const error = (message: string): Bound => ({ kind: 'error', message });
+const bindError = (message: string): BindResult => ({ kind: 'error', message });
 
 /**
  * Binds the values of `statement` to one statement of its text. `parameterOffset` is the number of
@@ -101,27 +103,30 @@ export const bindParameters = (
   parsed: ParsedStatement,
   statement: Statement,
   parameterOffset: number,
-): Bound => {
+): BindResult => {
   const { positional, named } = statement;
-  const wanted = parsed.parameters.length;
-  const given = positional.length + named.length;
-  const indexed = parsed.named || named.length > 0 ? givenWith(statement) : undefined;
+  const requiredCount = parsed.parameters.length;
+  const suppliedCount = positional.length + named.length;
+  const indexed = parsed.named || named.length > 0 ? indexValues(statement) : undefined;
   if (indexed?.badName !== undefined) {
-    return error(`name ${JSON.stringify(indexed.badName)} does not begin with a letter`);
+    return bindError(`name ${JSON.stringify(indexed.badName)} does not begin with a letter`);
   }
-  if (given - parameterOffset < wanted) {
-    return error(`not enough args to execute query: want ${wanted} got ${given}`);
+  if (suppliedCount - parameterOffset < requiredCount) {
+    return bindError(
+      `not enough args to execute query: want ${requiredCount} got ${suppliedCount}`,
+    );
   }
-  if (wanted === 0) return none;
+  if (requiredCount === 0) return noParameters;
   if (indexed === undefined) {
-    const own =
+    const ownValues =
       parameterOffset === 0
         ? positional
-        : positional.slice(parameterOffset, parameterOffset + wanted);
-    return { kind: 'bound', bindings: { anonymous: plainValues(own, wanted) } };
+        : positional.slice(parameterOffset, parameterOffset + requiredCount);
+    return { kind: 'bound', bindings: { anonymous: plainValues(ownValues, requiredCount) } };
   }
   const values = valuesByIndex(parsed, indexed, parameterOffset);
-  const twice = parsed.named ? boundTwice(parsed, values) : undefined;
-  if (twice !== undefined) return error(`two parameters named ${twice} are given different values`);
+  const conflictingName = parsed.named ? findConflictingName(parsed, values) : undefined;
+  if (conflictingName !== undefined)
+    return bindError(`two parameters named ${conflictingName} are given different values`);
   return { kind: 'bound', bindings: namedBindings(parsed, values) };
 };

@@ -14,7 +14,7 @@ export interface Counters {
 
 /** Temporary, so it is not part of the database file or of snapshots. */
 const table = 'temp._stockade_counters';
-const setText = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
+const setCountersSql = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
   REPLACE INTO ${table}(rowid) SELECT ? FROM n`;
 
 /** Reads and sets the counters of one connection. */
@@ -30,7 +30,7 @@ export class ConnectionCounters {
   constructor(engine: Engine) {
     ConnectionCounters.createTable(engine);
     this.#read = engine.prepare('SELECT changes(), last_insert_rowid()');
-    this.#set = engine.prepare(setText);
+    this.#set = engine.prepare(setCountersSql);
     this.#clear = engine.prepare(`DELETE FROM ${table}`);
   }
 
@@ -66,34 +66,34 @@ export class ConnectionCounters {
 // substrings: a false positive only costs time.
 
 /** Excludes WITH, after which a table named `replace` would be mistaken for the verb. */
-const plainStart = /^\s*(?:insert|replace|update|delete)\s/i;
+const plainWriteStart = /^\s*(?:insert|replace|update|delete)\s/i;
 
 /** A call of either function, or an upsert, which can change rows without setting the rowid. */
-const inStatement = /changes|last_insert_rowid|conflict/i;
+const statementPattern = /changes|last_insert_rowid|conflict/i;
 
 /** A call in a trigger, view or default, or an object whose inserts do not set the rowid. */
-const inSchema = /changes|last_insert_rowid|without|instead|virtual/i;
+const schemaPattern = /changes|last_insert_rowid|without|instead|virtual/i;
 
-const usersObjects = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <> '_stockade_'";
+const userObjectsSql = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <> '_stockade_'";
 
 /** Whether a statement could observe the counters, regardless of the schema. */
 export const statementSeesCounters = ({ text }: ParsedStatement): boolean =>
-  !plainStart.test(text) || inStatement.test(text);
+  !plainWriteStart.test(text) || statementPattern.test(text);
 
 const statementCalls = ({ text, tokens }: ParsedStatement, name: string): boolean =>
   tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && nameOf(text, token) === name);
 
 /** Whether the statement itself calls changes() or last_insert_rowid(). */
 export const statementCallsCounters = (parsed: ParsedStatement): boolean =>
-  inStatement.test(parsed.text) &&
+  statementPattern.test(parsed.text) &&
   (statementCalls(parsed, 'changes') || statementCalls(parsed, 'last_insert_rowid'));
 
 /** Whether this object could let a statement observe the counters. */
-export const objectSeesCounters = ({ sql }: SchemaObject): boolean => inSchema.test(sql);
+export const objectSeesCounters = ({ sql }: SchemaObject): boolean => schemaPattern.test(sql);
 
 /** Whether any object in the schema could let a statement observe the counters. */
 export const schemaSeesCounters = (engine: Engine): boolean =>
   engine
-    .prepare(usersObjects)
+    .prepare(userObjectsSql)
     .all(noBindings, false)
-    .some(([sql]) => inSchema.test(String(sql)));
+    .some(([sql]) => schemaPattern.test(String(sql)));

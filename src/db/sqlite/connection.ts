@@ -60,7 +60,7 @@ export interface Engine {
   /** As `execute`, with SQLITE_DBCONFIG_DEFENSIVE off, so that shadow tables can be changed. */
   executeWithoutDefensive(text: string): void;
   /** Reloads the schema and the statistics. */
-  readSchemaAgain(): void;
+  reloadSchema(): void;
   /** Runs a trusted query and returns the first column of its first row. */
   value(text: string): SqlValue;
   /** Replaces a function for this connection; `parameters` undefined takes any number. */
@@ -136,35 +136,35 @@ type Prepared = Database.Statement<unknown[], unknown>;
 /** Up to this many values are passed as arguments, which is faster than passing an array. */
 const spreadMax = 1024;
 
-const bound = ({ anonymous, named }: Bindings): readonly unknown[] => {
+const toArguments = ({ anonymous, named }: Bindings): readonly unknown[] => {
   if (named !== undefined) return [anonymous, named];
   return anonymous.length <= spreadMax ? anonymous : [anonymous];
 };
 
-const statementOf = (prepared: Prepared): EngineStatement => {
+const wrapStatement = (prepared: Prepared): EngineStatement => {
   if (prepared.reader) prepared.raw(true);
   prepared.safeIntegers(true);
-  let exactNow = true;
+  let isExact = true;
   const setExact = (exact: boolean): void => {
-    if (exact === exactNow) return;
+    if (exact === isExact) return;
     prepared.safeIntegers(exact);
-    exactNow = exact;
+    isExact = exact;
   };
   return {
     returnsRows: prepared.reader,
     readonly: prepared.readonly,
     run: (bindings) => {
       // In exact mode the id is a bigint, although the binding's types do not reflect that.
-      const { changes, lastInsertRowid } = prepared.run(...bound(bindings));
+      const { changes, lastInsertRowid } = prepared.run(...toArguments(bindings));
       return { changes, lastInsertRowid: BigInt(lastInsertRowid) };
     },
     all: (bindings, exact) => {
       setExact(exact);
-      return prepared.all(...bound(bindings)) as SqlValue[][];
+      return prepared.all(...toArguments(bindings)) as SqlValue[][];
     },
     iterate: (bindings, exact) => {
       setExact(exact);
-      return prepared.iterate(...bound(bindings)) as IterableIterator<SqlValue[]>;
+      return prepared.iterate(...toArguments(bindings)) as IterableIterator<SqlValue[]>;
     },
     columns: () => prepared.columns(),
   };
@@ -173,7 +173,7 @@ const statementOf = (prepared: Prepared): EngineStatement => {
 /**
  * Opens a database file, or `:memory:`.
  *
- * @throws what {@link sqlErrorFrom} understands
+ * @throws SQLite errors; see {@link sqlErrorFrom}
  */
 export const openEngine = (path: string, options: EngineOptions): Engine => {
   const database = new Database(path, {
@@ -193,12 +193,12 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
     get inTransaction() {
       return database.inTransaction;
     },
-    prepare: (text) => statementOf(database.prepare(text)),
+    prepare: (text) => wrapStatement(database.prepare(text)),
     execute: (text) => {
       database.exec(text);
     },
     executeWithoutDefensive,
-    readSchemaAgain: () => {
+    reloadSchema: () => {
       // In defensive mode SQLite skips triggers on shadow tables when it loads the schema.
       executeWithoutDefensive('PRAGMA writable_schema = RESET; SELECT count(*) FROM sqlite_schema');
     },

@@ -15,7 +15,7 @@ export interface Instruction {
 }
 
 /** A row of EXPLAIN. */
-export const instructionFrom = (row: readonly unknown[]): Instruction => {
+export const parseInstruction = (row: readonly unknown[]): Instruction => {
   const [address, opcode, p1, p2, p3, p4, p5] = row;
   return {
     address: Number(address),
@@ -28,12 +28,12 @@ export const instructionFrom = (row: readonly unknown[]): Instruction => {
   };
 };
 
-/** The instructions of a statement that can be prepared. @throws what `sqlErrorFrom` understands */
+/** The instructions of a statement that can be prepared. @throws SQLite errors */
 export const explain = (engine: Engine, parsed: ParsedStatement): readonly Instruction[] =>
   engine
     .prepare(parsed.explained ? parsed.text : `EXPLAIN ${parsed.text}`)
     .all(nullBindings(parsed), false)
-    .map(instructionFrom);
+    .map(parseInstruction);
 
 const backwardJumps = new Set([
   'Next',
@@ -81,9 +81,9 @@ export const loopsOf = (code: readonly Instruction[]): readonly Loop[] => {
     const [start, end] = [targetOf(jump), jump.address];
     if (start <= 0 || start > end || end >= prologue) return [];
     // A jump to a subroutine's shared exit is not a loop. GROUP BY with LIMIT sets a flag first.
-    const out =
+    const exit =
       code[start]?.opcode === 'Integer' && jump.opcode === 'DecrJumpZero' ? start + 1 : start;
-    return code[out]?.opcode === 'Return' ? [] : [{ start, end }];
+    return code[exit]?.opcode === 'Return' ? [] : [{ start, end }];
   });
 };
 

@@ -1,14 +1,14 @@
 // Encodes values as JSON exactly as Go's encoding/json does, for compatibility with rqlite.
 
 // Go also escapes HTML markup, U+2028 and U+2029.
-const special = /[\p{Cc}"\\<>&\u2028\u2029]/u;
+const needsEscape = /[\p{Cc}"\\<>&\u2028\u2029]/u;
 
 const unicodeEscape = (character: string): string =>
   `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
 /** A string with its quotes. */
 export const jsonString = (text: string): string =>
-  special.test(text) ? escapeMarkup(JSON.stringify(text.toWellFormed())) : `"${text}"`;
+  needsEscape.test(text) ? escapeMarkup(JSON.stringify(text.toWellFormed())) : `"${text}"`;
 
 /** A REAL: shortest form that reads back equal; JSON has no infinities, they become null. */
 export const jsonReal = (value: number): string => {
@@ -23,7 +23,9 @@ const markupCharacters = ['<', '>', '&', '\u2028', '\u2029'];
 
 /** Adds Go's extra escapes to JSON. Most input needs none, and `includes` is faster. */
 export const escapeMarkup = (json: string): string =>
-  markupCharacters.some((one) => json.includes(one)) ? json.replace(markup, unicodeEscape) : json;
+  markupCharacters.some((character) => json.includes(character))
+    ? json.replace(markup, unicodeEscape)
+    : json;
 
 /** Escaping grows a text at most sixfold, which stays far below V8's string limit. */
 export const plainCharactersMax = 4 * 1024 * 1024;
@@ -36,26 +38,26 @@ export const jsonOfPlainRows = (
   rows: readonly (readonly unknown[])[],
   charactersMax: number,
 ): string | undefined => {
-  let left = Math.min(charactersMax, plainCharactersMax);
+  let charactersLeft = Math.min(charactersMax, plainCharactersMax);
   for (const row of rows) {
-    left -= row.length;
+    charactersLeft -= row.length;
     for (const value of row) {
-      if (typeof value === 'string') left -= value.length;
+      if (typeof value === 'string') charactersLeft -= value.length;
       else if (value !== null && !isPlainNumber(value)) return undefined;
     }
   }
-  return left < 0 ? undefined : escapeMarkup(JSON.stringify(rows)).slice(1, -1);
+  return charactersLeft < 0 ? undefined : escapeMarkup(JSON.stringify(rows)).slice(1, -1);
 };
 
 const isPlainNumber = (value: unknown): boolean =>
   typeof value === 'number' && Math.abs(value) <= Number.MAX_SAFE_INTEGER && !Object.is(value, -0);
 
-const textOf = (bytes: Uint8Array): string =>
+const decodeUtf8 = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 
 /** Bytes as text: every byte that is not part of valid UTF-8 becomes one U+FFFD, as in Go. */
 export const textFromBytes = (bytes: Uint8Array): string => {
-  const text = textOf(bytes);
+  const text = decodeUtf8(bytes);
   // The decoder joins the bytes of a cut-off sequence into one replacement; Go does not.
   if (!text.includes('\ufffd')) return text;
   return validRunsOf(bytes).join('\ufffd');
@@ -68,13 +70,13 @@ const sequenceLength = (first: number): number =>
 const characterLength = (bytes: Uint8Array, at: number): number => {
   const first = bytes[at] ?? 0;
   const length = sequenceLength(first);
-  for (let more = 1; more < length; more += 1) {
-    if (((bytes[at + more] ?? 0) & 0xc0) !== 0x80) return 0;
+  for (let offset = 1; offset < length; offset += 1) {
+    if (((bytes[at + offset] ?? 0) & 0xc0) !== 0x80) return 0;
   }
   const second = bytes[at + 1] ?? 0;
   const isOverlong = (first === 0xe0 && second < 0xa0) || (first === 0xf0 && second < 0x90);
-  const isNoScalar = (first === 0xed && second > 0x9f) || (first === 0xf4 && second > 0x8f);
-  return isOverlong || isNoScalar ? 0 : length;
+  const isOutOfRange = (first === 0xed && second > 0x9f) || (first === 0xf4 && second > 0x8f);
+  return isOverlong || isOutOfRange ? 0 : length;
 };
 
 /** Splits the input at each invalid byte. */

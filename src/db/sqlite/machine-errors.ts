@@ -29,11 +29,11 @@ const deterministicCodes = new Set([
 /** Whether a result code reports a local condition, such as an I/O error or a lock. */
 export const isMachineError = (code: string): boolean => {
   if (deterministicCodes.has(code)) return false;
-  const short = code.replace(/^SQLITE_/, '');
+  const name = code.replace(/^SQLITE_/, '');
   return (
-    machineCodes.includes(short) ||
-    short.startsWith('CORRUPT_') ||
-    machineFamilies.some((family) => short === family || short.startsWith(`${family}_`))
+    machineCodes.includes(name) ||
+    name.startsWith('CORRUPT_') ||
+    machineFamilies.some((family) => name === family || name.startsWith(`${family}_`))
   );
 };
 
@@ -53,13 +53,13 @@ const adviceFor = ({ code }: SqlError): string =>
     ? damageAdvice
     : 'check that the disk is healthy and not read-only, then restart';
 
-/** Builds `disk_full` or `storage_failed` for the operator. `what` names the failed action. */
-export const machineFault = (what: string, cause: SqlError): CodedError => {
-  const full = cause.code === 'SQLITE_FULL';
+/** Builds `disk_full` or `storage_failed` for the operator. `action` names the failed action. */
+export const machineFault = (action: string, cause: SqlError): CodedError => {
+  const isFull = cause.code === 'SQLITE_FULL';
   return new CodedError(
-    full ? 'disk_full' : 'storage_failed',
-    `${what}: ${cause.message} (${cause.code})`,
-    { hint: full ? 'free some disk space, then restart' : adviceFor(cause), cause },
+    isFull ? 'disk_full' : 'storage_failed',
+    `${action}: ${cause.message} (${cause.code})`,
+    { hint: isFull ? 'free some disk space, then restart' : adviceFor(cause), cause },
   );
 };
 
@@ -74,7 +74,7 @@ export const statementErrorFrom = (thrown: unknown, verb = ''): SqlError => {
 };
 
 /** Runs `work`. Returns undefined after a statement error, and rethrows any other error. */
-export const unlessFailing = <Result>(work: () => Result): Result | undefined => {
+export const ignoreStatementError = <Result>(work: () => Result): Result | undefined => {
   try {
     return work();
   } catch (thrown) {

@@ -7,7 +7,7 @@ import { hranaError, hranaResult, hranaValue } from './hrana-results.ts';
 import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from './json-text.ts';
 
 /** Limits on the results of one request. A result that exceeds one is replaced by an error. */
-export interface ResultBounds {
+export interface ResultLimits {
   readonly rowsMax: number;
   readonly bytesMax: number;
 }
@@ -18,14 +18,14 @@ const isHrana = (render: number): boolean => (render & renderBits.hrana) !== 0;
 
 const limitSettings = { rows: 'db.maxRows', bytes: 'db.maxBytes' };
 
-const tooLarge = (limit: number, unit: 'rows' | 'bytes'): string =>
+const tooLargeMessage = (limit: number, unit: 'rows' | 'bytes'): string =>
   `result too large: more than ${limit} ${unit}; select less, or raise ${limitSettings[unit]}`;
 
-/** The element, or an error in its place when it is longer than `bytesMax` in UTF-8. */
-export const withinBytes = (element: string, bytesMax: number, render: number): string => {
+/** Returns a JSON element of `results`, or an error element if it exceeds `bytesMax` in UTF-8. */
+export const enforceByteLimit = (element: string, bytesMax: number, render: number): string => {
   // A UTF-16 unit is at most three bytes of UTF-8, so most elements need no counting.
   if (element.length * 3 <= bytesMax || Buffer.byteLength(element) <= bytesMax) return element;
-  return errorText(render, tooLarge(bytesMax, 'bytes'), true, tooLargeCode);
+  return formatErrorResult(render, tooLargeMessage(bytesMax, 'bytes'), true, tooLargeCode);
 };
 
 /** Raised while a row is encoded; the statement's result becomes this error. */
@@ -35,8 +35,8 @@ export class ResultError extends Error {
 }
 
 /** Raised when a number may be a rounded integer. The caller must read again in exact mode. */
-export class NeedsExact extends Error {
-  override readonly name = 'NeedsExact';
+export class PrecisionLossError extends Error {
+  override readonly name = 'PrecisionLossError';
 }
 
 /** Doubles cannot represent every integer above this value. */
@@ -85,8 +85,8 @@ export const shapeOf = (columns: readonly EngineColumn[]): ResultShape => {
   const names = columns.map(({ name }) => name);
   return {
     names,
-    namesText: list(names),
-    typesText: list(types),
+    namesText: jsonStringArray(names),
+    typesText: jsonStringArray(types),
     hranaColumns: JSON.stringify(columns.map(({ name, type }) => ({ name, decltype: type }))),
     qualifiedNames: columns.map(({ name, table }) => (table === null ? name : `${table}.${name}`)),
     types,
@@ -115,7 +115,7 @@ const jsonValue = (value: SqlValue, kind: ColumnKind, blobArray: boolean): strin
   return asText ? jsonString(textFromBytes(value)) : jsonBytes(value, blobArray);
 };
 
-const isLarge = (value: SqlValue): boolean =>
+const mayBeRounded = (value: SqlValue): boolean =>
   typeof value === 'number' && (value >= inexactFrom || value <= -inexactFrom);
 
 const typeOfValue = (value: SqlValue): string => {
@@ -125,7 +125,8 @@ const typeOfValue = (value: SqlValue): string => {
   return typeof value === 'number' ? 'real' : 'text';
 };
 
-const list = (texts: readonly string[]): string => `[${texts.map(jsonString).join(',')}]`;
+const jsonStringArray = (texts: readonly string[]): string =>
+  `[${texts.map(jsonString).join(',')}]`;
 
 /** UTF-8 order, which is what Go sorts by; UTF-16 order differs beyond the basic plane. */
 const byBytes = (left: string, right: string): number =>
@@ -141,17 +142,17 @@ const sortedKeys = (names: readonly string[]): readonly Key[] => {
     .map(([name, column]) => [jsonString(name), column]);
 };
 
-const timing = (render: number, seconds: number): string =>
+const timeField = (render: number, seconds: number): string =>
   (render & renderBits.timings) === 0 ? '' : `,"time":${jsonReal(seconds)}`;
 
 /** Writes the rows of one statement; `add` in order, then `finish`. */
-export class RowsText {
+export class RowsEncoder {
   readonly #shape: ResultShape;
   readonly #associative: boolean;
   readonly #blobArray: boolean;
   readonly #hrana: boolean;
   readonly #names: readonly string[];
-  readonly #bounds: ResultBounds;
+  readonly #limits: ResultLimits;
   readonly #keys: readonly Key[];
   readonly #exact: boolean;
   #types: readonly string[];
@@ -160,13 +161,13 @@ export class RowsText {
   #rows = 0;
 
   /** `exact` means that integers arrive as bigint. */
-  constructor(shape: ResultShape, render: number, bounds: ResultBounds, exact = true) {
+  constructor(shape: ResultShape, render: number, limits: ResultLimits, exact = true) {
     this.#exact = exact;
     this.#shape = shape;
     this.#associative = (render & renderBits.associative) !== 0;
     this.#blobArray = (render & renderBits.blobArray) !== 0;
     this.#names = (render & renderBits.qualifyColumns) === 0 ? shape.names : shape.qualifiedNames;
-    this.#bounds = bounds;
+    this.#limits = limits;
     this.#hrana = isHrana(render);
     this.#types = shape.types;
     this.#kinds = (render & renderBits.rawValues) === 0 ? shape.kinds : [];
@@ -175,23 +176,24 @@ export class RowsText {
 
   /**
    * @throws ResultError if a limit is exceeded
-   * @throws NeedsExact
+   * @throws PrecisionLossError
    */
   add(row: readonly SqlValue[]): void {
-    if (this.#rows === 0) this.#firstRow(row);
-    if (!this.#exact && row.some(isLarge)) throw new NeedsExact();
+    if (this.#rows === 0) this.#inferTypes(row);
+    if (!this.#exact && row.some(mayBeRounded)) throw new PrecisionLossError();
     this.#rows += 1;
     const separator = this.#rows === 1 ? '' : ',';
-    this.#text += separator + (this.#associative ? this.#object(row) : this.#array(row));
-    if (this.#rows > this.#bounds.rowsMax) {
-      throw new ResultError(tooLarge(this.#bounds.rowsMax, 'rows'));
+    this.#text +=
+      separator + (this.#associative ? this.#encodeObject(row) : this.#encodeArray(row));
+    if (this.#rows > this.#limits.rowsMax) {
+      throw new ResultError(tooLargeMessage(this.#limits.rowsMax, 'rows'));
     }
     this.#checkBytes(this.#text.length);
   }
 
   /** Equivalent to calling {@link add} for every row of the result. */
   addAll(rows: readonly (readonly SqlValue[])[]): void {
-    const { rowsMax, bytesMax } = this.#bounds;
+    const { rowsMax, bytesMax } = this.#limits;
     const isPlain = this.isPlain && rows.length <= rowsMax;
     const text = isPlain ? jsonOfPlainRows(rows, bytesMax) : undefined;
     if (text === undefined) {
@@ -223,7 +225,7 @@ export class RowsText {
     if (this.#hrana) {
       return hranaResult(this.#shape.hranaColumns, this.#text, rowsAffected, lastInsertId);
     }
-    const time = timing(render, seconds);
+    const time = timeField(render, seconds);
     if (this.#associative) {
       const types = this.#keys.map(([key, at]) => `${key}:${jsonString(this.#types[at] ?? '')}`);
       return `{"types":{${types.join(',')}},"rows":[${this.#text}]${time}}`;
@@ -231,53 +233,53 @@ export class RowsText {
     if (this.#names.length === 0) return '{}';
     const values = this.#rows === 0 ? '' : `,"values":[${this.#text}]`;
     const shape = this.#shape;
-    const names = this.#names === shape.names ? shape.namesText : list(this.#names);
-    const types = this.#types === shape.types ? shape.typesText : list(this.#types);
+    const names = this.#names === shape.names ? shape.namesText : jsonStringArray(this.#names);
+    const types = this.#types === shape.types ? shape.typesText : jsonStringArray(this.#types);
     return `{"columns":${names},"types":${types}${values}${time}}`;
   }
 
-  #firstRow(row: readonly SqlValue[]): void {
+  #inferTypes(row: readonly SqlValue[]): void {
     if (!this.#types.includes('')) return;
     this.#types = this.#types.map((type, at) =>
       type === '' ? typeOfValue(row[at] ?? null) : type,
     );
   }
 
-  #array(row: readonly SqlValue[]): string {
+  #encodeArray(row: readonly SqlValue[]): string {
     const kinds = this.#kinds;
     let text = '[';
     for (let at = 0; at < row.length; at++) {
       if (at > 0) text += ',';
-      text += this.#value(row[at] ?? null, kinds[at] ?? 'plain');
+      text += this.#encodeValue(row[at] ?? null, kinds[at] ?? 'plain');
       this.#checkBytes(text.length);
     }
     return `${text}]`;
   }
 
-  #object(row: readonly SqlValue[]): string {
+  #encodeObject(row: readonly SqlValue[]): string {
     let text = '{';
     for (const [key, at] of this.#keys) {
       if (text.length > 1) text += ',';
-      text += `${key}:${this.#value(row[at] ?? null, this.#kinds[at] ?? 'plain')}`;
+      text += `${key}:${this.#encodeValue(row[at] ?? null, this.#kinds[at] ?? 'plain')}`;
       this.#checkBytes(text.length);
     }
     return `${text}}`;
   }
 
-  #value(value: SqlValue, kind: ColumnKind): string {
+  #encodeValue(value: SqlValue, kind: ColumnKind): string {
     // Check first: encoding a huge value could exceed V8's string limit.
     if (typeof value === 'string' || value instanceof Uint8Array) this.#checkBytes(value.length);
     return this.#hrana ? hranaValue(value) : jsonValue(value, kind, this.#blobArray);
   }
 
   #checkBytes(length: number): void {
-    if (length > this.#bounds.bytesMax)
-      throw new ResultError(tooLarge(this.#bounds.bytesMax, 'bytes'));
+    if (length > this.#limits.bytesMax)
+      throw new ResultError(tooLargeMessage(this.#limits.bytesMax, 'bytes'));
   }
 }
 
 /** The element for a statement that was run for its effect; zeros are left out. */
-export const writeText = (
+export const formatWriteResult = (
   render: number,
   lastInsertId: bigint,
   rowsAffected: number,
@@ -291,20 +293,25 @@ export const writeText = (
     return `{"last_insert_id":${Number.isSafeInteger(id) ? id : lastInsertId},"rows_affected":1}`;
   }
   const rows = rowsAffected === 0 ? '' : `,"rows_affected":${rowsAffected}`;
-  const none = (render & renderBits.associative) === 0 ? '' : ',"rows":null';
-  const rest = `${rows}${timing(render, seconds)}${none}`;
+  const nullRows = (render & renderBits.associative) === 0 ? '' : ',"rows":null';
+  const rest = `${rows}${timeField(render, seconds)}${nullRows}`;
   return lastInsertId === 0n ? `{${rest.slice(1)}}` : `{"last_insert_id":${lastInsertId}${rest}}`;
 };
 
 /** The element for a query text that contains no statement. */
-export const emptyReadText = (render: number, seconds: number): string => {
+export const formatEmptyResult = (render: number, seconds: number): string => {
   if (isHrana(render)) return hranaResult('[]', '');
   const rows = (render & renderBits.associative) === 0 ? '' : ',"rows":[]';
-  return `{${`${rows}${timing(render, seconds)}`.slice(1)}}`;
+  return `{${`${rows}${timeField(render, seconds)}`.slice(1)}}`;
 };
 
 /** The element for a statement that failed; `asRead` adds the empty rows of associative reads. */
-export const errorText = (render: number, message: string, asRead: boolean, code = ''): string => {
+export const formatErrorResult = (
+  render: number,
+  message: string,
+  asRead: boolean,
+  code = '',
+): string => {
   if (isHrana(render)) return hranaError(message, code);
   const rows = asRead && (render & renderBits.associative) !== 0 ? '"rows":[],' : '';
   return `{${rows}"error":${jsonString(message)}}`;
@@ -317,7 +324,7 @@ const messageCharactersMax = 1000;
 const messageCharactersMin = 60;
 
 /** Truncates the error message of a write. `bytesLeft` is the remaining result budget. */
-export const shortened = (message: string, bytesLeft: number): string => {
+export const truncateMessage = (message: string, bytesLeft: number): string => {
   const length = bytesLeft > 0 ? messageCharactersMax : messageCharactersMin;
   return message.length > length ? `${message.slice(0, length).toWellFormed()}...` : message;
 };
@@ -325,7 +332,7 @@ export const shortened = (message: string, bytesLeft: number): string => {
 // Like rqlite, columns declared `date`, `datetime` or `timestamp` are returned as RFC 3339. Text
 // that is not a time is returned unchanged, where rqlite returns the year 1.
 
-const layout =
+const timePattern =
   /^(\d{4})-(\d\d)-(\d\d)(?:[ T](\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d+))?([+-]\d\d:\d\d)?)?)?$/;
 
 const daysInMonth = (year: number, month: number): number =>
@@ -334,20 +341,20 @@ const daysInMonth = (year: number, month: number): number =>
 const inRange = (value: number, min: number, max: number): boolean => value >= min && value <= max;
 
 /** Nanoseconds at most, without trailing zeros. */
-const fractionOf = (digits: string | undefined): string => {
-  const kept = (digits ?? '').slice(0, 9).replace(/0+$/, '');
-  return kept === '' ? '' : `.${kept}`;
+const formatFraction = (digits: string | undefined): string => {
+  const significant = (digits ?? '').slice(0, 9).replace(/0+$/, '');
+  return significant === '' ? '' : `.${significant}`;
 };
 
-const offsetOf = (offset: string | undefined): string =>
+const formatOffset = (offset: string | undefined): string =>
   offset === undefined || offset.slice(1) === '00:00' ? 'Z' : offset;
 
-const offsetValid = (offset: string | undefined): boolean =>
+const isValidOffset = (offset: string | undefined): boolean =>
   offset === undefined || (Number(offset.slice(1, 3)) <= 24 && Number(offset.slice(4)) < 60);
 
 /** Converts to RFC 3339, or returns the text unchanged if it is not a valid time. */
 const timeFromText = (text: string): string => {
-  const match = layout.exec(text.endsWith('Z') ? text.slice(0, -1) : text);
+  const match = timePattern.exec(text.endsWith('Z') ? text.slice(0, -1) : text);
   if (match === null) return text;
   const [, year = '', month = '', day = '', hour = '0', minute = '00', second = '00'] = match;
   const [fraction, offset] = match.slice(7);
@@ -357,10 +364,10 @@ const timeFromText = (text: string): string => {
     Number(hour) < 24 &&
     Number(minute) < 60 &&
     Number(second) < 60 &&
-    offsetValid(offset);
+    isValidOffset(offset);
   if (!valid) return text;
-  const clock = `${hour.padStart(2, '0')}:${minute}:${second}${fractionOf(fraction)}`;
-  return `${year}-${month}-${day}T${clock}${offsetOf(offset)}`;
+  const clock = `${hour.padStart(2, '0')}:${minute}:${second}${formatFraction(fraction)}`;
+  return `${year}-${month}-${day}T${clock}${formatOffset(offset)}`;
 };
 
 /** Larger integers are read as milliseconds instead of seconds. */

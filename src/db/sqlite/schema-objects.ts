@@ -1,8 +1,8 @@
 // Lists schema objects from sqlite_schema. `PRAGMA table_list` is avoided because it prepares every
 // view, which can take arbitrarily long.
-import { folded, rowidNames } from '#sql/names.ts';
+import { foldCase, rowidNames } from '#sql/names.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
-import { type VirtualTable, virtualTableFrom } from '#sql/virtual-tables.ts';
+import { parseVirtualTable, type VirtualTable } from '#sql/virtual-tables.ts';
 import { type Engine, noBindings } from './connection.ts';
 
 /** A row of sqlite_schema. */
@@ -24,13 +24,13 @@ export interface TableKind {
 }
 
 /** The casts are for loaded files, which may store other types in these columns. */
-const objectsText = `SELECT lower(type), CAST(name AS TEXT), CAST(tbl_name AS TEXT),
+const objectsSql = `SELECT lower(type), CAST(name AS TEXT), CAST(tbl_name AS TEXT),
   CAST(sql AS TEXT) FROM main.sqlite_schema WHERE sql IS NOT NULL ORDER BY rowid`;
 
 /** All objects that have SQL, oldest first, including Stockade's own. */
 export const objectsOf = (engine: Engine): readonly StoredObject[] =>
   engine
-    .prepare(objectsText)
+    .prepare(objectsSql)
     .all(noBindings, false)
     .map(([type, name, table, sql]) => ({
       type: String(type),
@@ -44,11 +44,11 @@ export const tablesAmong = <Row extends SchemaObject>(
   objects: readonly Row[],
 ): readonly (Row & TableKind)[] => {
   const tables = objects.filter(({ type }) => type === 'table');
-  const virtuals = tables.map(({ name, sql }) => virtualTableFrom(name, sql));
+  const virtuals = tables.map(({ name, sql }) => parseVirtualTable(name, sql));
   const reserved = new Set(virtuals.flatMap((virtual) => virtual?.reserved ?? []));
   return tables.map((table, at) => {
     const virtual = virtuals[at];
-    const stored = reserved.size > 0 && reserved.has(folded(table.name)) ? 'shadow' : 'table';
+    const stored = reserved.size > 0 && reserved.has(foldCase(table.name)) ? 'shadow' : 'table';
     return { ...table, kind: virtual === undefined ? stored : 'virtual', virtual };
   });
 };
@@ -75,24 +75,28 @@ export interface Columns {
   readonly rowid: string | undefined;
 }
 
-const columnsText = "SELECT name, hidden FROM temp.pragma_table_xinfo(?, 'main') ORDER BY cid";
-const hiddenAs = { stored: 0, computed: 2 };
+const columnsSql = "SELECT name, hidden FROM temp.pragma_table_xinfo(?, 'main') ORDER BY cid";
+const hiddenFlag = { stored: 0, computed: 2 };
 
 /** Lists a table's columns. @throws SQLite's error for a virtual table that it cannot open */
 export const columnsOf = (engine: Engine, table: string): Columns => {
-  const rows = engine.prepare(columnsText).all({ anonymous: [table] }, false);
-  const named = (kind: number): readonly string[] =>
+  const rows = engine.prepare(columnsSql).all({ anonymous: [table] }, false);
+  const namesOfKind = (kind: number): readonly string[] =>
     rows.filter(([, hidden]) => hidden === kind).map(([name]) => String(name));
-  const taken = new Set(rows.map(([name]) => folded(String(name))));
-  const rowid = rowidNames.find((name) => !taken.has(name));
-  return { stored: named(hiddenAs.stored), computed: named(hiddenAs.computed), rowid };
+  const columnNames = new Set(rows.map(([name]) => foldCase(String(name))));
+  const rowid = rowidNames.find((name) => !columnNames.has(name));
+  return {
+    stored: namesOfKind(hiddenFlag.stored),
+    computed: namesOfKind(hiddenFlag.computed),
+    rowid,
+  };
 };
 
 const loadOrder = ['table', 'index', 'view', 'trigger'];
 
 /** Whether an object is a virtual table. */
 export const isVirtual = ({ type, name, sql }: SchemaObject): boolean =>
-  type === 'table' && virtualTableFrom(name, sql) !== undefined;
+  type === 'table' && parseVirtualTable(name, sql) !== undefined;
 
 /** Sorts objects for creation. Virtual tables come first: they create their shadow tables. */
 export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaObject[] => [
@@ -102,7 +106,7 @@ export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaOb
   ),
 ];
 
-const statisticsText = `SELECT name FROM sqlite_schema
+const statisticsTablesSql = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND name IN ('sqlite_stat1', 'sqlite_stat4')`;
 
 /**
@@ -110,10 +114,10 @@ const statisticsText = `SELECT name FROM sqlite_schema
  * segments of a full-text index depend on rolled-back changes, so replicated state must not be
  * derived from them.
  */
-export const forgetShadowStatistics = (engine: Engine): void => {
+export const deleteShadowStatistics = (engine: Engine): void => {
   const shadows = tablesOf(engine).filter(({ kind }) => kind === 'shadow');
   const names = { anonymous: [JSON.stringify(shadows.map(({ name }) => name))] };
-  for (const [table] of engine.prepare(statisticsText).all(noBindings, false)) {
+  for (const [table] of engine.prepare(statisticsTablesSql).all(noBindings, false)) {
     const text = `DELETE FROM ${String(table)} WHERE tbl IN (SELECT value FROM temp.json_each(?))`;
     engine.prepare(text).run(names);
   }

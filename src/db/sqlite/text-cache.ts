@@ -20,7 +20,7 @@ export interface CachedStatement {
   /** Computed on demand by the writer. */
   writesLast: boolean | undefined;
   /** The variant that returns JSON (encoded-query.ts), prepared on demand by a reader. */
-  encoded: EngineStatement | 'untried' | 'unfit';
+  encoded: EngineStatement | 'untried' | 'unsupported';
 }
 
 /** A text with its statements, prepared when first run. */
@@ -44,12 +44,12 @@ const cachedTextLengthMax = 16_384;
  * Keeps unclassified statements with an illegal token away from SQLite. It might read one as a
  * PRAGMA, and preparing a PRAGMA runs it.
  */
-const refuseUnreadable = ({ access, text, tokens }: ParsedStatement): void => {
+const rejectIllegalToken = ({ access, text, tokens }: ParsedStatement): void => {
   if (access !== 'unknown') return;
   const token = tokens.find(({ kind }) => kind === 'illegal');
   if (token === undefined) return;
-  const unreadable = text.slice(token.start, token.end);
-  throw new StatementError('SQLITE_ERROR', `unrecognized token: "${unreadable}"`);
+  const raw = text.slice(token.start, token.end);
+  throw new StatementError('SQLITE_ERROR', `unrecognized token: "${raw}"`);
 };
 
 /** The texts of one connection. */
@@ -81,37 +81,37 @@ export class TextCache {
   }
 
   get(text: string): CachedText {
-    const known = this.#texts.get(text);
-    if (known !== undefined) return known;
-    const parts = parseText(text);
-    const seesCounters = parts.statements.some(statementSeesCounters);
-    const callsCounters = seesCounters && parts.statements.some(statementCallsCounters);
-    const created: CachedText = {
-      ...parts,
+    const cached = this.#texts.get(text);
+    if (cached !== undefined) return cached;
+    const parsed = parseText(text);
+    const seesCounters = parsed.statements.some(statementSeesCounters);
+    const callsCounters = seesCounters && parsed.statements.some(statementCallsCounters);
+    const entry: CachedText = {
+      ...parsed,
       prepared: [],
       generation: 0,
       seesCounters,
       callsCounters,
     };
-    this.#texts.set(text, created);
-    return created;
+    this.#texts.set(text, entry);
+    return entry;
   }
 
-  /** Prepares statement `at` of a text, if necessary. @throws what `sqlErrorFrom` understands */
+  /** Prepares statement `at` of a text, if necessary. @throws SQLite errors */
   prepare(text: CachedText, at: number): CachedStatement {
     // The caller may hold a text that was evicted or never cached.
     if (text.generation !== this.#generation) text.prepared.length = 0;
     text.generation = this.#generation;
-    const known = text.prepared[at];
-    if (known !== undefined) return known;
+    const cached = text.prepared[at];
+    if (cached !== undefined) return cached;
     const parsed = text.statements[at];
     invariant(parsed !== undefined, 'the statement index is within the text');
-    refuseUnreadable(parsed);
+    rejectIllegalToken(parsed);
     this.#preparations += 1;
     this.garbage.count([parsed.text]);
     const statement = this.#engine.prepare(this.#textOf(parsed));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
-    const created: CachedStatement = {
+    const entry: CachedStatement = {
       statement,
       shape,
       runs: 0,
@@ -120,12 +120,12 @@ export class TextCache {
       writesLast: undefined,
       encoded: 'untried',
     };
-    text.prepared[at] = created;
-    return created;
+    text.prepared[at] = entry;
+    return entry;
   }
 
   /** Call after a schema change, which may alter result columns and types. */
-  forgetPrepared(): void {
+  invalidatePrepared(): void {
     this.#generation += 1;
     for (const text of this.#texts.values()) text.prepared.length = 0;
   }

@@ -13,7 +13,7 @@ import { busyTimeoutMs } from './write-ahead-log.ts';
  * @param database must stay open as long as any connection of this process
  * @throws SQLite and file system errors
  */
-export const checkpointRound = (
+export const runCheckpointRound = (
   paths: DatabasePaths,
   database: OpenFile,
   files: FileSystem,

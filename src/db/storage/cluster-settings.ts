@@ -21,17 +21,17 @@ const foreignKeysName = 'foreign_keys';
 const writer = new WireWriter();
 
 /** Appends the settings to an encoded cluster record, for the first configuration entry. */
-export const withSettings = (members: Uint8Array, settings: ClusterSettings): Buffer => {
+export const withSettings = (clusterRecord: Uint8Array, settings: ClusterSettings): Buffer => {
   writer.start();
   writer.varintField(1, settingsVersion);
   if (settings.foreignKeys) writer.varintField(2, 1);
   const message = writer.finish();
   writer.start();
   writer.bytesField(settingsField, message);
-  return Buffer.concat([members, writer.finish()]);
+  return Buffer.concat([clusterRecord, writer.finish()]);
 };
 
-const settingsFrom = (message: Uint8Array): ClusterSettings => {
+const decodeSettings = (message: Uint8Array): ClusterSettings => {
   const reader = new WireReader(message);
   let version = 0;
   let foreignKeys = false;
@@ -56,16 +56,16 @@ const settingsFrom = (message: Uint8Array): ClusterSettings => {
  */
 export const settingsIn = (context: Uint8Array): ClusterSettings | undefined => {
   const reader = new WireReader(context);
-  let found: ClusterSettings | undefined;
+  let settings: ClusterSettings | undefined;
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag === settingsField * 8 + wireType.bytes) found = settingsFrom(reader.bytes());
+    if (tag === settingsField * 8 + wireType.bytes) settings = decodeSettings(reader.bytes());
     else reader.skip(tag);
   }
-  return found;
+  return settings;
 };
 
-const different = (cluster: ClusterSettings): CodedError =>
+const mismatchError = (cluster: ClusterSettings): CodedError =>
   new CodedError(
     'config_invalid',
     `db.foreignKeys differs from this node's cluster, where it is ${String(cluster.foreignKeys)}`,
@@ -90,14 +90,14 @@ export const openSettings = (
   store: PositionStore,
   configured: ClusterSettings | undefined,
 ): ClusterSettings => {
-  const known = recordedSettings(store);
-  if (known !== undefined && store.read().index > 0) {
-    if (configured !== undefined && configured.foreignKeys !== known.foreignKeys) {
-      throw different(known);
+  const recorded = recordedSettings(store);
+  if (recorded !== undefined && store.read().index > 0) {
+    if (configured !== undefined && configured.foreignKeys !== recorded.foreignKeys) {
+      throw mismatchError(recorded);
     }
-    return known;
+    return recorded;
   }
-  const settings = configured ?? known ?? { foreignKeys: false };
+  const settings = configured ?? recorded ?? { foreignKeys: false };
   store.writeValue(foreignKeysName, settings.foreignKeys ? 1n : 0n);
   return settings;
 };
@@ -110,6 +110,6 @@ export const openSettings = (
 export const requireSettings = (store: PositionStore, context: Uint8Array): void => {
   const cluster = settingsIn(context);
   if (cluster !== undefined && cluster.foreignKeys !== recordedSettings(store)?.foreignKeys) {
-    throw different(cluster);
+    throw mismatchError(cluster);
   }
 };

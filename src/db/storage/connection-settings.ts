@@ -12,7 +12,7 @@ type Setting = readonly [name: string, value: string, readBack: number | string]
 const oldestSqlite = [3, 51, 3] as const;
 
 /** @throws CodedError `storage_failed` for an SQLite that is too old */
-export const checkVersion = (engine: Engine): void => {
+export const checkSqliteVersion = (engine: Engine): void => {
   const version = String(engine.value('SELECT sqlite_version()'));
   const parts = version.split('.').map(Number);
   for (const [at, oldest] of oldestSqlite.entries()) {
@@ -39,11 +39,11 @@ export const applySettings = (engine: Engine, settings: readonly Setting[]): voi
   for (const [name, value, readBack] of settings) {
     engine.execute(`PRAGMA ${name} = ${value}`);
     // mmap_size returns no row if memory mapping is compiled out, which is what we want.
-    const now = engine.value(`PRAGMA ${name}`) ?? readBack;
-    if (now !== readBack) {
+    const actual = engine.value(`PRAGMA ${name}`) ?? readBack;
+    if (actual !== readBack) {
       throw new CodedError(
         'storage_failed',
-        `SQLite did not accept ${name} = ${value}: ${String(now)}`,
+        `SQLite did not accept ${name} = ${value}: ${String(actual)}`,
         {
           hint: 'the file system may not allow it; the data directory needs a local one',
         },
@@ -83,4 +83,4 @@ export const readerSettings: readonly Setting[] = [
 ];
 
 /** Applied to a reader last, because they forbid further setup. */
-export const closingSettings: readonly Setting[] = [['query_only', 'ON', 1]];
+export const finalReaderSettings: readonly Setting[] = [['query_only', 'ON', 1]];

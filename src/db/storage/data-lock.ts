@@ -1,24 +1,20 @@
 // Allows one writer per data directory, through an exclusive SQLite lock on a separate file. The
 // operating system releases it when the process dies.
 
-import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
-import { directoryInUse } from './database-files.ts';
+import { directoryInUseError } from './database-files.ts';
 
 /** A held lock. */
 export interface DataLock {
   release(): void;
 }
 
-const hold = (engine: Engine): void => {
-  engine.execute('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
-};
-
 /** Takes the lock. @throws CodedError `data_directory_in_use` when another process holds it */
-export const takeDataLock = (path: string): DataLock => {
+export const acquireDataLock = (path: string): DataLock => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
-    hold(engine);
+    engine.execute('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
   } catch (thrown) {
     engine.close();
     const code = sqlErrorFrom(thrown)?.code;
@@ -28,7 +24,7 @@ export const takeDataLock = (path: string): DataLock => {
       });
     }
     if (code?.startsWith('SQLITE_BUSY') !== true) throw thrown;
-    throw directoryInUse(path);
+    throw directoryInUseError(path);
   }
   return {
     release: () => {

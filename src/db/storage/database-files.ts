@@ -34,7 +34,7 @@ export const generationsDirectory = (dataDirectory: string): string => join(data
  *
  * @throws CodedError `file_permissions`
  */
-export const makeDirectory = (path: string, files: FileSystem): void => {
+export const ensureDirectory = (path: string, files: FileSystem): void => {
   const status = files.status(path);
   if (status === undefined) {
     files.createDirectory(path);
@@ -45,12 +45,12 @@ export const makeDirectory = (path: string, files: FileSystem): void => {
 };
 
 /** An empty file that only its owner may read; SQLite gives its other files the same mode. */
-const makeFile = (path: string, files: FileSystem): void => {
+const ensureFile = (path: string, files: FileSystem): void => {
   if (files.status(path) === undefined) files.create(path).close();
 };
 
-const foreign = (path: string, what: string): CodedError =>
-  new CodedError('data_directory_foreign', `${path} ${what}`, {
+const foreignDirectoryError = (path: string, problem: string): CodedError =>
+  new CodedError('data_directory_foreign', `${path} ${problem}`, {
     hint: 'check that this is the data directory; if so, see "A damaged database" in docs/guides/recovery.md',
   });
 
@@ -62,7 +62,7 @@ export const readCurrent = (directory: string, files: FileSystem): string => {
   const length = file.read(bytes, 0);
   file.close();
   const generation = bytes.toString('utf8', 0, length).trim();
-  if (!generationPattern.test(generation)) throw foreign(path, 'names no generation');
+  if (!generationPattern.test(generation)) throw foreignDirectoryError(path, 'names no generation');
   return generation;
 };
 
@@ -83,14 +83,14 @@ export const prepareLockFile = (
   files: FileSystem,
   name = 'lock.sqlite',
 ): string => {
-  makeDirectory(dataDirectory, files);
+  ensureDirectory(dataDirectory, files);
   const lock = join(dataDirectory, name);
-  makeFile(lock, files);
+  ensureFile(lock, files);
   return lock;
 };
 
 /** The error for a lock that another process holds. */
-export const directoryInUse = (lock: string): CodedError =>
+export const directoryInUseError = (lock: string): CodedError =>
   new CodedError('data_directory_in_use', `another server holds ${lock}`, {
     hint: 'stop it first, or give this one a data directory of its own',
   });
@@ -100,10 +100,10 @@ export const hasDatabase = (dataDirectory: string, files: FileSystem): boolean =
   const directory = generationsDirectory(dataDirectory);
   if (files.status(directory) === undefined) return false;
   if (files.status(join(directory, 'CURRENT')) !== undefined) return true;
-  const later = files.list(directory).filter((name) => /^[ilv]\d+t\d+$/.test(name));
-  if (later.length === 0) return false;
+  const generations = files.list(directory).filter((name) => /^[ilv]\d+t\d+$/.test(name));
+  if (generations.length === 0) return false;
   throw new CodedError('data_directory_foreign', `${join(directory, 'CURRENT')} is missing`, {
-    hint: `It has mode 0600 and one line, the name of the directory in use: ${later.join(' or ')}.`,
+    hint: `It has mode 0600 and one line, the name of the directory in use: ${generations.join(' or ')}.`,
   });
 };
 
@@ -114,10 +114,10 @@ export const prepareDatabaseFiles = (
 ): DatabasePaths => {
   const { files } = effects;
   const directory = generationsDirectory(dataDirectory);
-  makeDirectory(directory, files);
+  ensureDirectory(directory, files);
   if (!hasDatabase(dataDirectory, files)) {
-    makeDirectory(join(directory, firstGeneration), files);
-    makeFile(pathsOf(directory, firstGeneration).database, files);
+    ensureDirectory(join(directory, firstGeneration), files);
+    ensureFile(pathsOf(directory, firstGeneration).database, files);
     files.syncDirectory(join(directory, firstGeneration));
     writeCurrent(directory, firstGeneration, effects);
   }
@@ -130,24 +130,24 @@ export const prepareDatabaseFiles = (
 export const currentDatabaseFiles = (dataDirectory: string, files: FileSystem): DatabasePaths => {
   const directory = generationsDirectory(dataDirectory);
   if (files.status(join(directory, 'CURRENT')) === undefined) {
-    throw foreign(dataDirectory, 'holds no database');
+    throw foreignDirectoryError(dataDirectory, 'holds no database');
   }
   let generation = readCurrent(directory, files);
   for (;;) {
     const paths = pathsOf(directory, generation);
     if (files.status(paths.database) !== undefined) return paths;
     // A snapshot may have replaced the generation since CURRENT was read.
-    const now = readCurrent(directory, files);
-    if (now === generation) throw foreign(paths.database, 'is missing');
-    generation = now;
+    const latest = readCurrent(directory, files);
+    if (latest === generation) throw foreignDirectoryError(paths.database, 'is missing');
+    generation = latest;
   }
 };
 
 /** Creates the private directory for SQLite's temporary files, and returns its path. */
 export const prepareSpillDirectory = (dataDirectory: string, files: FileSystem): string => {
-  makeDirectory(dataDirectory, files);
+  ensureDirectory(dataDirectory, files);
   const directory = join(dataDirectory, 'spill');
-  makeDirectory(directory, files);
+  ensureDirectory(directory, files);
   return directory;
 };
 

@@ -7,10 +7,10 @@ import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, isDiskFull, removeAll, systemErrorCode } from '#io/file-system.ts';
 import {
+  ensureDirectory,
   type FileEffects,
   fileBytes,
   generationsDirectory,
-  makeDirectory,
   readCurrent,
   writeCurrent,
 } from './database-files.ts';
@@ -57,8 +57,8 @@ export const clearDirectory = (path: string, files: FileSystem): void => {
 };
 
 /** Creates a directory, or clears an existing one. */
-export const emptyDirectory = (path: string, files: FileSystem): void => {
-  makeDirectory(path, files);
+export const ensureEmptyDirectory = (path: string, files: FileSystem): void => {
+  ensureDirectory(path, files);
   clearDirectory(path, files);
 };
 
@@ -122,28 +122,28 @@ export const makeCurrent = (
  * Removes everything but the current and claimed generations, and returns the count. Large
  * databases are retired instead of deleted.
  *
- * @param temporary also remove claims, and unfinished snapshots, loads and backups
+ * @param includeTemporary also remove claims, and unfinished snapshots, loads and backups
  */
 export const removeLeftovers = (
   dataDirectory: string,
-  temporary: boolean,
+  includeTemporary: boolean,
   files: FileSystem,
 ): number => {
-  if (temporary) {
+  if (includeTemporary) {
     clearDirectory(snapshotsDirectory(dataDirectory), files);
     clearDirectory(incomingDirectory(dataDirectory), files);
     clearDirectory(loadingDirectory(dataDirectory), files);
     clearDirectory(uploadsDirectory(dataDirectory), files);
     // The backup directory must exist afterwards.
-    emptyDirectory(backupsDirectory(dataDirectory), files);
+    ensureEmptyDirectory(backupsDirectory(dataDirectory), files);
   }
   const directory = generationsDirectory(dataDirectory);
   const current = readCurrent(directory, files);
-  const others = files
+  const unused = files
     .list(directory)
     .filter((name) => name !== 'CURRENT' && name !== current && !isRetired(name))
     .filter((name) => files.status(claimPath(dataDirectory, name)) === undefined);
-  for (const name of others) {
+  for (const name of unused) {
     keepDiverged(
       dataDirectory,
       { old: join(directory, name), current: join(directory, current) },
@@ -152,17 +152,17 @@ export const removeLeftovers = (
     retire(directory, name, databaseName, files);
     removeAll(join(directory, name), files);
   }
-  if (others.length > 0) files.syncDirectory(directory);
-  return others.length;
+  if (unused.length > 0) files.syncDirectory(directory);
+  return unused.length;
 };
 
 /** Smaller files are deleted at once. */
-export const retiredFromBytes = 16 * 1024 * 1024;
+export const retiredBytesMin = 16 * 1024 * 1024;
 
-const prefix = 'retired-';
+const retiredPrefix = 'retired-';
 
 /** Whether a name among the generations is that of a retired file. */
-export const isRetired = (name: string): boolean => name.startsWith(prefix);
+export const isRetired = (name: string): boolean => name.startsWith(retiredPrefix);
 
 /**
  * Sets a large database file aside for retired-databases.ts to free gradually. The caller then
@@ -171,9 +171,9 @@ export const isRetired = (name: string): boolean => name.startsWith(prefix);
 const retire = (directory: string, generation: string, name: string, files: FileSystem) => {
   const database = join(directory, generation, name);
   if (files.status(join(directory, generation))?.kind !== 'directory') return;
-  if (fileBytes(database, files) < retiredFromBytes) return;
+  if (fileBytes(database, files) < retiredBytesMin) return;
   try {
-    files.rename(database, join(directory, prefix + generation));
+    files.rename(database, join(directory, retiredPrefix + generation));
   } catch (thrown) {
     if (!isDiskFull(thrown)) throw thrown;
   }
@@ -182,7 +182,7 @@ const retire = (directory: string, generation: string, name: string, files: File
 /** Free share of the disk needed to keep both databases: twice that at which writes stop. */
 const freeShareMin = 0.2;
 
-const isMarked = (generation: string, files: FileSystem): boolean =>
+const isQuarantined = (generation: string, files: FileSystem): boolean =>
   files.status(generation)?.kind === 'directory' &&
   files.status(join(generation, quarantineFileName)) !== undefined;
 
@@ -196,13 +196,13 @@ const keepDiverged = (
   files: FileSystem,
 ): void => {
   // A vacuum or a load copies the quarantine mark to its new generation.
-  if (!isMarked(generations.old, files) || isMarked(generations.current, files)) return;
-  const kept = join(dataDirectory, 'diverged');
+  if (!isQuarantined(generations.old, files) || isQuarantined(generations.current, files)) return;
+  const divergedPath = join(dataDirectory, 'diverged');
   const { freeBytes, totalBytes } = files.space(dataDirectory);
   if (freeBytes < freeShareMin * totalBytes) return;
   try {
-    removeAll(kept, files);
-    files.rename(generations.old, kept);
+    removeAll(divergedPath, files);
+    files.rename(generations.old, divergedPath);
     files.syncDirectory(dataDirectory);
   } catch (thrown) {
     // The caller then removes it like any other generation.

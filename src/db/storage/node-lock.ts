@@ -5,19 +5,19 @@ import { DatabaseSync } from 'node:sqlite';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { DataLock } from './data-lock.ts';
-import { directoryInUse, prepareLockFile } from './database-files.ts';
+import { directoryInUseError, prepareLockFile } from './database-files.ts';
 
 const sqliteBusy = 5;
 
 /** Prevents garbage collection, which would release the lock. */
-const held = new Set<DatabaseSync>();
+const heldLocks = new Set<DatabaseSync>();
 
 /**
- * Takes the lock; it ends with the process at the latest.
+ * Acquires the lock. It is released at the latest when the process exits.
  *
  * @throws CodedError `data_directory_in_use`, `storage_failed`
  */
-export const takeNodeLock = (dataDirectory: string, files: FileSystem): DataLock => {
+export const acquireNodeLock = (dataDirectory: string, files: FileSystem): DataLock => {
   const path = prepareLockFile(dataDirectory, files, 'node-lock.sqlite');
   let database: DatabaseSync | undefined;
   try {
@@ -26,20 +26,20 @@ export const takeNodeLock = (dataDirectory: string, files: FileSystem): DataLock
     database.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
   } catch (cause) {
     database?.close();
-    throw faultOf(path, cause);
+    throw lockError(path, cause);
   }
   const holder = database;
-  held.add(holder);
+  heldLocks.add(holder);
   return {
     release: () => {
-      if (held.delete(holder)) holder.close();
+      if (heldLocks.delete(holder)) holder.close();
     },
   };
 };
 
-const faultOf = (path: string, cause: unknown): CodedError =>
+const lockError = (path: string, cause: unknown): CodedError =>
   cause instanceof Error && 'errcode' in cause && cause.errcode === sqliteBusy
-    ? directoryInUse(path)
+    ? directoryInUseError(path)
     : new CodedError('storage_failed', `${path} cannot be locked: ${String(cause)}`, {
         hint: 'it holds no data: unless the disk is at fault, remove it while no node runs',
         cause,

@@ -33,7 +33,7 @@ export const configurationKey = 'configuration';
 export const clusterKey = 'cluster';
 
 /** Before the first entry. */
-const origin: Position = {
+const initialPosition: Position = {
   index: 0,
   term: 0,
   timeMs: 0,
@@ -42,7 +42,7 @@ const origin: Position = {
 };
 
 /** A single row, so that the position costs each transaction only one page. */
-const createMeta = `
+const createMetaSql = `
   CREATE TABLE _stockade_meta (
     key INTEGER PRIMARY KEY CHECK (key = 0),
     applied_index INTEGER NOT NULL,
@@ -52,7 +52,7 @@ const createMeta = `
     chain BLOB NOT NULL
   ) STRICT;`;
 
-const createValues = `
+const createValuesSql = `
   CREATE TABLE _stockade_values (
     name TEXT PRIMARY KEY,
     value ANY NOT NULL
@@ -79,28 +79,28 @@ const positionFrom = (row: readonly SqlValue[]): Position => ({
   chain: bufferFrom(row[4]),
 });
 
-const ownTablesText = `SELECT count(*) FROM sqlite_schema WHERE type = 'table'
+const metadataTablesSql = `SELECT count(*) FROM sqlite_schema WHERE type = 'table'
   AND name IN ('_stockade_meta', '_stockade_values')`;
 
 /** Whether the metadata tables exist. */
-export const hasMetadataTables = (engine: Engine): boolean => engine.value(ownTablesText) === 2;
+export const hasMetadataTables = (engine: Engine): boolean => engine.value(metadataTablesSql) === 2;
 
-const formatText = "SELECT value FROM _stockade_values WHERE name = 'format'";
+const formatVersionSql = "SELECT value FROM _stockade_values WHERE name = 'format'";
 
 /** Creates the tables in a new database. Must run inside a transaction. */
-export const makeTables = (engine: Engine): void => {
+export const createMetadataTables = (engine: Engine): void => {
   if (hasMetadataTables(engine)) return;
-  engine.execute(createMeta + createValues);
+  engine.execute(createMetaSql + createValuesSql);
   engine.execute(`INSERT INTO _stockade_values VALUES ('format', ${formatVersion}), ('epoch', 0)`);
 };
 
-const checkVersion = (engine: Engine): void => {
+const checkFormatVersion = (engine: Engine): void => {
   if (!hasMetadataTables(engine)) {
     throw new CodedError('data_directory_foreign', 'the database was not created by Stockade', {
       hint: 'start a node on this directory first, which creates the metadata tables',
     });
   }
-  const version = engine.value(formatText);
+  const version = engine.value(formatVersionSql);
   if (version === formatVersion) return;
   throw new CodedError(
     'data_directory_foreign',
@@ -121,7 +121,7 @@ export class PositionStore {
 
   /** Opens the tables. @throws CodedError `data_directory_foreign` for another format or none */
   constructor(engine: Engine) {
-    checkVersion(engine);
+    checkFormatVersion(engine);
     this.#engine = engine;
     this.#select = engine.prepare(selectPosition);
     this.#selectIndexes = engine.prepare('SELECT applied_index, schema_index FROM _stockade_meta');
@@ -137,7 +137,7 @@ export class PositionStore {
   /** The stored position. */
   read(): Position {
     const row = this.#select.all(noBindings, false)[0];
-    return row === undefined ? origin : positionFrom(row);
+    return row === undefined ? initialPosition : positionFrom(row);
   }
 
   /** The part of the position that reads need. */
@@ -182,13 +182,13 @@ export class PositionStore {
 }
 
 /** Metadata key of the log time (milliseconds since 1970) at which maintenance last ran. */
-export const maintainedKey = (kind: MaintenanceKind): string => `maintained ${kind}`;
+export const maintenanceKey = (kind: MaintenanceKind): string => `maintained ${kind}`;
 
 /** When each kind of maintenance last ran, so that a new leader can keep the schedule. */
-export const maintainedIn = (store: PositionStore): Readonly<Record<string, number>> =>
+export const readMaintenanceTimes = (store: PositionStore): Readonly<Record<string, number>> =>
   Object.fromEntries(
     maintenanceKinds.flatMap((kind) => {
-      const timeMs = store.readValue(maintainedKey(kind));
+      const timeMs = store.readValue(maintenanceKey(kind));
       return timeMs === null ? [] : [[kind, Number(timeMs)]];
     }),
   );

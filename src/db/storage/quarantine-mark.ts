@@ -47,14 +47,14 @@ export const readQuarantine = (
   const file = files.open(path, 'read');
   try {
     const bytes = Buffer.alloc(fileBytesMax);
-    return markFrom(bytes.toString('utf8', 0, file.read(bytes, 0)));
+    return parseMark(bytes.toString('utf8', 0, file.read(bytes, 0)));
   } finally {
     file.close();
   }
 };
 
-const markFrom = (text: string): QuarantineMark => {
-  const fields = fieldsOf(text);
+const parseMark = (text: string): QuarantineMark => {
+  const fields = parseFields(text);
   const { reason, index, sinceMs } = fields;
   return {
     reason: typeof reason === 'string' ? reason : 'the quarantine file cannot be read',
@@ -63,7 +63,7 @@ const markFrom = (text: string): QuarantineMark => {
   };
 };
 
-const fieldsOf = (text: string): { readonly [key in keyof QuarantineMark]?: unknown } => {
+const parseFields = (text: string): { readonly [key in keyof QuarantineMark]?: unknown } => {
   try {
     const value: unknown = JSON.parse(text);
     return typeof value === 'object' && value !== null ? value : {};

@@ -13,9 +13,9 @@ import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { recordedSettings } from './cluster-settings.ts';
 import {
   applySettings,
-  checkVersion,
-  closingSettings,
+  checkSqliteVersion,
   clusterPragmas,
+  finalReaderSettings,
   readerSettings,
 } from './connection-settings.ts';
 import { PositionStore } from './position.ts';
@@ -30,7 +30,7 @@ export interface QueryConnection {
   begin(): void;
   end(): void;
   /** Whether the connection's state is still as it was opened. */
-  unchanged(): boolean;
+  isUnchanged(): boolean;
 }
 
 /** SQLite's limit of attached databases (SQLITE_MAX_ATTACHED of the engine). */
@@ -43,11 +43,11 @@ const unguessableName = (random: Random): string =>
 const slotNames = (random: Random): readonly string[] =>
   Array.from({ length: slotsMax }, () => unguessableName(random));
 
-const touchText = (slots: readonly string[]): string =>
+const touchSlotsSql = (slots: readonly string[]): string =>
   `SELECT ${slots.map((slot) => `(SELECT count(*) FROM ${slot}.sqlite_schema)`).join(' + ')}`;
 
 /** All connection state that a statement could leak to later ones. */
-const stateText = `SELECT
+const connectionStateSql = `SELECT
   (SELECT group_concat(seq || ' ' || name || ' ' || file, char(10)) FROM temp.pragma_database_list),
   (SELECT query_only FROM temp.pragma_query_only),
   (SELECT trusted_schema FROM temp.pragma_trusted_schema),
@@ -79,7 +79,7 @@ const stateOf = (statement: EngineStatement): string =>
   JSON.stringify(statement.all(noBindings, false));
 
 const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
-  checkVersion(engine);
+  checkSqliteVersion(engine);
   const slots = slotNames(random);
   // With every slot taken ATTACH and VACUUM INTO fail inside SQLite, whatever their text is.
   for (const slot of slots) engine.execute(`ATTACH ':memory:' AS ${slot}`);
@@ -89,12 +89,12 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
   // So that PRAGMA foreign_keys and EXPLAIN show what the writer does.
   const settings = recordedSettings(new PositionStore(engine));
   if (settings !== undefined) applySettings(engine, clusterPragmas(settings));
-  applySettings(engine, closingSettings);
+  applySettings(engine, finalReaderSettings);
   const begin = engine.prepare('BEGIN');
   const end = engine.prepare('ROLLBACK');
-  const touch = engine.prepare(touchText(slots));
-  const state = engine.prepare(stateText);
-  const opened = stateOf(state);
+  const touch = engine.prepare(touchSlotsSql(slots));
+  const state = engine.prepare(connectionStateSql);
+  const initialState = stateOf(state);
   return {
     engine,
     textOf: (parsed) => withVisibleSchema(parsed) + parsed.trailing,
@@ -105,7 +105,7 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
     end: () => {
       if (engine.inTransaction) end.run(noBindings);
     },
-    unchanged: () => !engine.inTransaction && stateOf(state) === opened,
+    isUnchanged: () => !engine.inTransaction && stateOf(state) === initialState,
   };
 };
 

@@ -7,10 +7,10 @@ import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { type FileSystem, removeAll, systemErrorCode } from '#io/file-system.ts';
 import { DroppedFiles } from '#io/large-file.ts';
 import { fileBytes, generationsDirectory } from './database-files.ts';
-import { isRetired, retiredFromBytes } from './generations.ts';
+import { isRetired, retiredBytesMin } from './generations.ts';
 
 /** The pause between steps, each of which delays writes by a few milliseconds. */
-const stepEveryMs = 20;
+const stepIntervalMs = 20;
 
 /** After this the file is unlinked, and its space is freed when the last reader closes it. */
 const readersWaitMs = 60_000;
@@ -51,11 +51,11 @@ export class RetiredDatabases {
     this.#files = files;
     this.#nowMs = nowMs;
     // A previous writer may have left retired files.
-    this.notice();
+    this.scan();
   }
 
   /** Looks for newly retired files. */
-  notice(): void {
+  scan(): void {
     if (this.#paths().length > 0) this.#sinceMs = this.#nowMs();
   }
 
@@ -65,8 +65,8 @@ export class RetiredDatabases {
     if (this.#nowMs() < this.#nextMs) return;
     try {
       const { freeBytes, totalBytes } = this.#files.space(this.#directory);
-      if (freeBytes < freeShareMin * totalBytes) this.removeAtOnce();
-      else if (this.#dropped.isEmpty) this.#takeUnread();
+      if (freeBytes < freeShareMin * totalBytes) this.removeNow();
+      else if (this.#dropped.isEmpty) this.#unlinkNextUnused();
       else this.#dropped.step();
     } catch (thrown) {
       // An undeletable file must not crash every writer. `/reap` tries again.
@@ -74,10 +74,10 @@ export class RetiredDatabases {
       this.#sinceMs = undefined;
       this.close();
     }
-    this.#nextMs = this.#nowMs() + stepEveryMs;
+    this.#nextMs = this.#nowMs() + stepIntervalMs;
   }
 
-  removeAtOnce(): void {
+  removeNow(): void {
     for (const path of this.#paths()) removeAll(path, this.#files);
     this.#sinceMs = undefined;
     this.close();
@@ -93,16 +93,16 @@ export class RetiredDatabases {
     return names.map((name) => join(this.#directory, name));
   }
 
-  #takeUnread(): void {
-    const isLate = this.#nowMs() - (this.#sinceMs ?? 0) > readersWaitMs;
+  #unlinkNextUnused(): void {
+    const waitExpired = this.#nowMs() - (this.#sinceMs ?? 0) > readersWaitMs;
     const [path] = this.#paths();
     if (path === undefined) {
       this.#sinceMs = undefined;
       return;
     }
-    const isLarge = fileBytes(path, this.#files) >= retiredFromBytes;
+    const isLarge = fileBytes(path, this.#files) >= retiredBytesMin;
     const readers = isLarge ? readersOf(path) : 'unknown';
-    if (readers === 'some' && !isLate) return;
+    if (readers === 'some' && !waitExpired) return;
     if (readers === 'none') this.#dropped.add(this.#files.open(path, 'write'));
     this.#files.remove(path);
   }

@@ -16,9 +16,9 @@ const pageBytesOf = (database: string, files: FileSystem): number => {
   return pageBytesFrom(header);
 };
 
-const isInLog = (page: number, log: string, files: FileSystem): boolean => {
-  if (fileBytes(log, files) === 0) return false;
-  const file = files.open(log, 'read');
+const isInWal = (page: number, wal: string, files: FileSystem): boolean => {
+  if (fileBytes(wal, files) === 0) return false;
+  const file = files.open(wal, 'read');
   try {
     const tail = new WalTail(file);
     for (let pages = tail.next(); pages !== undefined; pages = tail.next()) {
@@ -35,49 +35,51 @@ const isInLog = (page: number, log: string, files: FileSystem): boolean => {
  * the rest of a partial one as zeros. A partial page that is also in the WAL is harmless: it comes
  * from an interrupted checkpoint.
  *
- * @param beginsEmpty this is the first generation, which may be empty
+ * @param mayBeEmpty this is the first generation, which may be empty
  * @throws CodedError `storage_failed`
  */
 export const refuseTruncatedFile = (
   { database, writeAheadLog }: DatabasePaths,
-  beginsEmpty: boolean,
+  mayBeEmpty: boolean,
   files: FileSystem,
 ): void => {
-  const refusal = (message: string) =>
+  const corruptionError = (message: string) =>
     machineFault(`${database} is damaged`, { message, code: 'SQLITE_CORRUPT' });
   const bytes = fileBytes(database, files);
-  if (bytes === 0 && !beginsEmpty) throw refusal('it is empty');
+  if (bytes === 0 && !mayBeEmpty) throw corruptionError('it is empty');
   const pageBytes = pageBytesOf(database, files);
   // SQLite either recovers a partial first page from its journal or rejects the file.
   if (pageBytes === 0 || bytes < pageBytes || bytes % pageBytes === 0) return;
   const page = Math.ceil(bytes / pageBytes);
-  if (!isInLog(page, writeAheadLog, files)) throw refusal(`it ends within page ${page}`);
+  if (!isInWal(page, writeAheadLog, files)) throw corruptionError(`it ends within page ${page}`);
 };
 
 // Offsets are from sqlite.org/walformat.html and fileformat.html, section 4.1.
 
 const saltBytes = 8;
-const [saltInIndex, saltInLog, saltInFirstFrame, writtenInIndex] = [32, 16, 40, 96];
+const [indexSaltOffset, walSaltOffset, frameSaltOffset, backfillOffset] = [32, 16, 40, 96];
 
 const readAt = (file: OpenFile, bytes: number, position: number): Buffer => {
-  const read = Buffer.alloc(bytes);
-  file.read(read, position);
-  return read;
+  const buffer = Buffer.alloc(bytes);
+  file.read(buffer, position);
+  return buffer;
 };
 
 /** Also true if the index belongs to another WAL, as it may after a power failure. */
-const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
-  const tail = new WalTail(log);
+const hasIntactCheckpointedFrames = (wal: OpenFile, index: Buffer): boolean => {
+  const tail = new WalTail(wal);
   // If the header is damaged, the first frame has the same salt.
-  const salt = readAt(log, saltBytes, tail.position.salts === '' ? saltInFirstFrame : saltInLog);
+  const salt = readAt(wal, saltBytes, tail.position.salts === '' ? frameSaltOffset : walSaltOffset);
   // The index has the byte order of this machine.
-  const [written = 0] = new Uint32Array(Uint8Array.from(index.subarray(writtenInIndex)).buffer);
-  const isOfThisLog =
+  const [checkpointedFrames = 0] = new Uint32Array(
+    Uint8Array.from(index.subarray(backfillOffset)).buffer,
+  );
+  const matchesWal =
     index.readUInt32BE(0) !== 0 &&
-    salt.equals(index.subarray(saltInIndex, saltInIndex + saltBytes));
-  if (written === 0 || !isOfThisLog) return true;
+    salt.equals(index.subarray(indexSaltOffset, indexSaltOffset + saltBytes));
+  if (checkpointedFrames === 0 || !matchesWal) return true;
   // Only whole transactions are checkpointed.
-  while (tail.position.frames < written) if (tail.next() === undefined) return false;
+  while (tail.position.frames < checkpointedFrames) if (tail.next() === undefined) return false;
   return true;
 };
 
@@ -93,12 +95,12 @@ const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
 export const refuseCorruptWal = (paths: DatabasePaths, files: FileSystem): void => {
   const indexPath = `${paths.database}-shm`;
   if (fileBytes(indexPath, files) === 0 || fileBytes(paths.writeAheadLog, files) === 0) return;
-  const [index, log] = [files.open(indexPath, 'read'), files.open(paths.writeAheadLog, 'read')];
+  const [index, wal] = [files.open(indexPath, 'read'), files.open(paths.writeAheadLog, 'read')];
   try {
-    if (hasWrittenFrames(log, readAt(index, writtenInIndex + 4, 0))) return;
+    if (hasIntactCheckpointedFrames(wal, readAt(index, backfillOffset + 4, 0))) return;
   } finally {
     index.close();
-    log.close();
+    wal.close();
   }
   throw machineFault(paths.writeAheadLog, {
     code: 'SQLITE_CORRUPT',

@@ -28,7 +28,7 @@ interface WalHeader {
 /** Words in native byte order can be read through a typed array, which is faster. */
 const machineIsBigEndian = new Uint8Array(new Uint32Array([1]).buffer)[0] === 0;
 
-const otherOrder = (bytes: Buffer, at: number, bigEndian: boolean): number =>
+const readWord = (bytes: Buffer, at: number, bigEndian: boolean): number =>
   bigEndian ? bytes.readUInt32BE(at) : bytes.readUInt32LE(at);
 
 const checksum = (
@@ -40,8 +40,8 @@ const checksum = (
   const swapped = bigEndian !== machineIsBigEndian;
   let [s0, s1] = [first, second];
   for (let at = 0; at < words.length; at += 2) {
-    const x0 = swapped ? otherOrder(bytes, at * 4, bigEndian) : (words[at] ?? 0);
-    const x1 = swapped ? otherOrder(bytes, at * 4 + 4, bigEndian) : (words[at + 1] ?? 0);
+    const x0 = swapped ? readWord(bytes, at * 4, bigEndian) : (words[at] ?? 0);
+    const x1 = swapped ? readWord(bytes, at * 4 + 4, bigEndian) : (words[at + 1] ?? 0);
     s0 = (s0 + x0 + s1) >>> 0;
     s1 = (s1 + x1 + s0) >>> 0;
   }

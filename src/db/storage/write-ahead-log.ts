@@ -26,7 +26,7 @@ const retryBytes = 4 * mib;
 export const checkpointRetryMs = 50;
 
 /** A larger backlog goes to the background first, because it takes about 8 ms per MiB. */
-const ownBytesMax = 2 * mib;
+const foregroundBytesMax = 2 * mib;
 
 /** Writes may outpace the background. After this many rounds with progress, they wait. */
 const backgroundRoundsMax = 3;
@@ -56,7 +56,7 @@ export const resyncWal = (path: string, files: FileSystem): void => {
   if (size === 0) return;
   const file = files.open(path, 'write');
   try {
-    const bytes = withoutUncommittedTail(file, size);
+    const bytes = committedSize(file, size);
     if (bytes < size) file.truncate(bytes);
     const chunk = Buffer.allocUnsafe(Math.min(bytes, mib));
     for (let at = 0; at < bytes; at += chunk.length) {
@@ -72,7 +72,7 @@ export const resyncWal = (path: string, files: FileSystem): void => {
  * The size of a WAL without the frames after its last commit frame, if those are many: a writer
  * that was killed in an endless write leaves gigabytes. See section 4.1 of SQLite's file format.
  */
-const withoutUncommittedTail = (file: OpenFile, size: number): number => {
+const committedSize = (file: OpenFile, size: number): number => {
   const [headerBytes, frameHeaderBytes] = [32, 24];
   const field = Buffer.alloc(4);
   const numberAt = (at: number): number => (file.read(field, at) === 4 ? field.readUInt32BE() : 0);
@@ -87,8 +87,8 @@ const withoutUncommittedTail = (file: OpenFile, size: number): number => {
 interface Checkpoint {
   readonly isBusy: boolean;
   /** Frames in the WAL, and how many of them are checkpointed. */
-  readonly pages: number;
-  readonly written: number;
+  readonly frames: number;
+  readonly checkpointed: number;
 }
 
 /** Syncs and checkpoints the writer's WAL, between batches. */
@@ -97,13 +97,13 @@ export class WriteAheadLog {
   readonly #path: string;
   readonly #files: FileSystem;
   /** The size below which nothing is done. */
-  #nextBytes = checkpointBytes;
+  #thresholdBytes = checkpointBytes;
   /** When a checkpoint that readers held up is tried again. */
   #retryAtMs = 0;
   readonly #nowMs: () => number;
   readonly #checkpointer: BackgroundCheckpointer | undefined;
   /** Checkpointed frames when the last background round began; undefined once evaluated. */
-  #writtenBefore: number | undefined;
+  #checkpointedBefore: number | undefined;
   #backgroundRounds = 0;
   /** Opened before the first round: a later descriptor would not report its failed sync. */
   #file: OpenFile | undefined;
@@ -135,38 +135,38 @@ export class WriteAheadLog {
     this.settle();
     this.#requireNoFailure();
     const before = this.#checkpoint('NOOP');
-    return this.#checkpoint('PASSIVE').written > before.written;
+    return this.#checkpoint('PASSIVE').checkpointed > before.checkpointed;
   }
 
   /**
    * Checkpoints if the WAL is large, and returns whether it tried.
    *
-   * @param before runs before any checkpoint
+   * @param beforeCheckpoint runs before any checkpoint
    * @param restartWal must commit a write, which restarts and truncates the checkpointed WAL
    */
-  maintain(before: () => void, restartWal: () => void): boolean {
+  maintain(beforeCheckpoint: () => void, restartWal: () => void): boolean {
     if (this.#checkpointer?.isRunning() === true) return false;
     this.#requireNoFailure();
     const bytes = fileBytes(this.#path, this.#files);
     if (bytes < checkpointBytes) {
-      [this.#nextBytes, this.#writtenBefore, this.#backgroundRounds] = [
+      [this.#thresholdBytes, this.#checkpointedBefore, this.#backgroundRounds] = [
         checkpointBytes,
         undefined,
         0,
       ];
       return false;
     }
-    const hasGrown = bytes >= this.#nextBytes;
+    const hasGrown = bytes >= this.#thresholdBytes;
     if (!hasGrown && this.#nowMs() < this.#retryAtMs) return false;
-    before();
+    beforeCheckpoint();
     // The remainder of a background round is also worth waiting for.
-    const waits = hasGrown || this.#writtenBefore !== undefined;
-    if (bytes > ownBytesMax && this.#startBackgroundRound(bytes)) return false;
+    const shouldWait = hasGrown || this.#checkpointedBefore !== undefined;
+    if (bytes > foregroundBytesMax && this.#startBackgroundRound(bytes)) return false;
     this.#backgroundRounds = 0;
-    if (hasGrown) this.#nextBytes = bytes + retryBytes;
-    if (this.#restart(waits ? readersWaitMs : 0)) {
+    if (hasGrown) this.#thresholdBytes = bytes + retryBytes;
+    if (this.#restart(shouldWait ? readersWaitMs : 0)) {
       restartWal();
-      this.#nextBytes = checkpointBytes;
+      this.#thresholdBytes = checkpointBytes;
     }
     this.#retryAtMs = this.#nowMs() + checkpointRetryMs;
     return true;
@@ -185,7 +185,8 @@ export class WriteAheadLog {
 
   /** A failed background sync is as fatal as one of the writer's own. */
   #requireNoFailure(): void {
-    const failure = this.#writtenBefore === undefined ? undefined : this.#checkpointer?.failure();
+    const failure =
+      this.#checkpointedBefore === undefined ? undefined : this.#checkpointer?.failure();
     if (failure === undefined) return;
     throw machineFault('the write-ahead log cannot be checkpointed', failure);
   }
@@ -193,14 +194,14 @@ export class WriteAheadLog {
   /** Starts a background round if the backlog is large. Returns whether it did. */
   #startBackgroundRound(bytes: number): boolean {
     if (this.#checkpointer === undefined) return false;
-    const { pages, written } = this.#checkpoint('NOOP');
-    const hasGained = written > (this.#writtenBefore ?? written);
-    this.#writtenBefore = undefined;
-    if (hasGained) this.#backgroundRounds += 1;
-    const isLittle = (pages - written) * bytes <= pages * ownBytesMax;
-    if (isLittle || this.#backgroundRounds >= backgroundRoundsMax) return false;
-    this.#writtenBefore = written;
-    this.#nextBytes = bytes + retryBytes;
+    const { frames, checkpointed } = this.#checkpoint('NOOP');
+    const madeProgress = checkpointed > (this.#checkpointedBefore ?? checkpointed);
+    this.#checkpointedBefore = undefined;
+    if (madeProgress) this.#backgroundRounds += 1;
+    const isBacklogSmall = (frames - checkpointed) * bytes <= frames * foregroundBytesMax;
+    if (isBacklogSmall || this.#backgroundRounds >= backgroundRoundsMax) return false;
+    this.#checkpointedBefore = checkpointed;
+    this.#thresholdBytes = bytes + retryBytes;
     this.#retryAtMs = this.#nowMs() + checkpointRetryMs;
     this.#file ??= this.#files.open(this.#path, 'write');
     this.#checkpointer.begin();
@@ -219,7 +220,11 @@ export class WriteAheadLog {
 
   #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART'): Checkpoint {
     const statement = this.#engine.prepare(`PRAGMA wal_checkpoint(${mode})`);
-    const [[busy, pages, written] = []] = statement.all(noBindings, false);
-    return { isBusy: busy !== 0, pages: Number(pages ?? 0), written: Number(written ?? 0) };
+    const [[busy, frames, checkpointed] = []] = statement.all(noBindings, false);
+    return {
+      isBusy: busy !== 0,
+      frames: Number(frames ?? 0),
+      checkpointed: Number(checkpointed ?? 0),
+    };
   }
 }

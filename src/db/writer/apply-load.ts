@@ -1,7 +1,7 @@
 // Applies the steps of a load. Chunks are kept in the database until the last step turns them into
 // a new generation, in which the writer continues.
 
-import { buildGeneration, loadGeneration } from '#db/load/build-generation.ts';
+import { buildGeneration, loadGenerationName } from '#db/load/build-generation.ts';
 import { type LoadEnd, LoadStore } from '#db/load/load-store.ts';
 import { type Engine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
@@ -35,7 +35,7 @@ export interface LoadEntry {
 }
 
 /** The result of a step. */
-export type LoadApplied =
+export type LoadStepResult =
   /** The step is recorded in the open transaction. */
   | { readonly kind: 'recorded'; readonly outcome: Outcome | undefined }
   /** A new generation is now current. */
@@ -62,21 +62,24 @@ export class LoadApplier {
    *
    * @throws MachineError
    */
-  apply(entry: LoadEntry): LoadApplied {
+  apply(entry: LoadEntry): LoadStepResult {
     return withMachineErrors(() => this.#apply(entry));
   }
 
-  #apply(entry: LoadEntry): LoadApplied {
-    const step = stepOf(entry.proposal);
+  #apply(entry: LoadEntry): LoadStepResult {
+    const step = decodeStep(entry.proposal);
     if (step === undefined) return this.#record(entry, 'it cannot be read');
     if (step.kind !== 'database') {
       this.#begin();
-      return this.#record(entry, this.#loads.take(step, entry.entry.index, entry.proposal.timeMs));
+      return this.#record(
+        entry,
+        this.#loads.applyStep(step, entry.entry.index, entry.proposal.timeMs),
+      );
     }
     if (this.#loads.isFinished(step)) return this.#record(entry, undefined);
-    const problem = this.#loads.problemOf(step, entry.proposal.timeMs);
+    const problem = this.#loads.validate(step, entry.proposal.timeMs);
     if (problem !== undefined) return this.#record(entry, problem);
-    return this.#database(entry, step);
+    return this.#replaceDatabase(entry, step);
   }
 
   /** Whether a load holds the write lock. The leader must then execute no user's request. */
@@ -86,25 +89,25 @@ export class LoadApplier {
 
   #begin(): void {
     const { txState } = this.#context;
-    if (!txState.begun) txState.begin();
+    if (!txState.isOpen) txState.begin();
   }
 
   /** Records the step's success or refusal in the open transaction. */
-  #record({ entry, proposal }: LoadEntry, problem: string | undefined): LoadApplied {
+  #record({ entry, proposal }: LoadEntry, problem: string | undefined): LoadStepResult {
     const { txState } = this.#context;
     this.#begin();
     txState.startEntry(entry);
     txState.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
-    txState.moveTo(txState.after(entry, proposal.timeMs, false));
+    txState.moveTo(txState.positionAfter(entry, proposal.timeMs, false));
     return { kind: 'recorded', outcome: outcomeOf(problem ?? '') };
   }
 
-  #database(load: LoadEntry, step: LoadEnd): LoadApplied {
+  #replaceDatabase(load: LoadEntry, step: LoadEnd): LoadStepResult {
     const { txState, engine, effects } = this.#context;
     const { entry, proposal } = load;
     txState.startEntry(entry);
     txState.chain.record('', 0, 0n);
-    const position = txState.after(entry, proposal.timeMs, true);
+    const position = txState.positionAfter(entry, proposal.timeMs, true);
     const chunks = this.#loads.chunks();
     const problem = buildGeneration({ ...effects, engine, chunks, position, step });
     if (problem !== undefined) {
@@ -112,13 +115,13 @@ export class LoadApplier {
       this.#loads.clear();
       return this.#record(load, problem);
     }
-    switchGeneration(loadGeneration(position), effects);
+    switchGeneration(loadGenerationName(position), effects);
     return { kind: 'replaced', outcome: outcomeOf(''), position };
   }
 }
 
 /** Returns undefined for malformed bytes, as every replica does. */
-const readable = <Value>(read: () => Value): Value | undefined => {
+const tryDecode = <Value>(read: () => Value): Value | undefined => {
   try {
     return read();
   } catch (thrown) {
@@ -127,8 +130,8 @@ const readable = <Value>(read: () => Value): Value | undefined => {
   }
 };
 
-const stepOf = ({ command }: Proposal): LoadStep | undefined =>
-  readable(() => decodeLoadStep(command));
+const decodeStep = ({ command }: Proposal): LoadStep | undefined =>
+  tryDecode(() => decodeLoadStep(command));
 
 /** Runs `work`, turning SQLite and file system errors into MachineError. */
 export const withMachineErrors = <Value>(work: () => Value): Value => {

@@ -9,7 +9,7 @@ import type { Outcome } from '#protocol/outcome.ts';
 import type { Proposal, StoredOutcome } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { storedOutcomeOf } from './idempotency.ts';
-import { isRead, type Plan, planOf, type Unit } from './plan.ts';
+import { isRead, type Plan, planCommand, type Unit } from './plan.ts';
 import { foreignKeyError, type PlanResult, Session } from './session.ts';
 import type { StatementRunner } from './statement-runner.ts';
 import type { EntryPosition, TransactionState } from './transaction-state.ts';
@@ -31,7 +31,7 @@ export interface Job {
   stored: StoredOutcome | undefined;
 }
 
-export interface CommandParts {
+export interface CommandDependencies {
   readonly txState: TransactionState;
   readonly runner: StatementRunner;
   readonly functions: DeterministicFunctions;
@@ -43,23 +43,23 @@ export const noResults: PlanResult = { texts: [], failure: undefined };
 
 /** Executes commands on one connection. Every method may throw MachineError. */
 export class Commands {
-  readonly #parts: CommandParts;
+  readonly #deps: CommandDependencies;
 
-  constructor(parts: CommandParts) {
-    this.#parts = parts;
+  constructor(deps: CommandDependencies) {
+    this.#deps = deps;
   }
 
   /** @throws CodedError `bad_request` for a malformed command */
-  jobOf(proposal: Proposal, command = decodeCommand(proposal.command)): Job {
-    const { runner } = this.#parts;
+  createJob(proposal: Proposal, command = decodeCommand(proposal.command)): Job {
+    const { runner } = this.#deps;
     const { execution } = proposal;
     let number = 0;
     const plans = (command.interactive?.steps?.map(decodeCommand) ?? [command]).map((step) => {
-      const plan = planOf(step, runner.texts, number);
+      const plan = planCommand(step, runner.texts, number);
       number += plan.units.length;
       return plan;
     });
-    const initial = command.foreignKeys ?? runner.keys.byDefault;
+    const initial = command.foreignKeys ?? runner.keys.enforcedByDefault;
     return {
       proposal,
       command,
@@ -74,18 +74,19 @@ export class Commands {
 
   /** The outcome of a command that is not executed, because its key or transaction is known. */
   knownOutcome({ command, proposal }: Job): Outcome | undefined {
-    const { txState } = this.#parts;
+    const { txState } = this.#deps;
     const { idempotency, interactive, user } = command;
     if (interactive !== undefined) {
-      const ended = txState.ended.find(user, interactive.id);
-      if (ended !== undefined) return repeated(ended.entry, { error: ended.error, results: '' });
+      const finished = txState.finishedTransactions.find(user, interactive.id);
+      if (finished !== undefined)
+        return repeatedOutcome(finished.entry, { error: finished.error, results: '' });
       if (interactive.steps === undefined) return { kind: 'conflict' };
     }
     if (idempotency === undefined) return undefined;
     const stored = txState.idempotency.find(user, idempotency.key, proposal.timeMs);
     if (stored === undefined) return undefined;
     const isSame = Buffer.compare(stored.digest, idempotency.digest) === 0;
-    return isSame ? repeated(stored.entry, stored) : { kind: 'key-reused' };
+    return isSame ? repeatedOutcome(stored.entry, stored) : { kind: 'key-reused' };
   }
 
   /**
@@ -94,14 +95,14 @@ export class Commands {
    *
    * @throws ForeignKeysConflict
    */
-  execute(job: Job, place: EntryPosition, render: number): Outcome | undefined {
-    const { txState, nowMs } = this.#parts;
-    const known = this.knownOutcome(job);
-    if (known !== undefined) {
-      txState.startEntry(place);
-      txState.chain.record(known.kind, 0, 0n);
-      txState.moveTo(txState.after(place, job.proposal.timeMs, false));
-      return known;
+  execute(job: Job, position: EntryPosition, render: number): Outcome | undefined {
+    const { txState, nowMs } = this.#deps;
+    const knownOutcome = this.knownOutcome(job);
+    if (knownOutcome !== undefined) {
+      txState.startEntry(position);
+      txState.chain.record(knownOutcome.kind, 0, 0n);
+      txState.moveTo(txState.positionAfter(position, job.proposal.timeMs, false));
+      return knownOutcome;
     }
     const startedMs = nowMs();
     const { idempotency, interactive } = job.command;
@@ -111,15 +112,15 @@ export class Commands {
       // The client of an interactive transaction has seen its results already.
       if (interactive === undefined) result = session.run(plan, idempotency?.render ?? render);
       else session.run(plan, 0);
-      if (!txState.begun) return undefined;
+      if (!txState.isOpen) return undefined;
     }
-    return this.close(job, place, session, result, nowMs() - startedMs);
+    return this.close(job, position, session, result, nowMs() - startedMs);
   }
 
   /** Opens the session of a job. */
   open({ command, proposal, plans, failures, isReplay, needsKeysOff }: Job): Session {
-    const { txState, runner, functions } = this.#parts;
-    const { interactive, transaction, foreignKeys = runner.keys.byDefault } = command;
+    const { txState, runner, functions } = this.#deps;
+    const { interactive, transaction, foreignKeys = runner.keys.enforcedByDefault } = command;
     if (interactive !== undefined || plans.some(({ units }) => runner.seesCounters(units))) {
       // This write gives last_insert_rowid() and changes() the same values on every replica.
       txState.store.write(txState.position);
@@ -139,35 +140,35 @@ export class Commands {
   /** Ends the session of a job, and advances the position past its entry. */
   close(
     job: Job,
-    place: EntryPosition,
+    position: EntryPosition,
     session: Session,
     result: PlanResult,
     elapsedMs = 0,
   ): Outcome {
-    const { txState } = this.#parts;
+    const { txState } = this.#deps;
     const { idempotency, interactive, user, transaction } = job.command;
     const { timeMs } = job.proposal;
-    const ended = session.end();
+    const commitError = session.end();
     // As in rqlite, a failed COMMIT replaces the results.
-    const results = ended === foreignKeyError ? '' : result.texts.join(',');
+    const results = commitError === foreignKeyError ? '' : result.texts.join(',');
     // A failure usually is why COMMIT was never reached, and some clients show only this error.
     const cause = result.failure === undefined ? '' : `${result.failure}; `;
-    const error = ended === undefined ? '' : cause + ended.message;
-    const entry = place.index;
+    const error = commitError === undefined ? '' : cause + commitError.message;
+    const entry = position.index;
     if (interactive !== undefined)
-      txState.ended.keep({ entry, timeMs, user, id: interactive.id, error });
+      txState.finishedTransactions.insert({ entry, timeMs, user, id: interactive.id, error });
     if (idempotency !== undefined) {
       const statements = job.command.statements.length;
-      const failed = result.failure !== undefined || ended !== undefined;
+      const failed = result.failure !== undefined || commitError !== undefined;
       const stored =
         job.stored ??
-        storedOutcomeOf({ error, results, failed, undone: failed && transaction }, statements);
+        storedOutcomeOf({ error, results, failed, rolledBack: failed && transaction }, statements);
       // Only the leader runs reads, and the limits on rows and messages may differ by node.
       if (failed || job.plans.some(({ units }) => units.some(returnsRows))) job.stored = stored;
-      txState.idempotency.keep({ entry, timeMs, user, idempotency, statements }, stored);
+      txState.idempotency.insert({ entry, timeMs, user, idempotency, statements }, stored);
     }
-    txState.startEntry(place, session.chain);
-    txState.moveTo(txState.after(place, timeMs, session.schemaChanged));
+    txState.startEntry(position, session.chain);
+    txState.moveTo(txState.positionAfter(position, timeMs, session.schemaChanged));
     const microseconds = Math.round(elapsedMs * 1000);
     return { kind: 'results', json: Buffer.from(results), error, microseconds };
   }
@@ -175,7 +176,7 @@ export class Commands {
 
 const returnsRows = (unit: Unit): boolean => isRead(unit) || unit.parsed?.returning === true;
 
-const repeated = (index: number, { error, results }: StoredOutcome): Outcome => ({
+const repeatedOutcome = (index: number, { error, results }: StoredOutcome): Outcome => ({
   kind: 'repeated',
   index,
   error,

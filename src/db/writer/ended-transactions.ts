@@ -11,7 +11,7 @@ import type { PositionStore } from '#db/storage/position.ts';
 import { endedTransactionsMax, idempotencyRetentionMs } from '#limits.ts';
 
 /** Creates the table, within a transaction. */
-export const makeEndedTable = (engine: Engine): void => {
+export const createTransactionsTable = (engine: Engine): void => {
   engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_transactions (
     entry INTEGER PRIMARY KEY,
     user TEXT NOT NULL,
@@ -23,7 +23,7 @@ export const makeEndedTable = (engine: Engine): void => {
 };
 
 /** A transaction whose commit is in the log. */
-export interface EndedTransaction {
+export interface FinishedTransaction {
   readonly entry: number;
   /** Log time. */
   readonly timeMs: number;
@@ -34,7 +34,7 @@ export interface EndedTransaction {
 }
 
 /** Rows evicted per insert: enough to converge on the limits without a long pause. */
-const droppedMax = 2;
+const evictionsMax = 2;
 
 /** Longer error messages are truncated. */
 const errorCharactersMax = 500;
@@ -42,12 +42,12 @@ const errorCharactersMax = 500;
 /** The estimated size of a row and its index entry. */
 const rowBytes = 256;
 
-const rowsName = 'transaction_rows';
+const rowCountKey = 'transaction_rows';
 
 const numberFrom = (value: SqlValue | undefined): number => Number(value ?? 0);
 
 /** Reads and writes the table through one connection. */
-export class EndedTransactions {
+export class FinishedTransactions {
   readonly #store: PositionStore;
   readonly #find: EngineStatement;
   readonly #insert: EngineStatement;
@@ -56,7 +56,7 @@ export class EndedTransactions {
 
   /** The estimated size of the table. */
   get bytes(): number {
-    return rowBytes * numberFrom(this.#store.readValue(rowsName));
+    return rowBytes * numberFrom(this.#store.readValue(rowCountKey));
   }
 
   constructor(engine: Engine, store: PositionStore) {
@@ -72,7 +72,7 @@ export class EndedTransactions {
   }
 
   /** The outcome of a user's transaction, if its commit was applied. */
-  find(user: string, id: string): EndedTransaction | undefined {
+  find(user: string, id: string): FinishedTransaction | undefined {
     const row = this.#find.all({ anonymous: [user, id] }, false)[0];
     if (row === undefined) return undefined;
     const [entry, timeMs, error] = row;
@@ -80,16 +80,16 @@ export class EndedTransactions {
   }
 
   /** Records a transaction, which must not be recorded yet. */
-  keep({ entry, user, id, timeMs, error }: EndedTransaction): void {
+  insert({ entry, user, id, timeMs, error }: FinishedTransaction): void {
     this.#insert.run({ anonymous: [entry, user, id, timeMs, error.slice(0, errorCharactersMax)] });
-    let rows = numberFrom(this.#store.readValue(rowsName)) + 1;
-    for (let dropped = 0; dropped < droppedMax; dropped++) {
+    let rows = numberFrom(this.#store.readValue(rowCountKey)) + 1;
+    for (let evicted = 0; evicted < evictionsMax; evicted++) {
       const [oldest, storedAt] = this.#oldest.all(noBindings, false)[0] ?? [];
-      const late = numberFrom(storedAt) + idempotencyRetentionMs < timeMs;
-      if (!late && rows <= endedTransactionsMax) break;
+      const isExpired = numberFrom(storedAt) + idempotencyRetentionMs < timeMs;
+      if (!isExpired && rows <= endedTransactionsMax) break;
       this.#delete.run({ anonymous: [numberFrom(oldest)] });
       rows -= 1;
     }
-    this.#store.writeValue(rowsName, BigInt(rows));
+    this.#store.writeValue(rowCountKey, BigInt(rows));
   }
 }

@@ -5,10 +5,10 @@ import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { type Engine, type EngineStatement, noBindings } from '#db/sqlite/connection.ts';
 import type { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
 import { explain, type Instruction } from '#db/sqlite/explain.ts';
-import { runInternal, unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { ignoreStatementError, runInternal } from '#db/sqlite/machine-errors.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { invariant } from '#invariant.ts';
-import { literal } from '#sql/names.ts';
+import { quoteString } from '#sql/names.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 
@@ -17,17 +17,17 @@ import { keywordOf, nameOf } from '#sql/tokenizer.ts';
  * count is not zero does inserting a parent row scan the children. The key of the one child here
  * calls a function, so the scan can be observed. WITHOUT ROWID preserves `last_insert_rowid()`.
  */
-const probeTables = `
+const probeTablesSql = `
   CREATE TEMP TABLE _stockade_parent(id PRIMARY KEY) WITHOUT ROWID;
   CREATE TEMP TABLE _stockade_child(id, parent AS (_stockade_scanned(id))
     REFERENCES _stockade_parent DEFERRABLE INITIALLY DEFERRED);
   INSERT INTO temp._stockade_child VALUES (1)`;
 
 /** A false match only costs probes. */
-const deferredText = "SELECT 1 FROM main.sqlite_schema WHERE sql LIKE '%deferred%'";
+const deferredKeysSql = "SELECT 1 FROM main.sqlite_schema WHERE sql LIKE '%deferred%'";
 
-/** Every table and index of a parent or a child: its table, root page, and whether of a parent. */
-const linkedText = (schema: string): string => `
+/** Selects the b-trees of parent and child tables: table name, root page and a parent flag. */
+const linkedTablesSql = (schema: string): string => `
   WITH link AS MATERIALIZED (
     SELECT lower(s.name) AS child, lower(k."table") AS parent
     FROM ${schema}.sqlite_schema s, temp.pragma_foreign_key_list(s.name, '${schema}') k
@@ -36,7 +36,7 @@ const linkedText = (schema: string): string => `
   FROM ${schema}.sqlite_schema
   WHERE lower(tbl_name) IN (SELECT child FROM link UNION SELECT parent FROM link)`;
 
-const temporaryText = "SELECT 1 FROM temp.sqlite_schema WHERE name NOT GLOB '_stockade_*'";
+const temporaryObjectsSql = "SELECT 1 FROM temp.sqlite_schema WHERE name NOT GLOB '_stockade_*'";
 
 /** SQLITE_CONSTRAINT_FOREIGNKEY. */
 const violationCode = 787;
@@ -57,7 +57,7 @@ interface LinkedTables {
 /** The foreign keys of the writer's connection. */
 export class ForeignKeys {
   /** The cluster's setting. */
-  readonly byDefault: boolean;
+  readonly enforcedByDefault: boolean;
   readonly #engine: Engine;
   readonly #counters: ConnectionCounters;
   readonly #insertParent: EngineStatement;
@@ -71,8 +71,8 @@ export class ForeignKeys {
   constructor(engine: Engine, counters: ConnectionCounters) {
     this.#engine = engine;
     this.#counters = counters;
-    this.byDefault = engine.value('PRAGMA foreign_keys') === 1;
-    this.#enforced = this.byDefault;
+    this.enforcedByDefault = engine.value('PRAGMA foreign_keys') === 1;
+    this.#enforced = this.enforcedByDefault;
     const call = (): null => {
       this.#scans += 1;
       return null;
@@ -85,7 +85,7 @@ export class ForeignKeys {
 
   /** Creates the probe in an empty TEMP database. */
   createTables(): void {
-    this.#engine.execute(probeTables);
+    this.#engine.execute(probeTablesSql);
   }
 
   /** Whether the connection enforces keys now. */
@@ -99,7 +99,7 @@ export class ForeignKeys {
     this.#enforced = enforced;
   }
 
-  forgetSchema(): void {
+  invalidateSchema(): void {
     this.#hasDeferred = undefined;
     this.#linked = undefined;
     this.#schemaDb?.close();
@@ -108,7 +108,7 @@ export class ForeignKeys {
 
   /** Whether the main schema may declare a deferred key. */
   get hasDeferred(): boolean {
-    this.#hasDeferred ??= this.#engine.value(deferredText) === 1;
+    this.#hasDeferred ??= this.#engine.value(deferredKeysSql) === 1;
     return this.#hasDeferred;
   }
 
@@ -126,13 +126,13 @@ export class ForeignKeys {
   }
 
   /** Whether enforcement could change what the statement does. It errs towards true. */
-  affect(parsed: ParsedStatement, legacyAlterTable: boolean): boolean {
+  mayAffect(parsed: ParsedStatement, legacyAlterTable: boolean): boolean {
     const { access, verb, text, tokens } = parsed;
     if (parsed.refusal !== undefined) return false;
     if (access === 'write') {
       const { roots } = this.#linkedTables();
       const program = this.#counters.preserve(() =>
-        unlessFailing(() => explain(this.#engine, parsed)),
+        ignoreStatementError(() => explain(this.#engine, parsed)),
       );
       // Enforcement itself fails a statement whose key has no valid parent table.
       if (program === undefined) return this.#enforced;
@@ -143,7 +143,8 @@ export class ForeignKeys {
       );
     }
     if (access !== 'schema' || keywordOf(text, tokens[1]) !== 'TABLE') return false;
-    const has = (word: string): boolean => tokens.some((token) => keywordOf(text, token) === word);
+    const has = (keyword: string): boolean =>
+      tokens.some((token) => keywordOf(text, token) === keyword);
     if (verb === 'ALTER' && has('REFERENCES') && has('DEFAULT')) return true;
     const movesTable = verb === 'DROP' || (verb === 'ALTER' && legacyAlterTable && has('RENAME'));
     return (
@@ -157,7 +158,8 @@ export class ForeignKeys {
    * as CASCADE could run or the tables have orphans already.
    */
   tablesToCheck(parsed: ParsedStatement): readonly string[] | undefined {
-    if (parsed.access !== 'write' || this.#engine.value(temporaryText) === 1) return undefined;
+    if (parsed.access !== 'write' || this.#engine.value(temporaryObjectsSql) === 1)
+      return undefined;
     this.#schemaDb ??= new SchemaDb(objectsOf(this.#engine));
     const schemaDb = this.#schemaDb;
     const [plain, enforcing] = [false, true].map((enforced) => {
@@ -170,14 +172,14 @@ export class ForeignKeys {
     if (!enforcing.some(checksKey)) return [];
     const opened = enforcing.filter(({ opcode }) => /^Open(?:Read|Write)$/.test(opcode));
     const tables = [...new Set(opened.map(({ p2 }) => schemaDb.tableAt(p2)))].filter(Boolean);
-    return unlessFailing(() => this.haveOrphans(tables)) === false ? tables : undefined;
+    return ignoreStatementError(() => this.haveOrphans(tables)) === false ? tables : undefined;
   }
 
   /** Whether a row of these tables refers to a missing parent. It reads every row. */
   haveOrphans(tables: readonly string[]): boolean {
     return tables.some(
       (table) =>
-        this.#engine.value(`PRAGMA main.foreign_key_check(${literal(table)})`) !== undefined,
+        this.#engine.value(`PRAGMA main.foreign_key_check(${quoteString(table)})`) !== undefined,
     );
   }
 
@@ -185,7 +187,7 @@ export class ForeignKeys {
     if (this.#linked !== undefined) return this.#linked;
     const linked: LinkedTables = { parents: new Set(), roots: new Set() };
     for (const [database, schema] of ['main', 'temp'].entries()) {
-      const rows = this.#engine.prepare(linkedText(schema)).all(noBindings, false);
+      const rows = this.#engine.prepare(linkedTablesSql(schema)).all(noBindings, false);
       for (const [table, root, isParent] of rows) {
         if (isParent === 1) linked.parents.add(String(table));
         linked.roots.add(`${database}:${String(root)}`);

@@ -30,9 +30,9 @@ export const createIdempotencyTable = (engine: Engine): void => {
 };
 
 /** The outcome of a request that has just been executed. */
-export interface Done extends StoredOutcome {
+export interface RequestOutcome extends StoredOutcome {
   /** A statement failed and the request was rolled back. */
-  readonly undone: boolean;
+  readonly rolledBack: boolean;
   /** At least one statement failed. */
   readonly failed: boolean;
 }
@@ -53,7 +53,7 @@ export interface RequestOrigin {
 }
 
 /** Rows evicted per insert: enough to converge on the limits without a long pause. */
-const droppedMax = 2;
+const evictionsMax = 2;
 
 /** The estimated overhead of a row and its index entry. */
 const rowBytes = 128;
@@ -61,8 +61,8 @@ const rowBytes = 128;
 /** The space for results: ids, a short RETURNING or an error for each statement. */
 const resultBytesFor = (statements: number): number => 64 + 64 * statements;
 
-const rowsName = 'kept_rows';
-const bytesName = 'kept_bytes';
+const rowCountKey = 'kept_rows';
+const byteCountKey = 'kept_bytes';
 
 /** Reads and writes the table through one connection. */
 export class IdempotencyStore {
@@ -99,33 +99,33 @@ export class IdempotencyStore {
   }
 
   /** Stores an outcome under a key that is new or has expired. */
-  keep(from: RequestOrigin, { error, results }: StoredOutcome): void {
-    const { entry, timeMs, user, idempotency, statements } = from;
+  insert(origin: RequestOrigin, { error, results }: StoredOutcome): void {
+    const { entry, timeMs, user, idempotency, statements } = origin;
     const { key, digest } = idempotency;
     const resultBytes = resultBytesFor(statements);
     const bytes = rowBytes + user.length + key.length + resultBytes;
     let { rows: rowCount, bytes: storedBytes } = this.#totals();
-    const forget = (row: readonly SqlValue[], freed: number): void => {
+    const evict = (row: readonly SqlValue[], freedBytes: number): void => {
       this.#delete.run({ anonymous: [numberFrom(row[0])] });
       rowCount -= 1;
-      storedBytes -= freed;
+      storedBytes -= freedBytes;
     };
     const expired = this.#find.all({ anonymous: [user, key] }, false)[0];
-    if (expired !== undefined) forget(expired, numberFrom(expired[3]));
+    if (expired !== undefined) evict(expired, numberFrom(expired[3]));
     this.#insert.run({
       anonymous: [entry, user, key, digest, timeMs, bytes, error, results ?? null],
     });
     rowCount += 1;
     storedBytes += bytes;
-    for (let dropped = 0; dropped < droppedMax; dropped++) {
+    for (let evicted = 0; evicted < evictionsMax; evicted++) {
       const oldest = this.#oldest.all(noBindings, false)[0];
       if (oldest === undefined) break;
-      const late = numberFrom(oldest[1]) + idempotencyRetentionMs < timeMs;
-      if (!late && rowCount <= idempotencyRowsMax && storedBytes <= idempotencyBytesMax) break;
-      forget(oldest, numberFrom(oldest[2]));
+      const isExpired = numberFrom(oldest[1]) + idempotencyRetentionMs < timeMs;
+      if (!isExpired && rowCount <= idempotencyRowsMax && storedBytes <= idempotencyBytesMax) break;
+      evict(oldest, numberFrom(oldest[2]));
     }
-    this.#store.writeValue(rowsName, BigInt(rowCount));
-    this.#store.writeValue(bytesName, BigInt(storedBytes));
+    this.#store.writeValue(rowCountKey, BigInt(rowCount));
+    this.#store.writeValue(byteCountKey, BigInt(storedBytes));
   }
 
   /** The estimated size of the table. */
@@ -135,27 +135,27 @@ export class IdempotencyStore {
 
   #totals(): { readonly rows: number; readonly bytes: number } {
     return {
-      rows: numberFrom(this.#store.readValue(rowsName) ?? 0),
-      bytes: numberFrom(this.#store.readValue(bytesName) ?? 0),
+      rows: numberFrom(this.#store.readValue(rowCountKey) ?? 0),
+      bytes: numberFrom(this.#store.readValue(byteCountKey) ?? 0),
     };
   }
 }
 
 /** Reduces an outcome to the space allowed for this number of statements. */
-export const storedOutcomeOf = (done: Done, statements: number): StoredOutcome => {
-  const { error, results, undone, failed } = done;
+export const storedOutcomeOf = (outcome: RequestOutcome, statements: number): StoredOutcome => {
+  const { error, results, rolledBack, failed } = outcome;
   const bytesMax = resultBytesFor(statements);
   const fits = (text: string): boolean => Buffer.byteLength(text) <= bytesMax;
   if (results !== undefined && fits(results) && fits(error)) return { error, results };
   // A retry must not mistake a failure for success.
-  if (undone) return { error: failedBefore, results: '' };
-  return failed ? { error: partlyFailed, results: '' } : { error: '', results: undefined };
+  if (rolledBack) return { error: rolledBackMessage, results: '' };
+  return failed ? { error: partialFailureMessage, results: '' } : { error: '', results: undefined };
 };
 
-const partlyFailed =
+const partialFailureMessage =
   'a statement failed when the request was first sent; others may have been applied';
 
-const failedBefore = 'the request failed when it was first sent; nothing was applied';
+const rolledBackMessage = 'the request failed when it was first sent; nothing was applied';
 
 const numberFrom = (value: SqlValue | undefined): number => {
   invariant(typeof value === 'number', 'the column is numeric');

@@ -16,19 +16,19 @@ import { type Execution, encodeProposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/wire.ts';
 import { type Job, noResults } from './commands.ts';
 import type { Marker } from './marker.ts';
-import { isRead, type Plan, planOf } from './plan.ts';
+import { isRead, type Plan, planCommand } from './plan.ts';
 import { ForeignKeysConflict, type PlanResult, type Session } from './session.ts';
 import { isSql, type StateMachine } from './state-machine.ts';
 import type { EntryPosition } from './transaction-state.ts';
 import type {
   CommittedEntry,
-  Executed,
+  ExecutedRequest,
   HeldBegin,
   HeldFinish,
   HeldStep,
-  Refused,
+  RefusedRequest,
   RequestResult,
-  Stale,
+  StaleRequest,
   StepResult,
   WriteBatch,
   WriteRequest,
@@ -42,13 +42,13 @@ const batchBytesMax = 4 * 1024 * 1024;
 const entryBytesMax = payloadBytesMax + 256 * 1024;
 
 /** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
-const pageCheckEveryMs = 60_000;
+const pageCheckIntervalMs = 60_000;
 
 /** Reads that are not recorded are numbered from here, so they draw random numbers of their own. */
 const firstReadNumber = 2 ** 31;
 
 /** An open interactive transaction. */
-interface Held {
+interface HeldTransaction {
   readonly begin: HeldBegin;
   readonly job: Job;
   /** The encoded commands of the steps that did more than read. */
@@ -68,7 +68,7 @@ export class Leader {
   readonly #clock: Clock;
   /** The entries that await their commit. */
   #entries: CommittedEntry[] = [];
-  #held: Held | undefined;
+  #held: HeldTransaction | undefined;
   #pagesCheckedMs = Number.NEGATIVE_INFINITY;
 
   constructor(machine: StateMachine, marker: Marker, clock: Clock) {
@@ -86,7 +86,7 @@ export class Leader {
     invariant(this.isIdle, 'one batch is open at a time');
     invariant(firstIndex === machine.position.index + 1, 'a batch follows the applied entries');
     let nowMs = this.#clock.monotonicMs();
-    const untilMs = nowMs + batchMsMax;
+    const deadlineMs = nowMs + batchMsMax;
     const results: RequestResult[] = [];
     let entryBytes = 0;
     let outcomeBytes = 0;
@@ -104,9 +104,9 @@ export class Leader {
       if (result.kind === 'executed') {
         entryBytes += result.data.length;
         outcomeBytes += result.outcome.length;
-        if (!machine.txState.begun || machine.runner.needsReset) break;
+        if (!machine.txState.isOpen || machine.runner.needsReset) break;
       }
-      if (outcomeBytes > batchOutcomesBytesMax || nowMs > untilMs) break;
+      if (outcomeBytes > batchOutcomesBytesMax || nowMs > deadlineMs) break;
     }
     this.#marker.write(0);
     return results;
@@ -131,7 +131,7 @@ export class Leader {
     const proposal = { timeMs: begin.timeMs, seed: begin.seed, command: noBytes };
     this.#held = {
       begin,
-      job: this.#machine.commands.jobOf(proposal, heldCommand(begin, [], '')),
+      job: this.#machine.commands.createJob(proposal, heldCommand(begin, [], '')),
       steps: [],
       session: undefined,
       statements: 0,
@@ -147,20 +147,20 @@ export class Leader {
       const command = decodeCommand(bytes);
       const { schemaIndex } = txState.position;
       if (command.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
-      const plan = planOf(command, runner.texts, held.statements);
+      const plan = planCommand(command, runner.texts, held.statements);
       let result: PlanResult;
       if (plan.units.every(isRead)) {
-        const reads = planOf(command, runner.texts, firstReadNumber + held.reads);
+        const reads = planCommand(command, runner.texts, firstReadNumber + held.reads);
         held.reads += reads.units.length;
         result = this.#sessionOf(held).read(reads, render);
       } else {
         held.bytes += bytes.length;
-        if (held.bytes > payloadBytesMax) throw tooLarge();
+        if (held.bytes > payloadBytesMax) throw tooLargeError();
         result = this.#runStep(held, plan, render);
         held.steps.push(bytes);
         held.statements += plan.units.length;
       }
-      const rolledBack = !txState.begun;
+      const rolledBack = !txState.isOpen;
       if (rolledBack) this.rollback();
       return {
         kind: 'ran',
@@ -172,7 +172,13 @@ export class Leader {
     });
   }
 
-  finishHeld({ ticket, term, timeMs, requestId, idempotency }: HeldFinish): Executed | Refused {
+  finishHeld({
+    ticket,
+    term,
+    timeMs,
+    requestId,
+    idempotency,
+  }: HeldFinish): ExecutedRequest | RefusedRequest {
     return this.#whileHeld(ticket, (held) => {
       const machine = this.#machine;
       const session = this.#sessionOf(held);
@@ -180,37 +186,42 @@ export class Leader {
         ...heldCommand(held.begin, held.steps, requestId),
         ...(idempotency && { idempotency }),
       };
-      const proposal = machine.inTime({
+      const proposal = machine.clampTime({
         timeMs,
         seed: held.begin.seed,
         command: encodeCommand(command),
       });
       const job = { ...held.job, command, proposal };
-      const place = { index: machine.position.index + 1, term };
+      const position = { index: machine.position.index + 1, term };
       this.#held = undefined;
       if (machine.commands.knownOutcome(job) !== undefined) {
         // Its idempotency key is taken, so the entry must change nothing.
         machine.rollback();
-        return this.#entryOf(job, place, machine.execute(job, place, 0), held.startedCpuMs);
+        return this.#buildEntry(
+          job,
+          position,
+          machine.execute(job, position, 0),
+          held.startedCpuMs,
+        );
       }
-      const outcome = machine.commands.close(job, place, session, noResults);
-      machine.add(job, place);
-      return this.#entryOf(job, place, outcome, held.startedCpuMs);
+      const outcome = machine.commands.close(job, position, session, noResults);
+      machine.add(job, position);
+      return this.#buildEntry(job, position, outcome, held.startedCpuMs);
     });
   }
 
   /** Returns undefined if the request must be the first of a batch. */
   #executeRequest(
     request: WriteRequest,
-    place: EntryPosition,
-  ): Executed | Stale | Refused | undefined {
+    position: EntryPosition,
+  ): ExecutedRequest | StaleRequest | RefusedRequest | undefined {
     const machine = this.#machine;
     const { timeMs, seed, command, render } = request;
-    const proposal = machine.inTime({ timeMs, seed, command });
+    const proposal = machine.clampTime({ timeMs, seed, command });
     const isFirst = this.#entries.length === 0;
     try {
       if (command.length === 0) {
-        const barrier: CommittedEntry = { ...place, kind: 'barrier', data: noBytes, render: 0 };
+        const barrier: CommittedEntry = { ...position, kind: 'barrier', data: noBytes, render: 0 };
         machine.record(barrier);
         this.#entries.push(barrier);
         return { kind: 'executed', data: noBytes, outcome: noBytes };
@@ -218,16 +229,16 @@ export class Leader {
       if (!isSql(command)) {
         if (!isFirst) return undefined;
         const data = encodeProposal(proposal);
-        this.#entries.push({ ...place, kind: 'command', data, render });
+        this.#entries.push({ ...position, kind: 'command', data, render });
         return { kind: 'executed', data, outcome: noBytes };
       }
       const startedCpuMs = this.#clock.processorMs();
-      const job = machine.commands.jobOf(proposal);
+      const job = machine.commands.createJob(proposal);
       const { schemaIndex } = machine.txState.position;
       // A load takes its lock in a batch of its own, so one check serves a whole batch.
       const isLocked =
         this.#entries.at(-1)?.kind !== 'command' && machine.loads.blocksWrites(proposal.timeMs);
-      if (isLocked) throw lockedByLoad();
+      if (isLocked) throw lockedByLoadError();
       if (
         job.command.schemaIndex !== schemaIndex &&
         machine.commands.knownOutcome(job) === undefined
@@ -235,63 +246,66 @@ export class Leader {
         return { kind: 'stale', schemaIndex };
       }
       if (!isFirst && !machine.canJoin(job)) return undefined;
-      const outcome = this.#executeJob(job, place, render, isFirst);
-      return outcome && this.#entryOf(job, place, outcome, startedCpuMs);
+      const outcome = this.#executeJob(job, position, render, isFirst);
+      return outcome && this.#buildEntry(job, position, outcome, startedCpuMs);
     } catch (thrown) {
-      return this.#refuse(thrown, place.index);
+      return this.#refuse(thrown, position.index);
     }
   }
 
   /** An entry runs with foreign keys on or off throughout. If one does not fit, tries the other. */
   #executeJob(
     job: Job,
-    place: EntryPosition,
+    position: EntryPosition,
     render: number,
     isFirst: boolean,
   ): Outcome | undefined {
     for (;;) {
       try {
-        return this.#machine.execute(job, place, render);
+        return this.#machine.execute(job, position, render);
       } catch (thrown) {
-        switchKeys(job, thrown);
+        toggleForeignKeys(job, thrown);
       }
-      this.#machine.discardFrom(place.index);
+      this.#machine.discardFrom(position.index);
       if (!isFirst) return undefined;
       job.failures.clear();
     }
   }
 
-  #runStep(held: Held, plan: Plan, render: number): PlanResult {
-    let earlier: readonly Plan[] = [];
+  #runStep(held: HeldTransaction, plan: Plan, render: number): PlanResult {
+    let earlierSteps: readonly Plan[] = [];
     for (;;) {
       try {
         const session = this.#sessionOf(held);
         // The earlier steps either have the same results as before, or conflict in their turn.
-        for (const step of earlier) {
+        for (const step of earlierSteps) {
           session.run(step, 0);
-          if (!this.#machine.txState.begun) throw mixedForeignKeys();
+          if (!this.#machine.txState.isOpen) throw mixedForeignKeysError();
         }
         return session.run(plan, render);
       } catch (thrown) {
-        switchKeys(held.job, thrown);
+        toggleForeignKeys(held.job, thrown);
       }
       this.#machine.rollback();
       held.session = undefined;
-      const soFar = heldCommand(held.begin, held.steps, '');
-      earlier = this.#machine.commands.jobOf(held.job.proposal, soFar).plans;
+      const commandSoFar = heldCommand(held.begin, held.steps, '');
+      earlierSteps = this.#machine.commands.createJob(held.job.proposal, commandSoFar).plans;
     }
   }
 
-  #sessionOf(held: Held): Session {
+  #sessionOf(held: HeldTransaction): Session {
     if (held.session === undefined) {
-      if (this.#machine.loads.blocksWrites(held.begin.timeMs)) throw lockedByLoad();
+      if (this.#machine.loads.blocksWrites(held.begin.timeMs)) throw lockedByLoadError();
       this.#machine.begin(held.job);
       held.session = this.#machine.commands.open(held.job);
     }
     return held.session;
   }
 
-  #whileHeld<Result>(ticket: number, work: (held: Held) => Result): Result | Refused {
+  #whileHeld<Result>(
+    ticket: number,
+    work: (held: HeldTransaction) => Result,
+  ): Result | RefusedRequest {
     const held = this.#held;
     if (held === undefined) {
       return refused('transaction_ended', 'the transaction was rolled back', 'Begin a new one.');
@@ -309,7 +323,12 @@ export class Leader {
   }
 
   /** Builds the entry for the job that has just finished. */
-  #entryOf(job: Job, place: EntryPosition, outcome: Outcome, startedCpuMs: number): Executed {
+  #buildEntry(
+    job: Job,
+    position: EntryPosition,
+    outcome: Outcome,
+    startedCpuMs: number,
+  ): ExecutedRequest {
     const execution: Execution = {
       digest: this.#machine.txState.chain.digest(),
       cpuMs: Math.round(this.#clock.processorMs() - startedCpuMs),
@@ -319,8 +338,14 @@ export class Leader {
     };
     const { timeMs, seed, command } = job.proposal;
     const data = encodeProposal({ timeMs, seed, command, execution });
-    if (data.length > entryBytesMax) throw tooLarge();
-    this.#entries.push({ index: place.index, term: place.term, kind: 'command', data, render: 0 });
+    if (data.length > entryBytesMax) throw tooLargeError();
+    this.#entries.push({
+      index: position.index,
+      term: position.term,
+      kind: 'command',
+      data,
+      render: 0,
+    });
     return { kind: 'executed', data, outcome: encodeOutcome(outcome) };
   }
 
@@ -330,7 +355,7 @@ export class Leader {
    *
    * @throws CodedError `storage_failed` if the database file is damaged
    */
-  #refuse(thrown: unknown, index: number): Refused {
+  #refuse(thrown: unknown, index: number): RefusedRequest {
     const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);
     if (error?.code === 'SQLITE_CORRUPT' || error?.code === 'SQLITE_NOTADB') {
       // The check does not count against the request's time limit.
@@ -342,8 +367,8 @@ export class Leader {
     if (thrown instanceof CodedError)
       return refused(thrown.code, thrown.message, thrown.details.hint ?? '');
     if (error === undefined) throw thrown;
-    const known = refusalByCode[error.code];
-    if (known !== undefined) return known;
+    const refusal = refusalByCode[error.code];
+    if (refusal !== undefined) return refusal;
     const message = `the request could not be executed: ${error.message} (${error.code})`;
     return isMachineError(error.code)
       ? refused('storage_failed', message, "Check the leader's disk, then send the request again.")
@@ -351,7 +376,7 @@ export class Leader {
   }
 
   #hasIntactPages(): boolean {
-    if (this.#clock.monotonicMs() - this.#pagesCheckedMs < pageCheckEveryMs) return true;
+    if (this.#clock.monotonicMs() - this.#pagesCheckedMs < pageCheckIntervalMs) return true;
     const { dataDirectory, files } = this.#machine.options.effects;
     if (!hasIntactPages(currentDatabaseFiles(dataDirectory, files).database)) return false;
     this.#pagesCheckedMs = this.#clock.monotonicMs();
@@ -378,19 +403,19 @@ const heldCommand = (
   };
 };
 
-const refused = (code: ErrorCode, message: string, hint: string): Refused => ({
+const refused = (code: ErrorCode, message: string, hint: string): RefusedRequest => ({
   kind: 'refused',
   code,
   message,
   hint,
 });
 
-const tooLarge = (): CodedError =>
+const tooLargeError = (): CodedError =>
   new CodedError('body_too_large', `the writes exceed one log entry (${payloadBytesMax} bytes)`, {
     hint: 'Split them into several transactions.',
   });
 
-const lockedByLoad = (): CodedError =>
+const lockedByLoadError = (): CodedError =>
   new CodedError(
     'database_locked',
     'the database is locked for writes while a SQL dump is loaded',
@@ -399,7 +424,7 @@ const lockedByLoad = (): CodedError =>
     },
   );
 
-const mixedForeignKeys = (): CodedError =>
+const mixedForeignKeysError = (): CodedError =>
   new CodedError(
     'statement_refused',
     'the request writes both while PRAGMA foreign_keys is ON and while it is OFF, and needs more than a check for new orphans (a cascade, for example); nothing was applied',
@@ -409,14 +434,14 @@ const mixedForeignKeys = (): CodedError =>
   );
 
 /** Prepares the next attempt after a conflict: from off to on, and from on to off with checks. */
-const switchKeys = (job: Job, thrown: unknown): void => {
+const toggleForeignKeys = (job: Job, thrown: unknown): void => {
   if (!(thrown instanceof ForeignKeysConflict)) throw thrown;
-  if (job.needsKeysOff) throw mixedForeignKeys();
+  if (job.needsKeysOff) throw mixedForeignKeysError();
   job.needsKeysOff = job.foreignKeys;
   job.foreignKeys = !job.foreignKeys;
 };
 
-const refusalByCode: Readonly<Record<string, Refused>> = {
+const refusalByCode: Readonly<Record<string, RefusedRequest>> = {
   SQLITE_NOMEM: refused(
     'statement_too_expensive',
     'a statement ran out of memory, or would make a value of 2 GiB or more',

@@ -7,7 +7,7 @@ import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts
 import { statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 import { invariant } from '#invariant.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
-import { type PlainInsert, plainInsertOf } from './plain-insert.ts';
+import { analyzePlainInsert, type PlainInsert } from './plain-insert.ts';
 import type { Unit } from './plan.ts';
 import type { Transactions } from './transaction-state.ts';
 
@@ -18,28 +18,33 @@ const rowsMax = 32;
 const textsMax = 256;
 const textLengthMax = 1024;
 
-interface Plan extends PlainInsert {
+interface MergePlan extends PlainInsert {
   /** By number of rows. */
   readonly statements: Map<number, EngineStatement>;
 }
 
 /** The unit's explicit rowid; null if SQLite assigns it. */
-const keyOf = (unit: Unit | undefined, { keyAt }: Plan): unknown =>
+const keyOf = (unit: Unit | undefined, { keyAt }: MergePlan): unknown =>
   keyAt === undefined ? null : unit?.statement.positional[keyAt];
 
 /** Counts consecutive units with the same text whose rowids are all explicit or all assigned. */
-const countAlike = (units: readonly Unit[], from: number, until: number, plan: Plan): number => {
+const countMergeable = (
+  units: readonly Unit[],
+  from: number,
+  until: number,
+  plan: MergePlan,
+): number => {
   const first = units[from];
-  const chooses = keyOf(first, plan) !== null;
+  const hasExplicitRowid = keyOf(first, plan) !== null;
   for (let at = from; at < until; at++) {
     const unit = units[at];
     const key = keyOf(unit, plan);
-    const isAlike =
+    const isMergeable =
       unit?.statement.text === first?.statement.text &&
       unit?.statement.positional.length === plan.width &&
       unit.statement.named.length === 0 &&
-      (chooses ? typeof key === 'bigint' : key === null);
-    if (!isAlike) return at - from;
+      (hasExplicitRowid ? typeof key === 'bigint' : key === null);
+    if (!isMergeable) return at - from;
   }
   return until - from;
 };
@@ -48,7 +53,7 @@ const countAlike = (units: readonly Unit[], from: number, until: number, plan: P
 export class MergedInserts {
   readonly #engine: Engine;
   readonly #transactions: Transactions;
-  readonly #plans = new Map<string, Plan | undefined>();
+  readonly #plans = new Map<string, MergePlan | undefined>();
   #failed = false;
 
   constructor(engine: Engine, transactions: Transactions) {
@@ -62,7 +67,7 @@ export class MergedInserts {
   }
 
   /** Call after a schema change. */
-  forgetSchema(): void {
+  invalidateSchema(): void {
     this.#plans.clear();
   }
 
@@ -73,12 +78,12 @@ export class MergedInserts {
    */
   run(units: readonly Unit[], from: number, until: number): readonly bigint[] | undefined {
     if (this.#failed || until - from <= rowsMin) return undefined;
-    const before = from > 0 ? units[from - 1] : undefined;
-    if (before === undefined || before.statement.text !== units[from]?.statement.text) {
+    const previous = from > 0 ? units[from - 1] : undefined;
+    if (previous === undefined || previous.statement.text !== units[from]?.statement.text) {
       return undefined;
     }
-    if (before.statement.text !== units[from + rowsMin]?.statement.text) return undefined;
-    const { cached } = before;
+    if (previous.statement.text !== units[from + rowsMin]?.statement.text) return undefined;
+    const { cached } = previous;
     const [parsed] = cached.statements;
     // The first of the run was executed alone. If that did not prepare it, it is invalid.
     if (parsed === undefined || cached.statements.length > 1 || cached.prepared[0] === undefined) {
@@ -87,23 +92,23 @@ export class MergedInserts {
     const plan = this.#planOf(parsed);
     if (plan === undefined) return undefined;
     // The last one also runs alone, so that changes() is right for the next statement.
-    const count = countAlike(units, from, Math.min(until, from + rowsMax + 1), plan) - 1;
+    const count = countMergeable(units, from, Math.min(until, from + rowsMax + 1), plan) - 1;
     if (count < rowsMin) return undefined;
     return this.#insert(plan, units.slice(from, from + (count < rowsMax ? rowsMin : rowsMax)));
   }
 
-  #planOf(parsed: ParsedStatement): Plan | undefined {
+  #planOf(parsed: ParsedStatement): MergePlan | undefined {
     const plans = this.#plans;
     if (parsed.verb !== 'INSERT' || parsed.text.length > textLengthMax) return undefined;
     if (!plans.has(parsed.text)) {
       if (plans.size >= textsMax) plans.clear();
-      const insert = plainInsertOf(this.#engine, parsed);
+      const insert = analyzePlainInsert(this.#engine, parsed);
       plans.set(parsed.text, insert && { ...insert, statements: new Map() });
     }
     return plans.get(parsed.text);
   }
 
-  #insert(plan: Plan, units: readonly Unit[]): readonly bigint[] | undefined {
+  #insert(plan: MergePlan, units: readonly Unit[]): readonly bigint[] | undefined {
     const anonymous: SqlValue[] = [];
     for (const { statement } of units) {
       for (const value of statement.positional) anonymous.push(sqlValue(value));
@@ -128,7 +133,7 @@ export class MergedInserts {
     });
   }
 
-  #statementOf({ statements, text, row }: Plan, rows: number): EngineStatement {
+  #statementOf({ statements, text, row }: MergePlan, rows: number): EngineStatement {
     const statement =
       statements.get(rows) ?? this.#engine.prepare(text + `,${row}`.repeat(rows - 1));
     statements.set(rows, statement);

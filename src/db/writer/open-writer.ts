@@ -2,21 +2,21 @@
 // and raises the epoch. Everything is synchronous and runs in the writer process.
 
 import { basename, dirname } from 'node:path';
-import { forgetChanges } from '#db/changes/change-store.ts';
-import { type CaptureSettings, captureFrom, type OpenCapture } from '#db/changes/open-capture.ts';
+import { clearChanges } from '#db/changes/change-store.ts';
+import { type CaptureSettings, type OpenCapture, openCapture } from '#db/changes/open-capture.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { engineFingerprint } from '#db/determinism/engine-fingerprint.ts';
-import { LoadStore, makeLoadTable } from '#db/load/load-store.ts';
+import { createLoadTable, LoadStore } from '#db/load/load-store.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { type ClusterSettings, openSettings } from '#db/storage/cluster-settings.ts';
 import {
   applySettings,
-  checkVersion,
+  checkSqliteVersion,
   clusterPragmas,
   writerSettings,
 } from '#db/storage/connection-settings.ts';
-import { type DataLock, takeDataLock } from '#db/storage/data-lock.ts';
+import { acquireDataLock, type DataLock } from '#db/storage/data-lock.ts';
 import {
   currentDatabaseFiles,
   type DatabasePaths,
@@ -27,7 +27,12 @@ import {
   reusableBytesOf,
 } from '#db/storage/database-files.ts';
 import { makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
-import { clusterKey, maintainedIn, makeTables, PositionStore } from '#db/storage/position.ts';
+import {
+  clusterKey,
+  createMetadataTables,
+  PositionStore,
+  readMaintenanceTimes,
+} from '#db/storage/position.ts';
 import { readQuarantine } from '#db/storage/quarantine-mark.ts';
 import { RetiredDatabases } from '#db/storage/retired-databases.ts';
 import {
@@ -48,7 +53,7 @@ import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
-import { EndedTransactions, makeEndedTable } from './ended-transactions.ts';
+import { createTransactionsTable, FinishedTransactions } from './ended-transactions.ts';
 import { createIdempotencyTable, IdempotencyStore } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
@@ -103,10 +108,10 @@ interface Claim {
 /** Creates the internal tables and raises the epoch, in one transaction. */
 const claimDatabase = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Claim => {
   engine.execute('BEGIN IMMEDIATE');
-  makeTables(engine);
-  makeLoadTable(engine);
+  createMetadataTables(engine);
+  createLoadTable(engine);
   createIdempotencyTable(engine);
-  makeEndedTable(engine);
+  createTransactionsTable(engine);
   const store = new PositionStore(engine);
   requireCluster(store, cluster);
   const settings = openSettings(store, foreignKeys === undefined ? undefined : { foreignKeys });
@@ -131,27 +136,30 @@ interface OpenGeneration {
 
 const usedBytesOf = (engine: Engine, store: PositionStore): number => {
   const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
-  const own = [LoadStore, IdempotencyStore, EndedTransactions].reduce(
+  const internalBytes = [LoadStore, IdempotencyStore, FinishedTransactions].reduce(
     (sum, Table) => sum + new Table(engine, store).bytes,
     0,
   );
-  return Math.max(0, pragma('page_count') * pragma('page_size') - reusableBytesOf(engine) - own);
+  return Math.max(
+    0,
+    pragma('page_count') * pragma('page_size') - reusableBytesOf(engine) - internalBytes,
+  );
 };
 
-const openOn = (
+const openGeneration = (
   engine: Engine,
   writeAheadLog: WriteAheadLog,
   paths: DatabasePaths,
   options: WriterOptions,
 ): OpenGeneration => {
-  checkVersion(engine);
+  checkSqliteVersion(engine);
   applySettings(engine, writerSettings);
   const { store, epoch, settings } = claimDatabase(engine, options);
   applySettings(engine, clusterPragmas(settings));
   // Opening has created the -wal file, whose directory entry must be durable.
   options.files.syncDirectory(dirname(paths.writeAheadLog));
   const functions = defineDeterministicFunctions(engine);
-  const bounds = {
+  const limits = {
     rowsMax: options.rowsMax ?? rowsMax,
     bytesMax: options.bytesMax ?? resultBytesMax,
   };
@@ -160,7 +168,7 @@ const openOn = (
     store,
     functions,
     epoch,
-    bounds,
+    limits,
     effects: options,
     oneByOne: options.changes !== undefined,
     nowMs: () => options.clock.monotonicMs(),
@@ -168,7 +176,7 @@ const openOn = (
   const capture =
     options.changes === undefined
       ? undefined
-      : captureFrom(options.changes, paths, machine.position.index, options);
+      : openCapture(options.changes, paths, machine.position.index, options);
   const marker = new Marker(options.dataDirectory);
   marker.write(0);
   return {
@@ -216,7 +224,7 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
     checkpointer,
   );
   try {
-    return openOn(engine, writeAheadLog, paths, options);
+    return openGeneration(engine, writeAheadLog, paths, options);
   } catch (thrown) {
     engine.close();
     writeAheadLog.close();
@@ -228,32 +236,32 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
  * Work that took this long is synced before the response. If it had to be applied again after a
  * power failure, reads would not wait for it.
  */
-const syncedFromMs = 1000;
+const syncThresholdMs = 1000;
 
 /** The writer on whichever generation is the current one. */
-const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
+const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
   const { dataDirectory, files } = options;
-  let open = openCurrent(options);
+  let current = openCurrent(options);
   let vacuumsSkipped = 0;
   const retired = new RetiredDatabases(dataDirectory, files, () => options.clock.monotonicMs());
   /** Time spent on what the next commit stores. */
   let workMs = 0;
   const timed = <Result>(work: () => Result): Result => {
-    const sinceMs = options.clock.monotonicMs();
+    const startedMs = options.clock.monotonicMs();
     const result = work();
-    workMs += options.clock.monotonicMs() - sinceMs;
+    workMs += options.clock.monotonicMs() - startedMs;
     return result;
   };
   /** Entries after a load or a vacuum are applied to the new generation. */
   const apply = (entries: readonly CommittedEntry[]): AppliedBatch => {
-    const batch = timed(() => open.machine.apply(entries));
-    if (workMs > syncedFromMs) open.writeAheadLog.sync();
+    const batch = timed(() => current.machine.apply(entries));
+    if (workMs > syncThresholdMs) current.writeAheadLog.sync();
     workMs = 0;
-    open.capture?.follow();
+    current.capture?.follow();
     if (!batch.replaced) return batch;
-    vacuumsSkipped += open.machine.vacuumsSkipped;
-    open.close();
-    open = openCurrent(options);
+    vacuumsSkipped += current.machine.vacuumsSkipped;
+    current.close();
+    current = openCurrent(options);
     const rest = apply(entries.filter(({ index }) => index > batch.appliedIndex));
     return {
       ...rest,
@@ -263,77 +271,77 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       mismatches: [...batch.mismatches, ...rest.mismatches],
     };
   };
-  const beforeCheckpoint = (): void => open.capture?.sync();
+  const beforeCheckpoint = (): void => current.capture?.sync();
   /** Restarts the WAL now, because after a crash capture cannot resume in a WAL it has not seen. */
-  const beginLog = (): void => {
-    open.machine.commitNothing();
-    open.capture?.follow();
-    open.capture?.sync();
+  const restartWal = (): void => {
+    current.machine.commitNoOp();
+    current.capture?.follow();
+    current.capture?.sync();
   };
   return {
     get state() {
-      const { index, term, schemaIndex, timeMs, chain } = open.machine.position;
+      const { index, term, schemaIndex, timeMs, chain } = current.machine.position;
       return {
         appliedIndex: index,
         appliedTerm: term,
         schemaIndex,
         outcomeChain: chain,
         timeMs,
-        ...storedConfiguration(open.store),
+        ...storedConfiguration(current.store),
       };
     },
-    engine: () => open.fingerprint(),
+    engine: () => current.fingerprint(),
     apply: (entries) => {
-      open.leader.rollback();
-      const next = open.machine.position.index + 1;
+      current.leader.rollback();
+      const next = current.machine.position.index + 1;
       invariant(
         entries.every(({ index }, at) => index === next + at),
         'entries are applied in order',
       );
       return apply(entries);
     },
-    execute: (batch) => timed(() => open.leader.execute(batch)),
-    commit: () => apply(open.leader.takeEntries()),
-    rollback: () => open.leader.rollback(),
-    beginHeld: (begin) => open.leader.beginHeld(begin),
-    stepHeld: (step) => timed(() => open.leader.stepHeld(step)),
-    finishHeld: (finish) => open.leader.finishHeld(finish),
-    usedBytes: () => open.usedBytes(),
-    reusableBytes: () => open.reusableBytes(),
+    execute: (batch) => timed(() => current.leader.execute(batch)),
+    commit: () => apply(current.leader.takeEntries()),
+    rollback: () => current.leader.rollback(),
+    beginHeld: (begin) => current.leader.beginHeld(begin),
+    stepHeld: (step) => timed(() => current.leader.stepHeld(step)),
+    finishHeld: (finish) => current.leader.finishHeld(finish),
+    usedBytes: () => current.usedBytes(),
+    reusableBytes: () => current.reusableBytes(),
     maintained: () => ({
-      lastMs: maintainedIn(open.store),
-      vacuumsSkipped: vacuumsSkipped + open.machine.vacuumsSkipped,
+      lastMs: readMaintenanceTimes(current.store),
+      vacuumsSkipped: vacuumsSkipped + current.machine.vacuumsSkipped,
     }),
-    noteHighWater: (index) => open.capture?.noteHighWater(index),
+    noteHighWater: (index) => current.capture?.noteHighWater(index),
     get captured() {
-      return open.capture?.metrics();
+      return current.capture?.metrics();
     },
     maintain: () => {
       retired.step();
-      open.machine.runner.texts.garbage.maybeCollect(options.collect);
-      return open.leader.isIdle && open.writeAheadLog.maintain(beforeCheckpoint, beginLog);
+      current.machine.runner.texts.garbage.maybeCollect(options.collect);
+      return current.leader.isIdle && current.writeAheadLog.maintain(beforeCheckpoint, restartWal);
     },
     durableIndex: () => {
       // What is committed is in the WAL before this, so syncing the WAL makes all of it durable.
-      const { index } = open.machine.position;
-      open.writeAheadLog.sync();
+      const { index } = current.machine.position;
+      current.writeAheadLog.sync();
       return index;
     },
     removeLeftovers: (temporary) => {
       removeLeftovers(dataDirectory, temporary, files);
-      retired.notice();
+      retired.scan();
     },
     reap: () => {
       beforeCheckpoint();
       const generations = removeLeftovers(dataDirectory, false, files);
-      retired.removeAtOnce();
+      retired.removeNow();
       return {
         generations,
-        checkpoints: open.leader.isIdle && open.writeAheadLog.checkpointNow() ? 1 : 0,
+        checkpoints: current.leader.isIdle && current.writeAheadLog.checkpointNow() ? 1 : 0,
       };
     },
     close: () => {
-      open.close();
+      current.close();
       retired.close();
       lock.release();
     },
@@ -357,16 +365,16 @@ export const openWriter = (options: WriterOptions): Writer => {
 };
 
 const openLocked = (options: WriterOptions): Writer => {
-  const lock = takeDataLock(prepareLockFile(options.dataDirectory, options.files));
+  const lock = acquireDataLock(prepareLockFile(options.dataDirectory, options.files));
   try {
     const { dataDirectory, generation, files } = options;
     prepareDatabaseFiles(dataDirectory, options);
     if (generation !== undefined) {
       // Events captured from diverged data are wrong too.
-      if (readQuarantine(dataDirectory, files) !== undefined) forgetChanges(dataDirectory, files);
+      if (readQuarantine(dataDirectory, files) !== undefined) clearChanges(dataDirectory, files);
       makeCurrent(dataDirectory, generation, options);
     }
-    return currentWriter(options, lock);
+    return createWriter(options, lock);
   } catch (thrown) {
     lock.release();
     throw thrown;

@@ -32,7 +32,7 @@ export interface Plan {
 }
 
 /** Plans a command whose first statement has the number `firstNumber`. */
-export const planOf = (command: Command, cache: TextCache, firstNumber = 0): Plan => {
+export const planCommand = (command: Command, cache: TextCache, firstNumber = 0): Plan => {
   const texts = command.texts.map((text) => cache.get(text));
   const units: Unit[] = [];
   for (const statement of command.statements) {

@@ -14,8 +14,8 @@ import {
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
 import { definitionsOf, refuseUnstableColumns } from '#sql/generated-columns.ts';
-import { literal } from '#sql/names.ts';
-import { closeOf, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
+import { quoteString } from '#sql/names.ts';
+import { closingParenIndex, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
 import { type ParsedStatement, parseUserText } from '#sql/statement-text.ts';
 import { keywordOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 
@@ -41,20 +41,20 @@ export const editSchema = (
   );
   for (const [name, before, after] of rows) {
     if (after === before) continue;
-    const table = tables.find((one) => one.name === name && one.sql === before);
+    const table = tables.find((candidate) => candidate.name === name && candidate.sql === before);
     if (
       table === undefined ||
       typeof after !== 'string' ||
       !isSafeEdit(table.name, table.sql, after)
     ) {
-      throw new StatementError('SQLITE_ERROR', unsafeEdit);
+      throw new StatementError('SQLITE_ERROR', unsafeEditMessage);
     }
     // Other connections reload the schema when its version changes.
     const version = (Number(engine.value('PRAGMA schema_version')) + 1) | 0;
     engine.executeWithoutDefensive(`PRAGMA writable_schema = ON;
-      UPDATE main.sqlite_schema SET sql = ${literal(after)} WHERE type = 'table' AND name = ${literal(table.name)};
+      UPDATE main.sqlite_schema SET sql = ${quoteString(after)} WHERE type = 'table' AND name = ${quoteString(table.name)};
       PRAGMA schema_version = ${version}`);
-    engine.readSchemaAgain();
+    engine.reloadSchema();
     const finding = checkTable(engine, table.name);
     if (finding !== 'ok') {
       throw new StatementError('SQLITE_ERROR', `the rows do not fit the edited table: ${finding}`);
@@ -63,7 +63,7 @@ export const editSchema = (
   return rows.length;
 };
 
-const unsafeEdit =
+const unsafeEditMessage =
   'an UPDATE of sqlite_schema may change only NOT NULL, literal defaults, and the types of columns outside the primary key; create a new table and copy the rows instead';
 
 const isSafeEdit = (name: string, before: string, after: string): boolean => {
@@ -74,11 +74,14 @@ const isSafeEdit = (name: string, before: string, after: string): boolean => {
     return false;
   if ((parsed.refusal ?? refuseSchemaText(parsed) ?? refuseUnstableColumns(parsed)) !== undefined)
     return false;
-  return fixedPartsOf(before) === fixedPartsOf(after) && keyOf(name, before) === keyOf(name, after);
+  return (
+    fixedPartsOf(before) === fixedPartsOf(after) &&
+    describePrimaryKey(name, before) === describePrimaryKey(name, after)
+  );
 };
 
 /** The type of a primary key decides whether it is the rowid. @throws if SQLite rejects the SQL */
-const keyOf = (name: string, sql: string): string => {
+const describePrimaryKey = (name: string, sql: string): string => {
   const scratch = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   try {
     scratch.prepare(sql).run(noBindings);
@@ -107,20 +110,20 @@ const constraintStart =
   /^(?:CONSTRAINT|DEFAULT|NULL|NOT|PRIMARY|UNIQUE|CHECK|REFERENCES|DEFERRABLE|COLLATE|GENERATED|AS)$/;
 
 const editableIn = (sql: string, column: readonly Token[]): readonly Token[] => {
-  const words = column.map((token) => keywordOf(sql, token));
-  const typeEnd = words.findIndex((word, at) => at > 0 && constraintStart.test(word));
+  const keywords = column.map((token) => keywordOf(sql, token));
+  const typeEnd = keywords.findIndex((keyword, at) => at > 0 && constraintStart.test(keyword));
   if (typeEnd < 0) return column.slice(1);
   const editable = column.slice(1, typeEnd);
   for (let at = typeEnd; at < column.length; at++) {
     const next = column[at + 1]?.kind;
     let length = 0;
-    if (column[at]?.kind === 'open') at = closeOf(column, at);
+    if (column[at]?.kind === 'open') at = closingParenIndex(column, at);
     // SET NULL and SET DEFAULT are foreign key actions.
-    else if (words[at] === 'SET') at += 1;
-    else if (words[at] === 'DEFAULT' && next !== 'open') length = next === 'operator' ? 3 : 2;
+    else if (keywords[at] === 'SET') at += 1;
+    else if (keywords[at] === 'DEFAULT' && next !== 'open') length = next === 'operator' ? 3 : 2;
     // ON CONFLICT must stay with its constraint.
-    else if (words[at] === 'NULL' && words[at + 1] !== 'ON') length = 1;
-    else if (words[at] === 'NOT' && words[at + 1] === 'NULL') length = 1;
+    else if (keywords[at] === 'NULL' && keywords[at + 1] !== 'ON') length = 1;
+    else if (keywords[at] === 'NOT' && keywords[at + 1] === 'NULL') length = 1;
     editable.push(...column.slice(at, at + length));
   }
   return editable;

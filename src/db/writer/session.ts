@@ -2,7 +2,7 @@
 // The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred
 // foreign keys, and pragmas are reset at the end. Leader and followers run the same code.
 import type { SqlError } from '#db/sqlite/connection.ts';
-import { errorText, shortened, writeText } from '#db/sqlite/results.ts';
+import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
@@ -46,7 +46,7 @@ interface Level {
 }
 
 /** What to restore when an atomic plan fails. */
-interface Restore {
+interface RestorePoint {
   readonly level: Level;
   readonly levels: readonly Level[];
   readonly prefixLength: number;
@@ -59,11 +59,11 @@ export const foreignKeyError: SqlError = {
 
 const sqlError = (message: string): SqlError => ({ code: 'SQLITE_ERROR', message });
 
-const unfinished = sqlError(
+const unfinishedTransactionError = sqlError(
   'the request ended inside a transaction, which was rolled back: send BEGIN and COMMIT in one request, or use /db/transaction',
 );
 
-const notRun = 'not run: a change of the schema before it in this request has failed';
+const notRunMessage = 'not run: an earlier schema change in this request failed';
 
 const isRequestPragma = (parsed: ParsedStatement | undefined): boolean =>
   parsed?.access === 'connection' && parsed.pragma !== undefined;
@@ -88,7 +88,7 @@ const resultOf = (
   render: number,
 ): string =>
   outcome.code === '' && unit.parsed?.access === 'connection'
-    ? writeText(render, counters.lastInsertId, counters.rowsAffected, 0)
+    ? formatWriteResult(render, counters.lastInsertId, counters.rowsAffected, 0)
     : outcome.text;
 
 /** One entry's connection state. Every method may throw MachineError. */
@@ -102,7 +102,7 @@ export class Session {
   readonly #outer: Level | undefined;
   /** The user's transaction and savepoints, outermost first. */
   #levels: Level[] = [];
-  #restore: Restore | undefined;
+  #restorePoint: RestorePoint | undefined;
   /** How many savepoints SQLite has open for this session. */
   #depth = 0;
   #prefix: ParsedStatement[] = [];
@@ -117,7 +117,7 @@ export class Session {
     this.#transactions = transactions;
     this.#options = options;
     this.#foreignKeys = options.foreignKeys;
-    this.#outer = options.mode === 'autocommit' ? undefined : this.#open();
+    this.#outer = options.mode === 'autocommit' ? undefined : this.#openLevel();
   }
 
   /** A change of the schema or the statistics has succeeded and was not undone. */
@@ -156,13 +156,13 @@ export class Session {
         texts.push(resultOf(unit, outcome, counters, render));
       }
       if (outcome.code === '') continue;
-      failure = shortened(outcome.message ?? '', 1);
-      const isLost = !this.#transactions.open;
-      if (isLost || isRead(unit))
+      failure = truncateMessage(outcome.message ?? '', 1);
+      const transactionAborted = !this.#transactions.open;
+      if (transactionAborted || isRead(unit))
         failures.set(unit.number, { code: outcome.code, message: failure });
-      if (isLost) return { texts, failure };
-      if (this.#restore !== undefined) {
-        this.#undoPlan(this.#restore);
+      if (transactionAborted) return { texts, failure };
+      if (this.#restorePoint !== undefined) {
+        this.#undoPlan(this.#restorePoint);
         break;
       }
       // As in sqlite3_exec(), the rest of the text is skipped.
@@ -170,28 +170,28 @@ export class Session {
       while (units[at - 1]?.last === false) at += 1;
       const rolledBack = hadLevels && this.#levels.length === 0;
       if (this.#mustStop(plan, units.slice(failedAt, at), rolledBack)) {
-        const text = errorText(render, notRun, false);
+        const text = formatErrorResult(render, notRunMessage, false);
         for (const { last } of units.slice(at)) if (last && render !== 0) texts.push(text);
         break;
       }
     }
-    this.#restore = undefined;
+    this.#restorePoint = undefined;
     this.#releaseUnused();
     return { texts, failure };
   }
 
-  /** Executes a step of nothing but reads. It leaves no trace in the session. */
+  /** Executes a read-only step. It leaves no trace in the session. */
   read(plan: Plan, render: number): PlanResult {
     this.#runner.startPlan(plan, true);
     const texts: string[] = [];
     let failure: string | undefined;
-    let failed: Unit | undefined;
+    let failedUnit: Unit | undefined;
     for (const unit of plan.units) {
-      if (unit.statement === failed?.statement) continue;
+      if (unit.statement === failedUnit?.statement) continue;
       const outcome = this.#runRead(unit, render);
       if (outcome.code !== '' || unit.last) texts.push(outcome.text);
       if (outcome.code === '') continue;
-      [failed, failure] = [unit, outcome.message];
+      [failedUnit, failure] = [unit, outcome.message];
       if (plan.command.transaction || !this.#transactions.open) break;
     }
     return { texts, failure };
@@ -202,7 +202,8 @@ export class Session {
     const level = this.#outer ?? this.#levels[0];
     let error: SqlError | undefined;
     if (level !== undefined) {
-      if (this.#levels.length > 0 && this.#options.mode !== 'interactive') error = unfinished;
+      if (this.#levels.length > 0 && this.#options.mode !== 'interactive')
+        error = unfinishedTransactionError;
       else if (this.#violatesKeys()) error = foreignKeyError;
       if (error !== undefined) {
         this.#rollBackTo(level);
@@ -216,7 +217,7 @@ export class Session {
 
   /** Returns how many statements ran as one INSERT. */
   #runMerged(plan: Plan, at: number, render: number, texts: string[]): number {
-    if (this.#schemaTouched || this.#hasDeferredAll || this.#wantsOtherKeys) return 0;
+    if (this.#schemaTouched || this.#hasDeferredAll || this.#keySettingDiffers) return 0;
     const outcomes = this.#runner.runMerged(plan, at, render);
     if (outcomes === undefined) return 0;
     for (const { code, rowsAffected, lastInsertId, text } of outcomes) {
@@ -243,7 +244,7 @@ export class Session {
       this.#runner.counters.set({ ...this.#runner.counters.read(), changes: 0n });
       outcome = this.#runner.report(render, recorded);
     } else if (parsed.access === 'connection') {
-      outcome = this.#runner.report(render, this.#control(unit, parsed));
+      outcome = this.#runner.report(render, this.#runControl(unit, parsed));
     } else outcome = this.#runWrite(unit, parsed, render);
     // SQLite resets this pragma when a transaction ends, including an implicit one.
     if (this.#hasDeferredAll && this.#isAutocommit && parsed.pragma === undefined) {
@@ -265,10 +266,10 @@ export class Session {
 
   #runWrite(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
     const runner = this.#runner;
-    const toCheck = this.#wantsOtherKeys ? this.#tablesToCheck(parsed) : undefined;
+    const toCheck = this.#keySettingDiffers ? this.#tablesToCheck(parsed) : undefined;
     const changesRows = parsed.access === 'write' || parsed.verb === 'DROP';
-    const mayFailLate = this.#lacksKeys || (this.#isAutocommit && this.#mayDeferKeys);
-    const level = changesRows && mayFailLate ? this.#open() : undefined;
+    const mayFailLate = this.#keysUnenforced || (this.#isAutocommit && this.#mayDeferKeys);
+    const level = changesRows && mayFailLate ? this.#openLevel() : undefined;
     this.#schemaTouched ||= touchesSchema(parsed);
     // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
     const mayChangeNothing = parsed.verb === 'CREATE' || parsed.verb === 'DROP';
@@ -279,7 +280,7 @@ export class Session {
       this.#rollBackTo(level);
       runner.counters.set({ ...runner.counters.read(), changes: 0n });
       outcome = runner.report(render, foreignKeyError);
-    } else if (outcome.code !== '') runner.undone(this.#schemaTouched);
+    } else if (outcome.code !== '') runner.afterRollback(this.#schemaTouched);
     else if (touchesSchema(parsed)) {
       this.#schemaChanged ||= !mayChangeNothing || runner.schemaVersion() !== version;
       if (affectsAuthorization(parsed)) this.#prefix.push(parsed);
@@ -312,13 +313,13 @@ export class Session {
 
   /** Such a write runs and is undone on every node, because it can set `last_insert_rowid()`. */
   #isOrphanFailure({ code }: SqlError): boolean {
-    return this.#lacksKeys && code === foreignKeyError.code;
+    return this.#keysUnenforced && code === foreignKeyError.code;
   }
 
   /** Emulates transaction control or a request-scoped pragma, and returns its error. */
-  #control(unit: Unit, parsed: ParsedStatement): SqlError | undefined {
+  #runControl(unit: Unit, parsed: ParsedStatement): SqlError | undefined {
     const { pragma } = parsed;
-    const restore = this.#restore;
+    const restore = this.#restorePoint;
     if (pragma === undefined) {
       const error = this.#runner.syntaxErrorOf(unit) ?? this.#controlTransaction(parsed);
       if (error !== undefined) return error;
@@ -339,7 +340,7 @@ export class Session {
     const last = tokens.at(-1);
     const name = nameOf(text, last);
     if (verb === 'SAVEPOINT') {
-      this.#levels.push(this.#open(name));
+      this.#levels.push(this.#openLevel(name));
       return undefined;
     }
     if (verb === 'RELEASE' || tokens.some((token) => keywordOf(text, token) === 'TO')) {
@@ -359,7 +360,7 @@ export class Session {
     const isActive = isInteractive || this.#levels.length > 0;
     if (verb === 'BEGIN') {
       if (isActive) return sqlError('cannot start a transaction within a transaction');
-      this.#levels.push(this.#open());
+      this.#levels.push(this.#openLevel());
       return undefined;
     }
     const action = verb === 'ROLLBACK' ? 'rollback' : 'commit';
@@ -388,10 +389,14 @@ export class Session {
 
   #markRestore(level: Level | undefined): void {
     const prefixLength = this.#prefix.length;
-    this.#restore = { level: level ?? this.#open(), levels: [...this.#levels], prefixLength };
+    this.#restorePoint = {
+      level: level ?? this.#openLevel(),
+      levels: [...this.#levels],
+      prefixLength,
+    };
   }
 
-  #undoPlan({ level, levels, prefixLength }: Restore): void {
+  #undoPlan({ level, levels, prefixLength }: RestorePoint): void {
     this.#rollBackTo(level);
     this.#levels = [...levels];
     // Pragmas are not transactional.
@@ -400,7 +405,7 @@ export class Session {
     );
   }
 
-  #open(name?: string): Level {
+  #openLevel(name?: string): Level {
     this.#depth += 1;
     this.#transactions.nested(this.#depth).begin();
     return { name, depth: this.#depth, schemaChanged: this.#schemaChanged };
@@ -410,13 +415,13 @@ export class Session {
     this.#transactions.nested(depth).rollBack();
     this.#depth = depth;
     this.#schemaChanged = schemaChanged;
-    this.#runner.undone(this.#schemaTouched);
+    this.#runner.afterRollback(this.#schemaTouched);
   }
 
   /** Releases SQLite's savepoints above the innermost one that can still be rolled back to. */
   #releaseUnused(): void {
     const innermost = this.#levels.at(-1) ?? this.#outer;
-    const needed = Math.max(innermost?.depth ?? 0, this.#restore?.level.depth ?? 0);
+    const needed = Math.max(innermost?.depth ?? 0, this.#restorePoint?.level.depth ?? 0);
     if (this.#depth > needed) this.#transactions.nested(needed + 1).end(true);
     this.#depth = needed;
   }
@@ -425,12 +430,12 @@ export class Session {
     return this.#outer === undefined && this.#levels.length === 0;
   }
 
-  get #wantsOtherKeys(): boolean {
+  get #keySettingDiffers(): boolean {
     return this.#foreignKeys !== this.#runner.keys.enforced;
   }
 
   /** The user has turned foreign keys on, but the connection does not enforce them. */
-  get #lacksKeys(): boolean {
+  get #keysUnenforced(): boolean {
     return this.#foreignKeys && !this.#runner.keys.enforced;
   }
 
@@ -448,12 +453,17 @@ export class Session {
    * DDL, pragmas and transaction control succeed, so later statements could now mean something
    * else.
    *
-   * @param lost the failed statement and the skipped rest of its text
+   * @param unfinishedUnits the failed statement and the skipped rest of its text
    * @param rolledBack the failure rolled the user's transaction back
    */
-  #mustStop({ command, units }: Plan, lost: readonly Unit[], rolledBack: boolean): boolean {
+  #mustStop(
+    { command, units }: Plan,
+    unfinishedUnits: readonly Unit[],
+    rolledBack: boolean,
+  ): boolean {
     const deviates =
-      rolledBack || lost.some(({ parsed }) => parsed !== undefined && affectsAuthorization(parsed));
+      rolledBack ||
+      unfinishedUnits.some(({ parsed }) => parsed !== undefined && affectsAuthorization(parsed));
     if (!deviates) return false;
     if (command.changesSchema) return true;
     if (this.#options.mode === 'interactive' && this.#schemaTouched) return true;

@@ -4,13 +4,13 @@
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
-import type { ResultBounds } from '#db/sqlite/results.ts';
+import type { ResultLimits } from '#db/sqlite/results.ts';
 import { requireSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type OutcomeMark, outcomeMarkStride } from '#db/storage/outcome-chain.ts';
 import {
   configurationKey,
-  maintainedKey,
+  maintenanceKey,
   type Position,
   type PositionStore,
 } from '#db/storage/position.ts';
@@ -39,7 +39,7 @@ export interface StateMachineOptions {
   readonly store: PositionStore;
   readonly functions: DeterministicFunctions;
   readonly epoch: number;
-  readonly bounds: ResultBounds;
+  readonly limits: ResultLimits;
   readonly effects: LoadEffects;
   /** Each entry is committed by itself, as change capture requires. */
   readonly oneByOne: boolean;
@@ -68,7 +68,7 @@ export class StateMachine {
   readonly options: StateMachineOptions;
   /** How often there was no disk space for a VACUUM. */
   vacuumsSkipped = 0;
-  #open: OpenEntry[] = [];
+  #openEntries: OpenEntry[] = [];
   #replacedAt: Position | undefined;
   #marks: OutcomeMark[] = [];
   #mismatches: number[] = [];
@@ -76,12 +76,12 @@ export class StateMachine {
   #outcomeBytes = 0;
 
   constructor(options: StateMachineOptions) {
-    const { engine, store, functions, bounds, effects, nowMs } = options;
+    const { engine, store, functions, limits, effects, nowMs } = options;
     const txState = new TransactionState(engine, store, options.epoch);
     const { transactions } = txState;
     this.options = options;
     this.txState = txState;
-    this.runner = new StatementRunner({ engine, transactions, functions, bounds, nowMs });
+    this.runner = new StatementRunner({ engine, transactions, functions, limits, nowMs });
     this.commands = new Commands({ txState, runner: this.runner, functions, nowMs });
     this.loads = new LoadApplier({ txState, engine, store, effects });
   }
@@ -104,7 +104,7 @@ export class StateMachine {
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
       // One by one, so that everything before a failing entry is committed.
-      this.#orFault(() => {
+      this.#runOrFail(() => {
         this.rollback();
         this.#applyMissing(entries, true);
       });
@@ -124,9 +124,9 @@ export class StateMachine {
   }
 
   /** Commits a write that changes nothing, which restarts the WAL. @throws as `apply` */
-  commitNothing(): void {
+  commitNoOp(): void {
     const { txState } = this;
-    this.#orFault(() => {
+    this.#runOrFail(() => {
       txState.begin();
       // SQLite does not write a row that is replaced by itself.
       txState.store.write({ ...txState.position, chain: Buffer.alloc(0) });
@@ -143,7 +143,7 @@ export class StateMachine {
 
   /** Opens a transaction for the job, unless one is open. */
   begin(job: Job): void {
-    if (this.txState.begun) return;
+    if (this.txState.isOpen) return;
     this.runner.enforceKeys(job.foreignKeys);
     this.txState.begin();
   }
@@ -152,13 +152,16 @@ export class StateMachine {
   execute(job: Job, entry: EntryPosition, render: number): Outcome {
     for (;;) {
       this.begin(job);
-      const known = job.failures.size;
+      const failuresBefore = job.failures.size;
       const outcome = this.commands.execute(job, entry, render);
       if (outcome !== undefined) {
         this.add(job, entry);
         return outcome;
       }
-      invariant(job.failures.size > known, 'each lost transaction records another failure');
+      invariant(
+        job.failures.size > failuresBefore,
+        'each lost transaction records another failure',
+      );
       this.discardFrom(entry.index);
     }
   }
@@ -166,26 +169,26 @@ export class StateMachine {
   /** Notes that a job has finished in the open transaction. */
   add(job: Job, entry: EntryPosition): void {
     job.isReplay = true;
-    this.#open.push({ job, entry });
-    this.#mark();
+    this.#openEntries.push({ job, entry });
+    this.#recordMarkIfDue();
   }
 
   /** Applies a barrier or a configuration without committing it. */
   record(entry: CommittedEntry): void {
     const { txState } = this;
-    if (!txState.begun) txState.begin();
+    if (!txState.isOpen) txState.begin();
     txState.startEntry(entry);
     if (entry.kind === 'configuration') {
       txState.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
     }
-    txState.moveTo(txState.after(entry, txState.position.timeMs, false));
-    this.#open.push({ entry });
-    this.#mark();
+    txState.moveTo(txState.positionAfter(entry, txState.position.timeMs, false));
+    this.#openEntries.push({ entry });
+    this.#recordMarkIfDue();
   }
 
   /** Discards entry `index`: rolls back, and executes the open entries before it again. */
   discardFrom(index: number): void {
-    const finished = this.#open.filter(({ entry }) => entry.index < index);
+    const finished = this.#openEntries.filter(({ entry }) => entry.index < index);
     this.#rollBackTransaction();
     for (const open of finished) {
       if (open.job === undefined) this.record(open.entry);
@@ -202,26 +205,26 @@ export class StateMachine {
   }
 
   /** Log time never decreases, even if a leader's clock does. */
-  inTime(proposal: Proposal): Proposal {
+  clampTime(proposal: Proposal): Proposal {
     const { timeMs } = this.txState.position;
     return proposal.timeMs < timeMs ? { ...proposal, timeMs } : proposal;
   }
 
   #rollBackTransaction(): void {
     this.txState.rollback();
-    this.#open = [];
+    this.#openEntries = [];
     this.#marks = this.#marks.filter(({ index }) => index <= this.position.index);
-    this.runner.undone(false);
+    this.runner.afterRollback(false);
     this.runner.reset();
   }
 
   #commit(): void {
-    if (this.txState.begun && !this.txState.commit()) this.#mismatches.push(this.position.index);
-    this.#open = [];
+    if (this.txState.isOpen && !this.txState.commit()) this.#mismatches.push(this.position.index);
+    this.#openEntries = [];
     this.runner.reset();
   }
 
-  #orFault(work: () => void): void {
+  #runOrFail(work: () => void): void {
     try {
       withMachineErrors(work);
     } catch (thrown) {
@@ -238,7 +241,7 @@ export class StateMachine {
     withMachineErrors(() => {
       for (const entry of entries) {
         if (entry.index <= this.txState.position.index) continue;
-        if (entry.kind === 'command') this.#report(entry, this.#applyProposal(entry));
+        if (entry.kind === 'command') this.#collectOutcome(entry, this.#applyProposal(entry));
         else this.record(entry);
         if (this.#replacedAt !== undefined) return;
         if (oneByOne || this.runner.needsReset) this.#commit();
@@ -248,17 +251,17 @@ export class StateMachine {
   }
 
   #applyProposal(entry: CommittedEntry): Outcome | undefined {
-    const proposal = this.inTime(decodeProposal(entry.data));
+    const proposal = this.clampTime(decodeProposal(entry.data));
     if (!isSql(proposal.command)) {
       this.#commit();
       const outcome = isMaintenance(proposal.command)
         ? this.#maintain(entry, proposal)
         : this.#load(entry, proposal);
-      this.#mark();
+      this.#recordMarkIfDue();
       if (this.#replacedAt === undefined) this.#commit();
       return outcome;
     }
-    const job = this.commands.jobOf(proposal);
+    const job = this.commands.createJob(proposal);
     if (!this.canJoin(job)) this.#commit();
     const outcome = this.execute(job, entry, entry.render);
     const expected = proposal.execution?.digest;
@@ -278,9 +281,10 @@ export class StateMachine {
     const { txState } = this;
     const kind = maintenanceFrom(proposal.command);
     if (kind === undefined) throw malformedMessage('maintenance of an unknown kind');
-    if (kind === 'optimize') this.execute(this.commands.jobOf(proposal, analyze), entry, 0);
+    if (kind === 'optimize')
+      this.execute(this.commands.createJob(proposal, analyzeCommand), entry, 0);
     else this.#vacuum(entry, proposal);
-    if (txState.begun) txState.store.writeValue(maintainedKey(kind), proposal.timeMs);
+    if (txState.isOpen) txState.store.writeValue(maintenanceKey(kind), proposal.timeMs);
     return { kind: 'results', json: noBytes, error: '', microseconds: 0 };
   }
 
@@ -289,7 +293,7 @@ export class StateMachine {
     const { effects } = this.options;
     txState.startEntry(entry);
     txState.chain.record('', 0, 0n);
-    const position = txState.after(entry, timeMs, false);
+    const position = txState.positionAfter(entry, timeMs, false);
     const paths = currentDatabaseFiles(effects.dataDirectory, effects.files);
     const generation = vacuumGeneration({ ...effects, paths, position });
     if (generation === undefined) {
@@ -312,14 +316,14 @@ export class StateMachine {
     return encodeConfiguration({ ...next, context: decodeConfiguration(stored).context });
   }
 
-  #mark(): void {
+  #recordMarkIfDue(): void {
     const { index, chain } = this.#replacedAt ?? this.txState.position;
     const isDue = index % outcomeMarkStride === 0 && this.#marks.at(-1)?.index !== index;
     if (isDue) this.#marks.push({ index, chain });
   }
 
   /** Each of a thousand entries may have megabytes of rows, so their total is bounded. */
-  #report({ index, render }: CommittedEntry, result: Outcome | undefined): void {
+  #collectOutcome({ index, render }: CommittedEntry, result: Outcome | undefined): void {
     if (render === 0 || result === undefined) return;
     const outcome = encodeOutcome(result);
     if (outcome.length > shortOutcomeBytes) {
@@ -330,7 +334,7 @@ export class StateMachine {
   }
 }
 
-const analyze: Job['command'] = {
+const analyzeCommand: Job['command'] = {
   texts: ['ANALYZE'],
   statements: [{ text: 0, positional: [], named: [] }],
   transaction: true,

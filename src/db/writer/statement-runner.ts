@@ -28,20 +28,24 @@ import {
   schemaSeesCounters,
 } from '#db/sqlite/connection-counters.ts';
 import { explain } from '#db/sqlite/explain.ts';
-import { runInternal, statementErrorFrom, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import {
-  emptyReadText,
-  errorText,
-  type ResultBounds,
+  ignoreStatementError,
+  runInternal,
+  statementErrorFrom,
+} from '#db/sqlite/machine-errors.ts';
+import {
+  enforceByteLimit,
+  formatEmptyResult,
+  formatErrorResult,
+  formatWriteResult,
   ResultError,
-  RowsText,
-  shortened,
-  withinBytes,
-  writeText,
+  type ResultLimits,
+  RowsEncoder,
+  truncateMessage,
 } from '#db/sqlite/results.ts';
-import { forgetShadowStatistics } from '#db/sqlite/schema-objects.ts';
+import { deleteShadowStatistics } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
-import { watchCrowding } from '#db/storage/crowded-index.ts';
+import { prepareSegmentChecks } from '#db/storage/crowded-index.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
@@ -66,11 +70,11 @@ export interface StatementOutcome {
   readonly text: string;
 }
 
-export interface RunnerParts {
+export interface RunnerDependencies {
   readonly engine: Engine;
   readonly transactions: Transactions;
   readonly functions: DeterministicFunctions;
-  readonly bounds: ResultBounds;
+  readonly limits: ResultLimits;
   readonly nowMs: () => number;
 }
 
@@ -82,16 +86,16 @@ export class StatementRunner {
   readonly #engine: Engine;
   readonly #transactions: Transactions;
   readonly #functions: DeterministicFunctions;
-  readonly #bounds: ResultBounds;
+  readonly #limits: ResultLimits;
   #bytesLeft = 0;
   readonly #nowMs: () => number;
-  readonly #merged: MergedInserts;
-  readonly #added: AddedObjects;
+  readonly #mergedInserts: MergedInserts;
+  readonly #addedObjects: AddedObjects;
   /**
    * Whether the schema has a virtual table. Those buffer rows until a savepoint or COMMIT, and
    * their storage depends on the grouping, so each write then gets a savepoint.
    */
-  #virtual = false;
+  #hasVirtualTables = false;
   #seesCounters = true;
   #needsReset = false;
   /** The request-scoped pragmas that are on. All are off between entries. */
@@ -100,9 +104,9 @@ export class StatementRunner {
   #undoesFailed = false;
   #keepsCounters = false;
   readonly #checkTriggerFired: () => boolean;
-  #crowding: ReturnType<typeof watchCrowding> | undefined;
+  #checkSegments: ReturnType<typeof prepareSegmentChecks> | undefined;
 
-  constructor({ engine, transactions, functions, bounds, nowMs }: RunnerParts) {
+  constructor({ engine, transactions, functions, limits, nowMs }: RunnerDependencies) {
     this.texts = new TextCache(engine, (parsed) =>
       createdKind(parsed) === 'TRIGGER' && !parsed.explained
         ? withRowidCheck(parsed)
@@ -111,22 +115,22 @@ export class StatementRunner {
     this.#engine = engine;
     this.#transactions = transactions;
     this.#functions = functions;
-    this.#bounds = bounds;
+    this.#limits = limits;
     this.#nowMs = nowMs;
     this.counters = new ConnectionCounters(engine);
     this.keys = new ForeignKeys(engine, this.counters);
-    this.#merged = new MergedInserts(engine, transactions);
-    this.#added = new AddedObjects(engine);
+    this.#mergedInserts = new MergedInserts(engine, transactions);
+    this.#addedObjects = new AddedObjects(engine);
     this.#checkTriggerFired = watchCheckTriggers(engine);
-    this.#forgetSchema();
+    this.#invalidateSchema();
   }
 
-  /** The results of a plan share one bound. `isStep`: later steps may ask for the counters. */
+  /** The results of a plan share one limit. `isStep`: later steps may ask for the counters. */
   startPlan(plan: Plan, isStep: boolean): void {
     this.#undoesFailed = !plan.command.transaction;
     this.#keepsCounters = isStep || plan.callsCounters;
-    this.#bytesLeft = this.#bounds.bytesMax;
-    this.#merged.startCommand();
+    this.#bytesLeft = this.#limits.bytesMax;
+    this.#mergedInserts.startCommand();
   }
 
   /** The transaction must end after the current entry, so that `reset` can reload the schema. */
@@ -143,32 +147,32 @@ export class StatementRunner {
     this.resetPragmas();
     if (!this.#needsReset) return;
     runInternal(() => {
-      if (this.#engine.value(temporaryObjects) !== null) {
+      if (this.#engine.value(temporaryObjectsSql) !== null) {
         // Changing temp_store discards the TEMP database, including tables that cannot be dropped.
         this.#engine.execute('PRAGMA temp_store = MEMORY; PRAGMA temp_store = FILE');
         ConnectionCounters.createTable(this.#engine);
         this.keys.createTables();
       }
-      this.#engine.readSchemaAgain();
-      this.#forgetSchema();
+      this.#engine.reloadSchema();
+      this.#invalidateSchema();
     });
     this.#needsReset = false;
   }
 
-  /** Writes were undone, perhaps including changes of the schema in the open transaction. */
-  undone(withSchema: boolean): void {
+  /** Call after a rollback. `withSchema` means that it may have undone schema changes. */
+  afterRollback(withSchema: boolean): void {
     // Virtual tables keep settings in memory that a rollback does not restore.
-    this.#needsReset ||= this.#virtual;
+    this.#needsReset ||= this.#hasVirtualTables;
     if (!withSchema) return;
-    this.#engine.readSchemaAgain();
-    this.#forgetSchema();
+    this.#engine.reloadSchema();
+    this.#invalidateSchema();
   }
 
-  /** Between transactions. */
+  /** Turns foreign key enforcement on or off. No transaction may be open. */
   enforceKeys(enforced: boolean): void {
     if (enforced === this.keys.enforced) return;
     this.keys.enforce(enforced);
-    this.texts.forgetPrepared();
+    this.texts.invalidatePrepared();
   }
 
   /** Changes with the main schema. Its value differs between replicas. */
@@ -177,7 +181,7 @@ export class StatementRunner {
   }
 
   dependsOnKeys(parsed: ParsedStatement): boolean {
-    return this.keys.affect(parsed, this.#pragmas.has('legacy_alter_table'));
+    return this.keys.mayAffect(parsed, this.#pragmas.has('legacy_alter_table'));
   }
 
   /** Sets a request-scoped pragma other than foreign_keys. */
@@ -186,7 +190,7 @@ export class StatementRunner {
     this.#engine.execute(`PRAGMA ${name} = ${Number(isOn)}`);
     if (isOn) this.#pragmas.add(name);
     else this.#pragmas.delete(name);
-    this.texts.forgetPrepared();
+    this.texts.invalidatePrepared();
   }
 
   resetPragmas(): void {
@@ -205,20 +209,20 @@ export class StatementRunner {
 
   /** The outcome of a statement that was emulated or skipped. */
   report(render: number, error: SqlError | undefined, asRead = false): StatementOutcome {
-    if (error !== undefined) return this.#failed(render, error.code, error.message, asRead);
-    return { code: '', ...noEffect, text: render === 0 ? '' : writeText(render, 0n, 0, 0) };
+    if (error !== undefined) return this.#failureOutcome(render, error.code, error.message, asRead);
+    return { code: '', ...noEffect, text: render === 0 ? '' : formatWriteResult(render, 0n, 0, 0) };
   }
 
-  #forgetSchema(): void {
+  #invalidateSchema(): void {
     const engine = this.#engine;
-    this.#forgetStatements();
+    this.#invalidateStatements();
     syncCheckTriggers(engine);
     // Preparing RETURNING can grow the hash table of TEMP triggers, which reorders them. Do that
     // now on every node, because only the leader runs a user's EXPLAIN.
     engine.prepare('DELETE FROM temp._stockade_counters RETURNING 1');
-    this.#virtual = engine.value(virtualTables) === 1;
-    this.#crowding = this.#virtual ? watchCrowding(engine) : undefined;
-    this.#seesCounters = schemaSeesCounters(engine) || engine.value(temporaryObjects) !== null;
+    this.#hasVirtualTables = engine.value(virtualTablesSql) === 1;
+    this.#checkSegments = this.#hasVirtualTables ? prepareSegmentChecks(engine) : undefined;
+    this.#seesCounters = schemaSeesCounters(engine) || engine.value(temporaryObjectsSql) !== null;
   }
 
   /** Whether these could observe the counters of earlier commands; see connection-counters.ts. */
@@ -234,11 +238,11 @@ export class StatementRunner {
   run(unit: Unit, render: number): StatementOutcome {
     const { cached, parsed, at } = unit;
     const refusal = cached.refusal ?? parsed?.refusal;
-    if (refusal !== undefined) return this.#failed(render, 'REFUSED', refusal.reason);
+    if (refusal !== undefined) return this.#failureOutcome(render, 'REFUSED', refusal.reason);
     // A comment, or nothing but semicolons.
     if (parsed === undefined) {
       const asRead = (render & renderBits.rows) !== 0;
-      const text = asRead ? emptyReadText(render, 0) : writeText(render, 0n, 0, 0);
+      const text = asRead ? formatEmptyResult(render, 0) : formatWriteResult(render, 0n, 0, 0);
       return { code: '', ...noEffect, text };
     }
     this.#needsReset ||= touchesSchema(parsed);
@@ -261,21 +265,24 @@ export class StatementRunner {
       }
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
-      return this.#failed(render, code, message);
+      return this.#failureOutcome(render, code, message);
     }
     if (parsed.access === 'unknown')
-      return this.#failed(render, 'REFUSED', 'unknown kind of statement');
+      return this.#failureOutcome(render, 'REFUSED', 'unknown kind of statement');
     const bound = bindParameters(parsed, unit.statement, unit.parameterOffset);
-    if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
-    if (parsed.access === 'write' && (this.#virtual || this.#mayWritePartially(parsed, prepared))) {
-      return this.#runWithin(parsed, prepared, bound.bindings, render);
+    if (bound.kind === 'error') return this.#failureOutcome(render, 'PARAMETERS', bound.message);
+    if (
+      parsed.access === 'write' &&
+      (this.#hasVirtualTables || this.#mayWritePartially(parsed, prepared))
+    ) {
+      return this.#runInSavepoint(parsed, prepared, bound.bindings, render);
     }
-    const mark = isPlainCreate(parsed) ? this.#added.mark() : undefined;
-    const mayCascade = parsed.verb === 'DROP' && this.#virtual;
+    const mark = isPlainCreate(parsed) ? this.#addedObjects.mark() : undefined;
+    const mayCascade = parsed.verb === 'DROP' && this.#hasVirtualTables;
     const outcome = mayCascade
-      ? this.#runWithin(parsed, prepared, bound.bindings, render)
+      ? this.#runInSavepoint(parsed, prepared, bound.bindings, render)
       : this.#runPrepared(parsed, prepared, bound.bindings, render);
-    if (outcome.code === '' && touchesSchema(parsed)) this.#schemaTouched(parsed, mark);
+    if (outcome.code === '' && touchesSchema(parsed)) this.#afterSchemaChange(parsed, mark);
     return outcome;
   }
 
@@ -286,13 +293,13 @@ export class StatementRunner {
    */
   runMerged(plan: Plan, from: number, render: number): readonly StatementOutcome[] | undefined {
     // Undoing a merge would reload the in-memory state of the virtual tables or the schema.
-    if (this.#virtual || plan.touchesSchema) return undefined;
-    const started = this.#startedMs(render);
-    const rowids = this.#merged.run(plan.units, from, plan.units.length);
+    if (this.#hasVirtualTables || plan.touchesSchema) return undefined;
+    const startedMs = this.#startedMs(render);
+    const rowids = this.#mergedInserts.run(plan.units, from, plan.units.length);
     if (rowids === undefined) return undefined;
-    const seconds = this.#secondsSince(started) / rowids.length;
+    const seconds = this.#secondsSince(startedMs) / rowids.length;
     return rowids.map((lastInsertId) => {
-      const text = render === 0 ? '' : writeText(render, lastInsertId, 1, seconds);
+      const text = render === 0 ? '' : formatWriteResult(render, lastInsertId, 1, seconds);
       return { code: '', rowsAffected: 1, lastInsertId, text };
     });
   }
@@ -309,7 +316,7 @@ export class StatementRunner {
     if (prepared.runs === runsBeforeAnalysis) {
       // EXPLAIN of a write sets changes(), and replicas come here at different times.
       prepared.writesLast = this.counters.preserve(() =>
-        unlessFailing(() => writesLast(explain(this.#engine, parsed))),
+        ignoreStatementError(() => writesLast(explain(this.#engine, parsed))),
       );
     }
     return true;
@@ -317,7 +324,7 @@ export class StatementRunner {
 
   #editSchema(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
     const bound = bindParameters(parsed, unit.statement, unit.parameterOffset);
-    if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
+    if (bound.kind === 'error') return this.#failureOutcome(render, 'PARAMETERS', bound.message);
     let rowsAffected: number;
     this.#transactions.statement.begin();
     try {
@@ -325,16 +332,16 @@ export class StatementRunner {
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
       this.#transactions.statement.end(false);
-      return this.#failed(render, code, message);
+      return this.#failureOutcome(render, code, message);
     }
     this.#transactions.statement.end(true);
-    this.#schemaTouched(parsed, undefined);
-    const text = render === 0 ? '' : writeText(render, 0n, rowsAffected, 0);
+    this.#afterSchemaChange(parsed, undefined);
+    const text = render === 0 ? '' : formatWriteResult(render, 0n, rowsAffected, 0);
     return { code: '', rowsAffected, lastInsertId: 0n, text };
   }
 
   /** Runs a statement in its own savepoint. */
-  #runWithin(
+  #runInSavepoint(
     parsed: ParsedStatement,
     prepared: CachedStatement,
     bindings: Bindings,
@@ -346,46 +353,49 @@ export class StatementRunner {
     // RAISE(ROLLBACK) has ended the transaction, including the savepoint.
     if (!this.#transactions.open) return outcome;
     // Flushing virtual tables changes the counters.
-    const counters = this.#virtual && this.#keepsCounters ? this.counters.read() : undefined;
+    const counters =
+      this.#hasVirtualTables && this.#keepsCounters ? this.counters.read() : undefined;
     // Flush now, so that an error is attributed to this statement.
-    const flushed = this.#virtual ? this.#transactions.statement.flush() : undefined;
-    const isWatched = parsed.verb !== 'DROP';
-    const refused = this.#checkTriggerFired() ? rowidError : undefined;
-    const error = refused ?? flushed ?? (isWatched ? this.#crowding?.() : undefined);
+    const flushError = this.#hasVirtualTables ? this.#transactions.statement.flush() : undefined;
+    const checksSegments = parsed.verb !== 'DROP';
+    const rowidFailure = this.#checkTriggerFired() ? rowidError : undefined;
+    const error =
+      rowidFailure ?? flushError ?? (checksSegments ? this.#checkSegments?.() : undefined);
     const { code } = outcome;
-    const stands = this.#undoesFailed ? isHandledBySqlite(code) : code !== rowidsExhausted;
-    this.#transactions.statement.end(error === undefined && stands);
+    const keepChanges = this.#undoesFailed ? isHandledBySqlite(code) : code !== rowidsExhausted;
+    this.#transactions.statement.end(error === undefined && keepChanges);
     if (counters !== undefined && counters.changes !== this.counters.read().changes) {
       this.counters.set(counters);
     }
-    return error === undefined ? outcome : this.#failed(render, error.code, error.message);
+    return error === undefined ? outcome : this.#failureOutcome(render, error.code, error.message);
   }
 
-  #schemaTouched({ verb }: ParsedStatement, mark: number | undefined): void {
-    if (verb === 'ANALYZE') forgetShadowStatistics(this.#engine);
-    const temporary = this.#engine.value(temporaryObjects);
+  #afterSchemaChange({ verb }: ParsedStatement, mark: number | undefined): void {
+    if (verb === 'ANALYZE') deleteShadowStatistics(this.#engine);
+    const temporary = this.#engine.value(temporaryObjectsSql);
     // ALTER TABLE reloads the schema, and SQLite then skips the check triggers of shadow tables.
-    if (verb === 'ALTER' && this.#virtual) this.#engine.readSchemaAgain();
+    if (verb === 'ALTER' && this.#hasVirtualTables) this.#engine.reloadSchema();
     if (temporary === 1) {
       // The firing order of TEMP triggers depends on when each check trigger was created.
       dropCheckTriggers(this.#engine);
-      this.#engine.readSchemaAgain();
+      this.#engine.reloadSchema();
     }
-    const added = mark === undefined || temporary !== null ? undefined : this.#added.since(mark);
+    const added =
+      mark === undefined || temporary !== null ? undefined : this.#addedObjects.since(mark);
     if (added === undefined || added.some(storesTime)) {
-      this.#forgetSchema();
+      this.#invalidateSchema();
       return;
     }
-    // Like #forgetSchema, but examines only the new objects.
-    this.#forgetStatements();
+    // Like #invalidateSchema, but examines only the new objects.
+    this.#invalidateStatements();
     addCheckTriggers(this.#engine, added);
     this.#seesCounters ||= added.some(objectSeesCounters);
   }
 
-  #forgetStatements(): void {
-    this.keys.forgetSchema();
-    this.texts.forgetPrepared();
-    this.#merged.forgetSchema();
+  #invalidateStatements(): void {
+    this.keys.invalidateSchema();
+    this.texts.invalidatePrepared();
+    this.#mergedInserts.invalidateSchema();
   }
 
   #runPrepared(
@@ -402,7 +412,7 @@ export class StatementRunner {
       const { code, message } = rowidErrorFrom(statementErrorFrom(thrown, parsed.verb));
       // The cursor number differs between replicas, and the message may be stored.
       const stableMessage = message.replace(/^(no such cursor): \d+$/, '$1');
-      return this.#failed(render, code, stableMessage, parsed.access === 'read');
+      return this.#failureOutcome(render, code, stableMessage, parsed.access === 'read');
     }
   }
 
@@ -412,14 +422,14 @@ export class StatementRunner {
     bindings: Bindings,
     render: number,
   ): StatementOutcome {
-    const started = this.#startedMs(render);
+    const startedMs = this.#startedMs(render);
     const { changes, lastInsertRowid } = statement.run(bindings);
     const rowsAffected = parsed.access === 'write' ? changes : 0;
-    const lastInsertId = inserts(parsed) && changes > 0 ? lastInsertRowid : 0n;
+    const lastInsertId = isInsert(parsed) && changes > 0 ? lastInsertRowid : 0n;
     const text =
       render === 0
         ? ''
-        : writeText(render, lastInsertId, rowsAffected, this.#secondsSince(started));
+        : formatWriteResult(render, lastInsertId, rowsAffected, this.#secondsSince(startedMs));
     return { code: '', rowsAffected, lastInsertId, text };
   }
 
@@ -429,50 +439,56 @@ export class StatementRunner {
     bindings: Bindings,
     render: number,
   ): StatementOutcome {
-    const started = this.#startedMs(render);
-    const show = render !== 0 && (parsed.returning || (render & renderBits.rows) !== 0);
+    const startedMs = this.#startedMs(render);
+    const returnsRows = render !== 0 && (parsed.returning || (render & renderBits.rows) !== 0);
     // As in rqlite, RETURNING columns are never qualified.
-    const named = parsed.access === 'write' ? render & ~renderBits.qualifyColumns : render;
+    const rowRender = parsed.access === 'write' ? render & ~renderBits.qualifyColumns : render;
     const rows =
-      show && shape !== undefined
-        ? new RowsText(shape, named, { ...this.#bounds, bytesMax: this.#bytesLeft })
+      returnsRows && shape !== undefined
+        ? new RowsEncoder(shape, rowRender, { ...this.#limits, bytesMax: this.#bytesLeft })
         : undefined;
     // Always step to the end: a later row may fail, which must undo the statement on every replica.
-    let tooMuch: ResultError | undefined;
+    let limitError: ResultError | undefined;
     for (const row of statement.iterate(bindings, true)) {
-      if (rows !== undefined && tooMuch === undefined) tooMuch = addRow(rows, row);
+      if (rows !== undefined && limitError === undefined) limitError = addRow(rows, row);
     }
-    const effect = parsed.access === 'write' ? this.#effect(parsed) : noEffect;
-    const seconds = this.#secondsSince(started);
+    const effect = parsed.access === 'write' ? this.#readEffect(parsed) : noEffect;
+    const seconds = this.#secondsSince(startedMs);
     // The write is kept, although its rows cannot be returned.
-    if (tooMuch !== undefined) {
-      return { code: '', ...effect, text: errorText(render, tooMuch.message, true, tooMuch.code) };
+    if (limitError !== undefined) {
+      return {
+        code: '',
+        ...effect,
+        text: formatErrorResult(render, limitError.message, true, limitError.code),
+      };
     }
-    const plain = render === 0 ? '' : writeText(render, 0n, 0, seconds);
+    const plain = render === 0 ? '' : formatWriteResult(render, 0n, 0, seconds);
     return {
       code: '',
       ...effect,
-      text: rows === undefined ? plain : this.#element(rows, render, seconds, effect),
+      text: rows === undefined ? plain : this.#finishRows(rows, render, seconds, effect),
     };
   }
 
-  #element(rows: RowsText, render: number, seconds: number, effect: Effect): string {
-    const whole = rows.finish(render, seconds, effect.rowsAffected, effect.lastInsertId);
-    const text = withinBytes(whole, this.#bytesLeft, render);
+  #finishRows(rows: RowsEncoder, render: number, seconds: number, effect: Effect): string {
+    const fullText = rows.finish(render, seconds, effect.rowsAffected, effect.lastInsertId);
+    const text = enforceByteLimit(fullText, this.#bytesLeft, render);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
     return text;
   }
 
-  #failed(render: number, code: string, message: string, asRead = false): StatementOutcome {
+  #failureOutcome(render: number, code: string, message: string, asRead = false): StatementOutcome {
     const text =
-      render === 0 ? '' : errorText(render, shortened(message, this.#bytesLeft), asRead, code);
+      render === 0
+        ? ''
+        : formatErrorResult(render, truncateMessage(message, this.#bytesLeft), asRead, code);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
     return { code, message, ...noEffect, text };
   }
 
-  #effect(parsed: ParsedStatement): Effect {
+  #readEffect(parsed: ParsedStatement): Effect {
     const { changes, rowid } = this.counters.read();
-    const inserted = inserts(parsed) && changes > 0n;
+    const inserted = isInsert(parsed) && changes > 0n;
     return { rowsAffected: Number(changes), lastInsertId: inserted ? rowid : 0n };
   }
 
@@ -498,16 +514,16 @@ const plainInsertStart = /^\s*insert\s+into\s/i;
 const isHandledBySqlite = (code: string): boolean =>
   code === '' || (code.startsWith('SQLITE_CONSTRAINT') && code !== 'SQLITE_CONSTRAINT_DATATYPE');
 
-const virtualTables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
+const virtualTablesSql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
 
 /** NULL if the user has no TEMP object, 1 if one of them is a trigger, otherwise 0. */
-const temporaryObjects = `SELECT max(type = 'trigger') FROM temp.sqlite_schema
+const temporaryObjectsSql = `SELECT max(type = 'trigger') FROM temp.sqlite_schema
   WHERE name NOT GLOB '_stockade_*'`;
 
-const inserts = (parsed: ParsedStatement): boolean =>
+const isInsert = (parsed: ParsedStatement): boolean =>
   parsed.verb === 'INSERT' || parsed.verb === 'REPLACE';
 
-const addRow = (rows: RowsText, row: readonly SqlValue[]): ResultError | undefined => {
+const addRow = (rows: RowsEncoder, row: readonly SqlValue[]): ResultError | undefined => {
   try {
     rows.add(row);
     return undefined;

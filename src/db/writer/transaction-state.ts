@@ -10,7 +10,7 @@ import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machin
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Position, PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
-import { EndedTransactions } from './ended-transactions.ts';
+import { FinishedTransactions } from './ended-transactions.ts';
 import { IdempotencyStore } from './idempotency.ts';
 import type { CommittedEntry } from './writer.ts';
 
@@ -22,7 +22,7 @@ export class TransactionState {
   readonly store: PositionStore;
   readonly transactions: Transactions;
   readonly idempotency: IdempotencyStore;
-  readonly ended: EndedTransactions;
+  readonly finishedTransactions: FinishedTransactions;
   /** The outcomes of the current entry. */
   chain = new OutcomeChain();
   readonly #epoch: number;
@@ -33,7 +33,7 @@ export class TransactionState {
     this.store = store;
     this.transactions = new Transactions(engine);
     this.idempotency = new IdempotencyStore(engine, store);
-    this.ended = new EndedTransactions(engine, store);
+    this.finishedTransactions = new FinishedTransactions(engine, store);
     this.#epoch = epoch;
     this.#committed = store.read();
     this.#position = this.#committed;
@@ -48,7 +48,7 @@ export class TransactionState {
     return this.#committed;
   }
 
-  get begun(): boolean {
+  get isOpen(): boolean {
     return this.transactions.open;
   }
 
@@ -87,7 +87,7 @@ export class TransactionState {
   }
 
   /** The position after the current entry. */
-  after({ index, term }: EntryPosition, timeMs: number, schemaChanged: boolean): Position {
+  positionAfter({ index, term }: EntryPosition, timeMs: number, schemaChanged: boolean): Position {
     return {
       index,
       term,

@@ -15,19 +15,19 @@ import {
 } from '#db/sqlite/connection.ts';
 import {
   type DatabasePaths,
+  ensureDirectory,
   type FileEffects,
   fileBytes,
-  makeDirectory,
   reusableBytesOf,
 } from '#db/storage/database-files.ts';
 import {
   addGeneration,
   clearDirectory,
   databaseName,
-  emptyDirectory,
+  ensureEmptyDirectory,
   loadingDirectory,
 } from '#db/storage/generations.ts';
-import { maintainedKey, type Position, PositionStore } from '#db/storage/position.ts';
+import { maintenanceKey, type Position, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
@@ -56,10 +56,15 @@ export const vacuumGeneration = (options: VacuumOptions): string | undefined => 
   const { dataDirectory, files, paths } = options;
   try {
     const bytes = fileBytes(paths.database, files) + fileBytes(paths.writeAheadLog, files);
-    const reusable = reusableIn(paths.database);
-    const needed = Math.max(0, bytes - reusable);
-    requireDiskSpace(dataDirectory, needed, files, reusable > needed ? shrinkingShare : 1);
-    return makeGeneration(options);
+    const reusableBytes = readReusableBytes(paths.database);
+    const neededBytes = Math.max(0, bytes - reusableBytes);
+    requireDiskSpace(
+      dataDirectory,
+      neededBytes,
+      files,
+      reusableBytes > neededBytes ? shrinkingShare : 1,
+    );
+    return buildGeneration(options);
   } catch (thrown) {
     if (!isOutOfSpace(thrown)) throw thrown;
     clearDirectory(loadingDirectory(dataDirectory), files);
@@ -67,7 +72,7 @@ export const vacuumGeneration = (options: VacuumOptions): string | undefined => 
   }
 };
 
-const reusableIn = (path: string): number => {
+const readReusableBytes = (path: string): number => {
   const engine = openEngine(path, { readonly: true, busyTimeoutMs: 5000 });
   try {
     return reusableBytesOf(engine);
@@ -82,15 +87,15 @@ const isOutOfSpace = (thrown: unknown): boolean => {
   return isDiskFull(thrown);
 };
 
-const makeGeneration = (options: VacuumOptions): string => {
+const buildGeneration = (options: VacuumOptions): string => {
   const { dataDirectory, files, paths, position } = options;
   const generation = `v${position.index}t${position.term}`;
   const directory = join(loadingDirectory(dataDirectory), generation);
-  emptyDirectory(loadingDirectory(dataDirectory), files);
-  makeDirectory(directory, files);
+  ensureEmptyDirectory(loadingDirectory(dataDirectory), files);
+  ensureDirectory(directory, files);
   const path = join(directory, databaseName);
   const schema = copyWithoutFreePages(paths.database, path);
-  finish(path, schema, position);
+  finalizeCopy(path, schema, position);
   const file = files.open(path, 'write');
   file.syncData();
   file.close();
@@ -121,14 +126,14 @@ const copyWithoutFreePages = (from: string, to: string): readonly SchemaRow[] =>
   }
 };
 
-const finish = (path: string, schema: readonly SchemaRow[], position: Position): void => {
+const finalizeCopy = (path: string, schema: readonly SchemaRow[], position: Position): void => {
   const target = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     // The whole file is synced before it is used.
     target.execute('PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; BEGIN');
     const store = new PositionStore(target);
     store.write(position);
-    store.writeValue(maintainedKey('vacuum'), position.timeMs);
+    store.writeValue(maintenanceKey('vacuum'), position.timeMs);
     restoreSchemaRows(target, schema);
     target.execute('COMMIT');
   } finally {
@@ -141,8 +146,8 @@ const restoreSchemaRows = (target: Engine, schema: readonly SchemaRow[]): void =
   target.execute(
     'CREATE TEMP TABLE places(type, name, place, PRIMARY KEY(type, name)) WITHOUT ROWID',
   );
-  const place = target.prepare('INSERT INTO temp.places VALUES(?, ?, ?)');
-  for (const row of schema) place.run({ anonymous: row });
+  const insert = target.prepare('INSERT INTO temp.places VALUES(?, ?, ?)');
+  for (const row of schema) insert.run({ anonymous: row });
   target.executeWithoutDefensive(`
     PRAGMA writable_schema = ON;
     UPDATE sqlite_schema SET rowid = rowid + ${rowidOffset};

@@ -63,13 +63,13 @@ export interface WriteBatch {
 }
 
 /** The statements were authorized for another schema, and must be authorized again. */
-export interface Stale {
+export interface StaleRequest {
   readonly kind: 'stale';
   readonly schemaIndex: number;
 }
 
 /** The request had no effect: respond with this error and `applied: no`. */
-export interface Refused {
+export interface RefusedRequest {
   readonly kind: 'refused';
   readonly code: ErrorCode;
   readonly message: string;
@@ -77,7 +77,7 @@ export interface Refused {
 }
 
 /** The request finished. Only such requests take an index. */
-export interface Executed {
+export interface ExecutedRequest {
   readonly kind: 'executed';
   /** `data` of the entry to propose; empty for a barrier. */
   readonly data: Uint8Array;
@@ -89,14 +89,14 @@ export interface Executed {
   readonly outcome: Uint8Array;
 }
 
-export type RequestResult = (Executed | Stale | Refused) & {
+export type RequestResult = (ExecutedRequest | StaleRequest | RefusedRequest) & {
   /** How long the request occupied the writer, in whole milliseconds. */
   readonly wallMs: number;
 };
 
 /** Opens an interactive transaction. */
 export interface HeldBegin {
-  /** What `isTransactionId` accepts. */
+  /** The transaction id; see `isTransactionId`. */
   readonly id: string;
   readonly user: string;
   /** 'now' and the source of randomness for all of its statements. */
@@ -130,8 +130,8 @@ export type StepResult =
       /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
       readonly schemaPrefix: readonly string[];
     }
-  | Stale
-  | Refused;
+  | StaleRequest
+  | RefusedRequest;
 
 /** Turns an interactive transaction into an entry. */
 export interface HeldFinish {
@@ -158,7 +158,7 @@ export interface WriterState {
 }
 
 /** The result of `reap`. */
-export interface Reaped {
+export interface ReapResult {
   /** Generations that were removed. */
   readonly generations: number;
   /** 1 if frames of the WAL were checkpointed. */
@@ -166,7 +166,7 @@ export interface Reaped {
 }
 
 /** The state of periodic maintenance. */
-export interface Maintained {
+export interface MaintenanceStatus {
   /** When each kind last ran, in log time (milliseconds since 1970); absent if it never did. */
   readonly lastMs: Readonly<Record<string, number>>;
   /** How often this disk had no space for a VACUUM since the writer was opened. */
@@ -201,12 +201,12 @@ export interface Writer {
    * nothing and its outcome has an `error`. If configuration entries have taken its index, call
    * `rollback` and apply it from the log.
    */
-  finishHeld(finish: HeldFinish): Executed | Refused;
-  /** Bytes of the pages in use, less what users cannot delete: kept outcomes, chunks of a load. */
+  finishHeld(finish: HeldFinish): ExecutedRequest | RefusedRequest;
+  /** Bytes of the pages in use, less what users cannot delete: stored outcomes, load chunks. */
   usedBytes(): number;
   /** Bytes of the free pages, which are filled before the file grows. */
   reusableBytes(): number;
-  maintained(): Maintained;
+  maintained(): MaintenanceStatus;
   /** Captured changes up to this entry have been delivered. */
   noteHighWater(index: number): void;
   /** Metrics of change capture; undefined if it is off. */
@@ -218,7 +218,7 @@ export interface Writer {
   /** Removes unused generations, and with `temporary` (at startup) unfinished snapshots too. */
   removeLeftovers(temporary: boolean): void;
   /** Removes unused generations, and checkpoints unless a transaction is open. */
-  reap(): Reaped;
+  reap(): ReapResult;
   /** Rolls back any open transaction and closes the database. */
   close(): void;
 }

@@ -2,10 +2,10 @@
 // that could fail. Skipping the savepoint saves a third of the time of an UPDATE by key.
 import { type Instruction, loopsOf } from '#db/sqlite/explain.ts';
 
-const writes = new Set(['Insert', 'Delete', 'IdxInsert', 'IdxDelete']);
+const writeOpcodes = new Set(['Insert', 'Delete', 'IdxInsert', 'IdxDelete']);
 
 /** These fail only for local faults. IdxDelete also fails if a stale index lacks the entry. */
-const harmless = new Set([
+const infallibleOpcodes = new Set([
   'Insert',
   'Delete',
   'IdxInsert',
@@ -19,16 +19,19 @@ const harmless = new Set([
   'Close',
 ]);
 
-const runsMore = new Set(['Program', 'VOpen', 'VUpdate', 'Gosub', 'Yield']);
+const subprogramOpcodes = new Set(['Program', 'VOpen', 'VUpdate', 'Gosub', 'Yield']);
 
 /** Whether a program cannot fail after its first write. */
 export const writesLast = (code: readonly Instruction[]): boolean => {
-  if (code.some(({ opcode }) => runsMore.has(opcode)) || loopsOf(code).length > 0) return false;
-  const first = code.findIndex(({ opcode }) => writes.has(opcode));
+  if (code.some(({ opcode }) => subprogramOpcodes.has(opcode)) || loopsOf(code).length > 0)
+    return false;
+  const first = code.findIndex(({ opcode }) => writeOpcodes.has(opcode));
   // The prologue is placed after the final Halt.
   const end = (code[0]?.p2 ?? 0) - 1;
   const isEnd = code[end]?.opcode === 'Halt' && code[end].p1 === 0;
   return (
-    first >= 0 && isEnd && code.slice(first + 1, end).every(({ opcode }) => harmless.has(opcode))
+    first >= 0 &&
+    isEnd &&
+    code.slice(first + 1, end).every(({ opcode }) => infallibleOpcodes.has(opcode))
   );
 };

@@ -39,7 +39,7 @@ let lastUser: string | undefined;
 const runBatch = (work: () => void): void => {
   try {
     if (reader === undefined) work();
-    else reader.together(work);
+    else reader.withSharedSnapshot(work);
   } catch (error) {
     const sqlError = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
     if (sqlError !== undefined)
@@ -49,7 +49,7 @@ const runBatch = (work: () => void): void => {
   }
   // Send the replies before garbage collection.
   channel.flush();
-  reader?.tidy();
+  reader?.collectGarbage();
 };
 
 const channel: Channel = new Channel(pipeToParent(), {
@@ -102,7 +102,7 @@ channel.serve(runRead, (request, reply) => {
       const rows = reader.read(read);
       fastStatements.recordRun(texts, rows.microseconds / 1000);
       reply({
-        intact: reader.intact(),
+        intact: reader.isIntact(),
         appliedIndex: rows.appliedIndex,
         schemaIndex: rows.schemaIndex,
         microseconds: rows.microseconds,

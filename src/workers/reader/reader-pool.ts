@@ -6,7 +6,7 @@
 // also sent to another reader and the later reply is dropped, so a read can run twice. To bound
 // that duplicate work, a pipeline is limited by the expected duration of its jobs.
 
-import type { ChangesFound, ChangesRange } from '#db/changes/read-changes.ts';
+import type { ChangesPage, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply } from '#db/reader/reader.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
@@ -111,10 +111,10 @@ export class ReaderPool {
     requester: Requester,
     range: ChangesRange,
     deadlineMs: number,
-    done: (reply: { readonly found: ChangesFound | null } | BackendRefusal) => void,
+    done: (reply: { readonly found: ChangesPage | null } | BackendRefusal) => void,
   ): void {
     const limits = { deadlineMs, runMs: deadlineMs };
-    const onReply = (reply: ChangesFound | null | BackendRefusal): void =>
+    const onReply = (reply: ChangesPage | null | BackendRefusal): void =>
       done(reply !== null && 'kind' in reply ? reply : { found: reply });
     this.#submit(requester, limits, { method: readChanges, request: range }, onReply);
   }

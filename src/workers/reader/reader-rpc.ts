@@ -1,6 +1,6 @@
 // The IPC messages between an API server and its readers.
 
-import type { ChangesFound, ChangesRange } from '#db/changes/read-changes.ts';
+import type { ChangesPage, ChangesRange } from '#db/changes/read-changes.ts';
 import type { AuthorizeReply, ContentHash } from '#db/reader/reader.ts';
 import {
   type ChannelCodec,
@@ -146,7 +146,7 @@ export const runRead: Method<ReaderRead, ReaderRows> = {
 };
 
 /** Reads captured changes. Null if this node has captured none. */
-export const readChanges: Method<ChangesRange, ChangesFound | null> = {
+export const readChanges: Method<ChangesRange, ChangesPage | null> = {
   kind: 8,
   request: jsonCodec(),
   reply: jsonCodec(),

@@ -3,7 +3,7 @@
 
 import { parentPort, workerData } from 'node:worker_threads';
 import { type SqlError, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { checkpointRound } from '#db/storage/checkpoint.ts';
+import { runCheckpointRound } from '#db/storage/checkpoint.ts';
 import {
   isDiskFull,
   openDescriptor,
@@ -19,7 +19,7 @@ const runRound = (): SqlError | undefined => {
   try {
     if (Atomics.load(descriptor, 0) === 0)
       Atomics.store(descriptor, 0, openDescriptor(paths.database));
-    checkpointRound(paths, openFileOf(Atomics.load(descriptor, 0)), systemFiles);
+    runCheckpointRound(paths, openFileOf(Atomics.load(descriptor, 0)), systemFiles);
     return undefined;
   } catch (error) {
     if (!(error instanceof Error)) throw error;

@@ -1,5 +1,5 @@
 // Metrics of the writer process: batches, checkpoints, change capture and maintenance.
-import type { AppliedBatch, Maintained, Writer } from '#db/writer/writer.ts';
+import type { AppliedBatch, MaintenanceStatus, Writer } from '#db/writer/writer.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Histogram } from '#telemetry/histogram.ts';
 
@@ -68,7 +68,10 @@ const skippedMetric = 'stockade_maintenance_skipped_total';
 export const vacuumsSkippedIn = (samples: readonly Sample[]): number =>
   samples.find(({ name }) => name === skippedMetric)?.value ?? 0;
 
-export const maintenanceSamples = ({ lastMs, vacuumsSkipped }: Maintained): readonly Sample[] => [
+export const maintenanceSamples = ({
+  lastMs,
+  vacuumsSkipped,
+}: MaintenanceStatus): readonly Sample[] => [
   ...Object.entries(lastMs).map(([kind, timeMs]) => ({
     name: lastMaintenanceMetric,
     labels: { kind },

@@ -4,12 +4,12 @@ import { fileURLToPath } from 'node:url';
 import type {
   AppliedBatch,
   CommittedEntry,
-  Executed,
+  ExecutedRequest,
   HeldBegin,
   HeldFinish,
   HeldStep,
-  Reaped,
-  Refused,
+  ReapResult,
+  RefusedRequest,
   RequestResult,
   StepResult,
   WriteBatch,
@@ -53,7 +53,7 @@ export interface ExecutingWriter {
   execute(batch: WriteBatch, done: (results: readonly RequestResult[]) => void): void;
   beginHeld(begin: HeldBegin): void;
   stepHeld(step: HeldStep, done: (result: StepResult) => void): void;
-  finishHeld(finish: HeldFinish, done: (result: Executed | Refused) => void): void;
+  finishHeld(finish: HeldFinish, done: (result: ExecutedRequest | RefusedRequest) => void): void;
   rollback(): void;
   /** Kills the process; its supervisor replaces it at once. */
   abandon(): void;
@@ -211,7 +211,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   }
 
   /** Deletes unused generations and checkpoints the WAL. */
-  reap(): Promise<Reaped> {
+  reap(): Promise<ReapResult> {
     return this.#channel.request(reapDirectory, undefined);
   }
 

@@ -3,12 +3,12 @@ import { deserialize, serialize } from 'node:v8';
 import type {
   AppliedBatch,
   CommittedEntry,
-  Executed,
+  ExecutedRequest,
   HeldBegin,
   HeldFinish,
   HeldStep,
-  Reaped,
-  Refused,
+  ReapResult,
+  RefusedRequest,
   RequestResult,
   StepResult,
   WriteBatch,
@@ -307,7 +307,7 @@ export const stepHeld: Method<HeldStep, StepResult> = {
 };
 
 /** See `Writer.finishHeld`. */
-export const finishHeld: Method<HeldFinish, Executed | Refused> = {
+export const finishHeld: Method<HeldFinish, ExecutedRequest | RefusedRequest> = {
   kind: 18,
   request: cloneCodec(),
   reply: cloneCodec(),
@@ -346,7 +346,7 @@ export const removeLeftovers: Method<{ readonly temporary: boolean }, undefined>
 };
 
 /** Deletes unused generations and checkpoints the WAL. */
-export const reapDirectory: Method<undefined, Reaped> = {
+export const reapDirectory: Method<undefined, ReapResult> = {
   kind: 10,
   request: emptyCodec,
   reply: jsonCodec(),

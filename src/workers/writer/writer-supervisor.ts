@@ -4,7 +4,7 @@
 // A writer that the node killed for a slow write is replaced at once. Otherwise users could drive
 // up the backoff and delay all writes.
 import { Marker } from '#db/writer/marker.ts';
-import type { Reaped } from '#db/writer/writer.ts';
+import type { ReapResult } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { processorMsOf, residentBytesOf } from '#io/proc.ts';
@@ -167,7 +167,7 @@ export class WriterSupervisor {
   }
 
   /** Deletes unused files. @throws CodedError `not_ready` without a writer */
-  async reap(): Promise<Reaped> {
+  async reap(): Promise<ReapResult> {
     const reaped = await this.#writer?.reap().catch(() => undefined);
     if (reaped !== undefined) return reaped;
     throw new CodedError('not_ready', 'the database is being opened', { hint: 'Try again.' });

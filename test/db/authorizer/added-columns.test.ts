@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  authorization,
-  executed,
+  authorizeText,
+  executeJson,
   readerIn,
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
 
-const added = [
+const statements = [
   'ALTER TABLE "t" ADD COLUMN "data" text NULL CHECK ((JSON_VALID("data") OR "data" IS NULL))',
   'ALTER TABLE t ADD COLUMN flag BOOLEAN CHECK (flag IN (0, 1))',
   'ALTER TABLE strict ADD COLUMN n INTEGER',
@@ -20,17 +20,17 @@ const added = [
 test('ADD COLUMN works with CHECK and STRICT, and fails if a row violates the check', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY)',
     'CREATE TABLE strict(id INTEGER PRIMARY KEY) STRICT',
     'INSERT INTO t VALUES(1)',
   ]);
   const reader = readerIn(t, directory);
-  for (const text of added) {
-    const found = authorization(reader, text);
-    assert.ok(found.kind === 'allowed', JSON.stringify(found));
-    assert.equal(executed(writer, [text]), '[{}]');
+  for (const text of statements) {
+    const result = authorizeText(reader, text);
+    assert.ok(result.kind === 'allowed', JSON.stringify(result));
+    assert.equal(executeJson(writer, [text]), '[{}]');
   }
-  const broken = executed(writer, ['ALTER TABLE t ADD COLUMN c DEFAULT 1 CHECK (c > 1)']);
-  assert.match(broken, /CHECK constraint failed/);
+  const violation = executeJson(writer, ['ALTER TABLE t ADD COLUMN c DEFAULT 1 CHECK (c > 1)']);
+  assert.match(violation, /CHECK constraint failed/);
 });

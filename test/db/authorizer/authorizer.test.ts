@@ -6,9 +6,9 @@ import { type TestContext, test } from 'node:test';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import {
-  authorization,
-  executed,
-  queried,
+  authorizeText,
+  executeJson,
+  queryJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -20,7 +20,7 @@ const openAuthorizer = (
 ): { readonly reader: Reader; readonly directory: string } => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, attackedSchema);
+  executeJson(writer, attackedSchema);
   return { reader: readerIn(t, directory), directory };
 };
 
@@ -31,12 +31,12 @@ for (const [reason, text] of refusedTexts) {
   test(`${reason}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {
     const { reader, directory } = openAuthorizer(t);
     const files = filesIn(directory);
-    const found = authorization(reader, text);
-    assert.equal(found.kind, 'refused', JSON.stringify(found));
-    if (found.kind === 'refused') assert.ok(found.hint.length > 0);
+    const result = authorizeText(reader, text);
+    assert.equal(result.kind, 'refused', JSON.stringify(result));
+    if (result.kind === 'refused') assert.ok(result.hint.length > 0);
     // The reader must also reject it without the authorizer.
-    assert.match(queried(reader, [text]), /^\[\{"error"/);
-    assert.equal(reader.intact(), true);
+    assert.match(queryJson(reader, [text]), /^\[\{"error"/);
+    assert.equal(reader.isIntact(), true);
     assert.deepEqual(filesIn(directory), files);
   });
 }
@@ -63,26 +63,26 @@ test('SQL-21 SQL-22 SQL-23 SQL-24 SQL-26 SQL-28 settings and transaction control
     'SAVEPOINT x',
     'RELEASE x',
   ]) {
-    assert.equal(authorization(reader, text).kind, 'allowed', text);
-    assert.doesNotMatch(queried(reader, [text]), /error|slot_|sqlite/, text);
-    assert.equal(reader.intact(), true, text);
+    assert.equal(authorizeText(reader, text).kind, 'allowed', text);
+    assert.doesNotMatch(queryJson(reader, [text]), /error|slot_|sqlite/, text);
+    assert.equal(reader.isIntact(), true, text);
   }
 });
 
 test('sqlite_schema cannot be written', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT)',
     'CREATE INDEX i ON s(id)',
   ]);
-  executed(writer, ['ANALYZE'], {});
+  executeJson(writer, ['ANALYZE'], {});
   const reader = readerIn(t, directory);
   for (const text of [
     'DELETE FROM sqlite_schema',
     "INSERT INTO sqlite_master VALUES('table', 'x', 'x', 9, 'CREATE TABLE x(a)')",
   ]) {
-    assert.notEqual(authorization(reader, text).kind, 'allowed', text);
+    assert.notEqual(authorizeText(reader, text).kind, 'allowed', text);
   }
 });
 
@@ -206,18 +206,18 @@ const allowedTexts: readonly Expected[] = [
 for (const { text, access, rows = false, parameters = 0, reads, writes } of allowedTexts) {
   test(`allowed, with the accessed tables reported: ${text}`, (t) => {
     const { reader } = openAuthorizer(t);
-    const found = authorization(reader, text);
-    assert.ok(found.kind === 'allowed', JSON.stringify(found));
+    const result = authorizeText(reader, text);
+    assert.ok(result.kind === 'allowed', JSON.stringify(result));
     assert.deepEqual(
-      { access: found.access, rows: found.returnsRows, parameters: found.parameters },
+      { access: result.access, rows: result.returnsRows, parameters: result.parameters },
       { access, rows, parameters },
     );
-    const own = (names: readonly string[]): readonly string[] =>
+    const userTables = (names: readonly string[]): readonly string[] =>
       names.filter((name) => access !== 'schema' || !name.startsWith('sqlite_')).toSorted();
     if (reads !== undefined || access !== 'schema') {
-      assert.deepEqual(own(found.reads), [...(reads ?? [])].sort());
+      assert.deepEqual(userTables(result.reads), [...(reads ?? [])].sort());
     }
-    assert.deepEqual(own(found.writes), [...(writes ?? [])].sort());
+    assert.deepEqual(userTables(result.writes), [...(writes ?? [])].sort());
   });
 }
 
@@ -233,10 +233,10 @@ test("a text that cannot be prepared is replaced by one that fails with SQLite's
   };
   const writer = writerIn(t, temporaryDirectory(t));
   for (const [text, message] of Object.entries(texts)) {
-    const found = authorization(reader, text);
-    assert.ok(found.kind === 'error', text);
-    assert.equal(found.message, message);
-    assert.equal(executed(writer, [found.instead]), JSON.stringify([{ error: message }]));
+    const result = authorizeText(reader, text);
+    assert.ok(result.kind === 'error', text);
+    assert.equal(result.message, message);
+    assert.equal(executeJson(writer, [result.instead]), JSON.stringify([{ error: message }]));
   }
 });
 
@@ -245,16 +245,16 @@ test('DDL applies only to later texts of the same request', (t) => {
   const texts = ['CREATE TABLE n(a)', 'INSERT INTO n VALUES(1)', 'DROP TABLE n', 'SELECT * FROM n'];
   const kinds = reader.authorize({ texts }).authorizations.map(({ kind }) => kind);
   assert.deepEqual(kinds, ['allowed', 'allowed', 'allowed', 'error']);
-  assert.equal(authorization(reader, 'SELECT * FROM n').kind, 'error');
+  assert.equal(authorizeText(reader, 'SELECT * FROM n').kind, 'error');
 });
 
 test('authorization follows schema changes by the writer', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   const reader = readerIn(t, directory);
-  assert.equal(authorization(reader, 'SELECT b FROM t').kind, 'error');
-  executed(writer, ['ALTER TABLE t ADD COLUMN b']);
+  assert.equal(authorizeText(reader, 'SELECT b FROM t').kind, 'error');
+  executeJson(writer, ['ALTER TABLE t ADD COLUMN b']);
   const { schemaIndex, authorizations } = reader.authorize({ texts: ['SELECT b FROM t'] });
   assert.equal(schemaIndex, 2);
   assert.equal(authorizations[0]?.kind, 'allowed');
@@ -263,16 +263,16 @@ test('authorization follows schema changes by the writer', (t) => {
 test('if the schema cannot be loaded, the refusal names the invalid object', () => {
   const schema = [{ type: 'table', name: 'odd', sql: 'CREATE TABLE odd(a) NONSENSE' }];
   const authorizer = new Authorizer(schema);
-  const [found] = authorizer.authorize({ texts: ['SELECT 1'] });
+  const [result] = authorizer.authorize({ texts: ['SELECT 1'] });
   authorizer.close();
-  assert.ok(found?.kind === 'refused');
-  assert.match(found.reason, /odd/);
+  assert.ok(result?.kind === 'refused');
+  assert.match(result.reason, /odd/);
 });
 
 test('the authorizer loads full-text and R-tree tables, sequences and statistics', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
     'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
     'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT, a)',
@@ -280,7 +280,7 @@ test('the authorizer loads full-text and R-tree tables, sequences and statistics
     "INSERT INTO s(a) VALUES('x')",
     'CREATE VIEW late AS SELECT * FROM missing',
   ]);
-  executed(writer, ['ANALYZE']);
+  executeJson(writer, ['ANALYZE']);
   const reader = readerIn(t, directory);
   for (const text of [
     "INSERT INTO ft VALUES('x')",
@@ -288,23 +288,23 @@ test('the authorizer loads full-text and R-tree tables, sequences and statistics
     'SELECT * FROM sqlite_sequence, sqlite_stat1',
     'SELECT a FROM s INDEXED BY i WHERE a = 1',
   ]) {
-    assert.equal(authorization(reader, text).kind, 'allowed', text);
+    assert.equal(authorizeText(reader, text).kind, 'allowed', text);
   }
-  assert.equal(authorization(reader, 'SELECT * FROM late').kind, 'error');
+  assert.equal(authorizeText(reader, 'SELECT * FROM late').kind, 'error');
   // Only the index itself may write to its shadow tables.
-  assert.notEqual(authorization(reader, 'DELETE FROM ft_data').kind, 'allowed');
+  assert.notEqual(authorizeText(reader, 'DELETE FROM ft_data').kind, 'allowed');
 });
 
 test("SQLAlchemy's introspection pragmas work and leave the reader unchanged", (t) => {
   const { reader } = openAuthorizer(t);
   assert.equal(
-    queried(reader, ['PRAGMA read_uncommitted']),
+    queryJson(reader, ['PRAGMA read_uncommitted']),
     '[{"columns":["read_uncommitted"],"types":["integer"],"values":[[0]]}]',
   );
-  const rows = queried(reader, [
+  const rows = queryJson(reader, [
     'PRAGMA main.table_info("nowhere")',
     'PRAGMA temp.table_info("t")',
   ]);
   assert.doesNotMatch(rows, /"error"|"values"/);
-  assert.equal(reader.intact(), true);
+  assert.equal(reader.isIntact(), true);
 });

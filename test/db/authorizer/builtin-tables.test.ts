@@ -5,10 +5,10 @@ import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import {
-  authorization,
-  capturing,
-  executed,
-  queried,
+  authorizeText,
+  captureSettings,
+  executeJson,
+  queryJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -26,7 +26,7 @@ const names = [
 
 test('the names of table-valued functions are reserved', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), ['CREATE TABLE t(a)']);
+  executeJson(writerIn(t, directory), ['CREATE TABLE t(a)']);
   const reader = readerIn(t, directory);
   for (const name of [...names, "'JSONB_Tree'"]) {
     for (const text of [
@@ -35,37 +35,37 @@ test('the names of table-valued functions are reserved', (t) => {
       `CREATE VIRTUAL TABLE ${name} USING fts5(x)`,
       `ALTER TABLE t RENAME TO ${name}`,
     ]) {
-      assert.equal(authorization(reader, text).kind, 'refused', text);
+      assert.equal(authorizeText(reader, text).kind, 'refused', text);
     }
   }
-  const uses = 'CREATE VIEW v AS SELECT value FROM t, json_each(a)';
-  assert.equal(authorization(reader, uses).kind, 'allowed');
+  const viewSql = 'CREATE VIEW v AS SELECT value FROM t, json_each(a)';
+  assert.equal(authorizeText(reader, viewSql).kind, 'allowed');
 });
 
 test('existing tables with reserved names do not break writes, reads, hashing or DROP', (t) => {
   const directory = temporaryDirectory(t);
-  const first = writerIn(t, directory, { changes: capturing });
+  const first = writerIn(t, directory, { changes: captureSettings });
   const tables = [...names, 't'].map((name) => `CREATE TABLE ${name}(a)`);
-  assert.doesNotMatch(executed(first, tables), /error/);
+  assert.doesNotMatch(executeJson(first, tables), /error/);
   first.close();
-  const writer = writerIn(t, directory, { changes: capturing });
+  const writer = writerIn(t, directory, { changes: captureSettings });
   const bulk = Array.from({ length: 12 }, () => ['INSERT INTO t VALUES(?)', 1n] as const);
-  assert.doesNotMatch(executed(writer, bulk), /error/);
+  assert.doesNotMatch(executeJson(writer, bulk), /error/);
   const reader = readerIn(t, directory);
-  assert.match(queried(reader, ['SELECT count(*) FROM t']), /\[\[12\]\]/);
+  assert.match(queryJson(reader, ['SELECT count(*) FROM t']), /\[\[12\]\]/);
   assert.equal(reader.contentHash().appliedIndex, 2);
   for (const text of [
     'INSERT INTO t SELECT a FROM t ORDER BY a LIMIT 1',
-    ...names.map((one) => `DROP TABLE ${one}`),
+    ...names.map((name) => `DROP TABLE ${name}`),
   ]) {
-    assert.equal(authorization(reader, text).kind, 'allowed', text);
+    assert.equal(authorizeText(reader, text).kind, 'allowed', text);
   }
 });
 
 test('internal queries qualify table-valued functions with `temp.`', () => {
-  const bare = /(?:FROM|JOIN|,)\s+(?:pragma_\w+|jsonb?_(?:each|tree)\()/;
+  const unqualifiedPattern = /(?:FROM|JOIN|,)\s+(?:pragma_\w+|jsonb?_(?:each|tree)\()/;
   const files = globSync(join(import.meta.dirname, '../../../src/db/**/*.ts'));
   assert.ok(files.length > 0);
   for (const file of files)
-    assert.equal(bare.exec(readFileSync(file, 'utf8'))?.[0], undefined, file);
+    assert.equal(unqualifiedPattern.exec(readFileSync(file, 'utf8'))?.[0], undefined, file);
 });

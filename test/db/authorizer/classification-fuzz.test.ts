@@ -81,22 +81,22 @@ const text = fc
   .map(([before, parts, between, after, lower]) => {
     const words = parts.join(' ; ').split(' ');
     const joined = words.reduce((all, word) => `${all}${between.next().value}${word}`);
-    const drawn = `${before}${joined}${after}`;
-    return lower ? drawn.toLowerCase() : drawn;
+    const sql = `${before}${joined}${after}`;
+    return lower ? sql.toLowerCase() : sql;
   });
 
-const writing = new Set<number>([
+const writeActions = new Set<number>([
   constants.SQLITE_INSERT,
   constants.SQLITE_UPDATE,
   constants.SQLITE_DELETE,
 ]);
-const reading = new Set<number>([
+const readActions = new Set<number>([
   constants.SQLITE_SELECT,
   constants.SQLITE_READ,
   constants.SQLITE_FUNCTION,
   constants.SQLITE_RECURSIVE,
 ]);
-const never = new Set<number>([
+const forbiddenActions = new Set<number>([
   constants.SQLITE_PRAGMA,
   constants.SQLITE_ATTACH,
   constants.SQLITE_DETACH,
@@ -134,17 +134,17 @@ const check = (
   // The authorizer refuses to explain transaction control.
   if (parsed.explained && statementRuleOf(parsed.verb)?.access === 'connection') return true;
   if (parsed.verb !== 'PRAGMA')
-    assert.ok(!actions.some((action) => never.has(action)), parsed.text);
+    assert.ok(!actions.some((action) => forbiddenActions.has(action)), parsed.text);
   // Throws if the text was split wrongly and contains a second statement.
   const statement = engine.prepare(parsed.text);
   if (parsed.access === 'read') {
     assert.ok((statement.readonly || parsed.explained) && statement.reader, parsed.text);
     const ok = (action: number): boolean =>
-      reading.has(action) || parsed.explained || parsed.verb === 'PRAGMA';
+      readActions.has(action) || parsed.explained || parsed.verb === 'PRAGMA';
     assert.ok(actions.every(ok), parsed.text);
   } else if (parsed.access === 'write') {
     assert.ok(
-      actions.every((action) => reading.has(action) || writing.has(action)),
+      actions.every((action) => readActions.has(action) || writeActions.has(action)),
       parsed.text,
     );
   }
@@ -173,8 +173,8 @@ test('SQL-40 classification never understates what a statement does', (t) => {
   });
   let accepted = 0;
   fc.assert(
-    fc.property(text, (drawn) => {
-      const { statements, refusal } = parseText(drawn);
+    fc.property(text, (sql) => {
+      const { statements, refusal } = parseText(sql);
       if (refusal !== undefined) return;
       for (const parsed of statements) {
         if (parsed.refusal === undefined && check(parsed, oracle, engine)) accepted += 1;

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  authorization,
-  executed,
+  authorizeText,
+  executeJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -11,7 +11,7 @@ import {
 
 test('reading a full-text index counts as reading its content table or view', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), [
+  executeJson(writerIn(t, directory), [
     'CREATE TABLE secret(id INTEGER PRIMARY KEY, text)',
     'CREATE VIEW "some view" AS SELECT id, text FROM secret',
     'CREATE TABLE content(content)',
@@ -26,9 +26,9 @@ test('reading a full-text index counts as reading its content table or view', (t
   ]);
   const reader = readerIn(t, directory);
   const reads = (text: string): readonly string[] => {
-    const found = authorization(reader, text);
-    assert.ok(found.kind === 'allowed', `${text}: ${JSON.stringify(found)}`);
-    return found.reads.map((name) => name.toLowerCase());
+    const result = authorizeText(reader, text);
+    assert.ok(result.kind === 'allowed', `${text}: ${JSON.stringify(result)}`);
+    return result.reads.map((name) => name.toLowerCase());
   };
   for (const text of [
     'SELECT text FROM ft',

@@ -5,16 +5,16 @@ import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { executed, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { executeJson, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const setUp = (t: TestContext): { readonly reader: Reader; readonly writer: Writer } => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a, b)', 'CREATE TABLE u(x)', 'CREATE TABLE _mine(a)']);
+  executeJson(writer, ['CREATE TABLE t(a, b)', 'CREATE TABLE u(x)', 'CREATE TABLE _mine(a)']);
   return { writer, reader: readerIn(t, directory) };
 };
 
-const authorized = (
+const authorize = (
   reader: Reader,
   text: string,
   doubleQuotedStrings = true,
@@ -53,12 +53,12 @@ const strings: readonly (readonly [text: string, instead: string])[] = [
 for (const [text, instead] of strings) {
   test(`${text} is rewritten to ${instead}`, (t) => {
     const { reader } = setUp(t);
-    const found = authorized(reader, text);
-    assert.ok(found.kind === 'allowed', JSON.stringify(found));
-    assert.equal(found.instead, instead);
+    const result = authorize(reader, text);
+    assert.ok(result.kind === 'allowed', JSON.stringify(result));
+    assert.equal(result.instead, instead);
     // The logged text does not depend on the option.
-    assert.equal(authorized(reader, instead, false).kind, 'allowed');
-    assert.equal(authorized(reader, text, false).kind, 'error');
+    assert.equal(authorize(reader, instead, false).kind, 'allowed');
+    assert.equal(authorize(reader, text, false).kind, 'error');
   });
 }
 
@@ -75,18 +75,18 @@ const errors = [
 for (const text of errors) {
   test(`the option does not change the error for: ${text.slice(0, 80)}`, (t) => {
     const { reader } = setUp(t);
-    const found = authorized(reader, text);
-    assert.deepEqual(found, authorized(reader, text, false));
-    assert.equal(found.kind, 'error');
+    const result = authorize(reader, text);
+    assert.deepEqual(result, authorize(reader, text, false));
+    assert.equal(result.kind, 'error');
   });
 }
 
 test('valid texts are not rewritten', (t) => {
   const { reader } = setUp(t);
   for (const text of ['SELECT "a" FROM t', "SELECT 'x'", 'SELECT a AS "zz" FROM t ORDER BY "zz"']) {
-    const found = authorized(reader, text);
-    assert.ok(found.kind === 'allowed');
-    assert.equal(found.instead, undefined);
+    const result = authorize(reader, text);
+    assert.ok(result.kind === 'allowed');
+    assert.equal(result.instead, undefined);
   }
 });
 
@@ -98,7 +98,7 @@ test('rewriting does not bypass authorization', (t) => {
     'INSERT INTO t VALUES("x", sqlite_version())',
     'SELECT "_stockade_meta"',
   ]) {
-    assert.notEqual(authorized(reader, text).kind, 'allowed', text);
+    assert.notEqual(authorize(reader, text).kind, 'allowed', text);
   }
 });
 
@@ -110,15 +110,15 @@ test('strings in views, triggers and added columns are stored with single quotes
     'CREATE TRIGGER g AFTER INSERT ON t BEGIN UPDATE u SET "x" = "x" || "text"; END',
     'ALTER TABLE t ADD COLUMN "c" CHECK ("c" IN ("text", "a"))',
   ]) {
-    const found = authorized(reader, text);
-    assert.ok(found.kind === 'allowed', JSON.stringify(found));
-    assert.equal(found.instead, text.replaceAll('"text"', "'text'"));
+    const result = authorize(reader, text);
+    assert.ok(result.kind === 'allowed', JSON.stringify(result));
+    assert.equal(result.instead, text.replaceAll('"text"', "'text'"));
   }
 });
 
 test('an unrelated error is reported instead of the double-quoted string', (t) => {
-  const found = authorized(setUp(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
-  assert.equal(found.kind === 'error' && found.message, 'no such column: nope');
+  const result = authorize(setUp(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
+  assert.equal(result.kind === 'error' && result.message, 'no such column: nope');
 });
 
 test('a stored schema gets single quotes, even beside an invalid view', () => {

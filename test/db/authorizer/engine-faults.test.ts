@@ -4,10 +4,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import {
-  authorization,
+  authorizeText,
   effects,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -16,11 +16,11 @@ import {
 const setUp = (t: TestContext, schema: readonly string[]) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { foreignKeys: true });
-  for (const text of schema) assert.doesNotMatch(executed(writer, [text]), /error/, text);
+  for (const text of schema) assert.doesNotMatch(executeJson(writer, [text]), /error/, text);
   return {
     directory,
     writer,
-    kindOf: (text: string) => authorization(readerIn(t, directory), text).kind,
+    kindOf: (text: string) => authorizeText(readerIn(t, directory), text).kind,
   };
 };
 
@@ -35,8 +35,8 @@ test('an upsert is refused if a BEFORE trigger may delete or move its row', (t) 
     'DELETE FROM t',
     'UPDATE t SET id = id + 10 WHERE id = old.id',
   ]) {
-    const fired = trigger('AFTER INSERT ON u', upsert);
-    const { kindOf } = setUp(t, [table, trigger('BEFORE UPDATE ON t', body), fired]);
+    const upsertTrigger = trigger('AFTER INSERT ON u', upsert);
+    const { kindOf } = setUp(t, [table, trigger('BEFORE UPDATE ON t', body), upsertTrigger]);
     const kinds = [upsert, 'INSERT INTO u VALUES (1)', 'UPDATE t SET b = 1'].map(kindOf);
     assert.deepEqual(kinds, ['refused', 'refused', 'allowed'], body);
   }
@@ -78,7 +78,7 @@ test('DDL that would use built-in functions or store inconsistent values is refu
 test('random() in the CHECK of an added column is deterministic', (t) => {
   const results = Array.from({ length: 12 }, () => {
     const { writer } = setUp(t, ['CREATE TABLE t(a); INSERT INTO t VALUES (1)']);
-    return executed(writer, ['ALTER TABLE t ADD b CHECK (random() > 0)']);
+    return executeJson(writer, ['ALTER TABLE t ADD b CHECK (random() > 0)']);
   });
   assert.equal(new Set(results).size, 1);
 });
@@ -95,11 +95,14 @@ const readsStaleEntry = 'INSERT INTO u SELECT name FROM t WHERE x = 0 AND parent
 
 test('a request that finds a stale index entry is refused, and REINDEX repairs the index', (t) => {
   const { writer } = setUp(t, staleIndex);
-  executed(writer, ['INSERT INTO u VALUES (1)']);
+  executeJson(writer, ['INSERT INTO u VALUES (1)']);
   for (const texts of [['DELETE FROM u', readsStaleEntry], [readsStaleEntry]]) {
-    assert.throws(() => executed(writer, texts), { code: 'statement_refused', message: /index/ });
+    assert.throws(() => executeJson(writer, texts), {
+      code: 'statement_refused',
+      message: /index/,
+    });
   }
-  const repaired = executed(writer, ['REINDEX t', readsStaleEntry, 'DELETE FROM u']);
+  const repaired = executeJson(writer, ['REINDEX t', readsStaleEntry, 'DELETE FROM u']);
   assert.equal(repaired, '[{},{},{"rows_affected":2}]');
 });
 
@@ -110,7 +113,7 @@ test('the writer stops if a page is corrupt as well as the index', (t) => {
   const bytes = readFileSync(path);
   const page = bytes.indexOf('in v') & ~4095;
   writeFileSync(path, bytes.fill(0xff, page, page + 4096));
-  assert.throws(() => executed(writerIn(t, directory), [readsStaleEntry]), {
+  assert.throws(() => executeJson(writerIn(t, directory), [readsStaleEntry]), {
     code: 'storage_failed',
   });
 });
@@ -142,10 +145,10 @@ test('a cached DELETE that fails on a missing index entry is rolled back complet
     'DROP TABLE c; CREATE INDEX j ON t(a)',
   ]);
   const text = 'DELETE FROM t WHERE id = ?';
-  for (let run = 0; run < 20; run++) executed(writer, [[text, 7n]]);
-  assert.match(executed(writer, [[text, 2n]]), /malformed/);
-  const found = queried(readerIn(t, directory), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
-  assert.match(found, /\[\[2\]\]/);
+  for (let run = 0; run < 20; run++) executeJson(writer, [[text, 7n]]);
+  assert.match(executeJson(writer, [[text, 2n]]), /malformed/);
+  const result = queryJson(readerIn(t, directory), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
+  assert.match(result, /\[\[2\]\]/);
 });
 
 test('an UPDATE that replaces its own parent row is refused, even without triggers', (t) => {
@@ -165,30 +168,40 @@ test('an UPDATE that replaces its own parent row is refused, even without trigge
     const { directory, writer, kindOf } = setUp(t, schema('SET NULL'));
     assert.deepEqual(texts.map(kindOf), ['refused', 'allowed', 'allowed'], `${or} ${kind}`);
     assert.equal(setUp(t, schema('CASCADE')).kindOf(update), 'allowed');
-    executed(writer, [update]);
-    assert.match(queried(readerIn(t, directory), ['PRAGMA integrity_check']), /missing from index/);
+    executeJson(writer, [update]);
+    assert.match(
+      queryJson(readerIn(t, directory), ['PRAGMA integrity_check']),
+      /missing from index/,
+    );
   }
 });
 
 test('an added column is refused exactly if DROP COLUMN would corrupt its index', (t) => {
-  const wide = '9007199254740993';
+  const largeInteger = '9007199254740993';
   for (const column of [
-    ...[wide, `-${wide}`, `' ${wide}'`, `"${wide}"`, '0x20000000000001', '9_007_199_254_740_993']
-      .concat(['(CAST(1e30 AS INT))', `(-x'${Buffer.from(wide).toString('hex')}')`])
-      .concat([`${wide}.0`, '3.14159265358979323846', '1e18', '-1', "'none'"])
+    ...[
+      largeInteger,
+      `-${largeInteger}`,
+      `' ${largeInteger}'`,
+      `"${largeInteger}"`,
+      '0x20000000000001',
+      '9_007_199_254_740_993',
+    ]
+      .concat(['(CAST(1e30 AS INT))', `(-x'${Buffer.from(largeInteger).toString('hex')}')`])
+      .concat([`${largeInteger}.0`, '3.14159265358979323846', '1e18', '-1', "'none'"])
       .map((value) => `c REAL DEFAULT ${value}`),
-    `COLUMN c DOUBLE PRECISION NOT NULL DEFAULT ${wide}`,
-    `c INTEGER CONSTRAINT really DEFAULT ${wide}`,
-    `c FLOAT DEFAULT 1 CHECK (c < ${wide})`,
+    `COLUMN c DOUBLE PRECISION NOT NULL DEFAULT ${largeInteger}`,
+    `c INTEGER CONSTRAINT really DEFAULT ${largeInteger}`,
+    `c FLOAT DEFAULT 1 CHECK (c < ${largeInteger})`,
   ]) {
     const { directory, writer, kindOf } = setUp(t, [
       'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 1)',
     ]);
     const add = `ALTER TABLE t ADD ${column}`;
     const kind = kindOf(add);
-    executed(writer, [add, 'CREATE INDEX i ON t(c)', 'ALTER TABLE t DROP b']);
-    const found = queried(readerIn(t, directory), ['PRAGMA integrity_check']);
-    assert.equal(kind, found.includes('missing from index') ? 'refused' : 'allowed', column);
+    executeJson(writer, [add, 'CREATE INDEX i ON t(c)', 'ALTER TABLE t DROP b']);
+    const result = queryJson(readerIn(t, directory), ['PRAGMA integrity_check']);
+    assert.equal(kind, result.includes('missing from index') ? 'refused' : 'allowed', column);
   }
 });
 
@@ -233,8 +246,8 @@ test('REPLACE is refused on a partial UNIQUE index with a computed condition', (
       const kinds = texts.map((text) =>
         kindOf(`CREATE UNIQUE INDEX i ON s(u) WHERE ${where}; ${text}`),
       );
-      const replacing = computed.includes(where) ? 'refused' : 'allowed';
-      const expected = texts.map((_text, at) => (at < 3 ? replacing : 'allowed'));
+      const replaceKind = computed.includes(where) ? 'refused' : 'allowed';
+      const expected = texts.map((_text, at) => (at < 3 ? replaceKind : 'allowed'));
       assert.deepEqual(kinds, expected, `${where} ${kind}`);
     }
   }

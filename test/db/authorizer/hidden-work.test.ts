@@ -2,22 +2,22 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import {
-  authorization,
-  executed,
+  authorizeText,
+  executeJson,
   readerIn,
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
 
-const kindsUnder = (t: TestContext, schema: readonly string[]): ((text: string) => string) => {
+const authorizerFor = (t: TestContext, schema: readonly string[]): ((text: string) => string) => {
   const directory = temporaryDirectory(t);
-  assert.doesNotMatch(executed(writerIn(t, directory), schema), /error/);
+  assert.doesNotMatch(executeJson(writerIn(t, directory), schema), /error/);
   const reader = readerIn(t, directory);
-  return (text) => authorization(reader, text).kind;
+  return (text) => authorizeText(reader, text).kind;
 };
 
 test('a write cannot read a cursor id through the external content of another index', (t) => {
-  const kind = kindsUnder(t, [
+  const kindOf = authorizerFor(t, [
     'CREATE TABLE sink(a)',
     'CREATE VIRTUAL TABLE f USING fts5(x)',
     "CREATE VIRTUAL TABLE named USING fts5('F', content = 'f')",
@@ -29,13 +29,13 @@ test('a write cannot read a cursor id through the external content of another in
     'INSERT INTO sink SELECT rowid FROM keyed',
     "INSERT INTO named(named) VALUES ('rebuild')",
   ]) {
-    assert.equal(kind(text), 'refused', text);
+    assert.equal(kindOf(text), 'refused', text);
   }
-  assert.equal(kind('INSERT INTO sink SELECT x FROM honest'), 'allowed');
+  assert.equal(kindOf('INSERT INTO sink SELECT x FROM honest'), 'allowed');
 });
 
 test('full-text writes that would differ between replicas are refused', (t) => {
-  const kind = kindsUnder(t, [
+  const kindOf = authorizerFor(t, [
     'CREATE TABLE o(a)',
     'CREATE VIRTUAL TABLE f USING fts5(a)',
     "CREATE VIEW v AS SELECT 1 AS rowid, bm25(f) AS a FROM f('*reads')",
@@ -47,10 +47,10 @@ test('full-text writes that would differ between replicas are refused', (t) => {
     "INSERT INTO o SELECT bm25(x.f) FROM f('x') y CROSS JOIN f(?) x",
     'INSERT INTO o SELECT a FROM g',
   ]) {
-    assert.equal(kind(text), 'refused', text);
+    assert.equal(kindOf(text), 'refused', text);
   }
   for (const values of ["'rank', 'BM25(0)'", "'MERGE', 8"]) {
-    assert.equal(kind(command(values)), 'allowed', values);
+    assert.equal(kindOf(command(values)), 'allowed', values);
   }
-  assert.equal(kind('INSERT INTO o SELECT bm25(f) FROM f(?)'), 'allowed');
+  assert.equal(kindOf('INSERT INTO o SELECT bm25(f) FROM f(?)'), 'allowed');
 });

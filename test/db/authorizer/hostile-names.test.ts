@@ -5,8 +5,8 @@ import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
 import {
-  authorization,
-  executed,
+  authorizeText,
+  executeJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -15,7 +15,7 @@ import {
 const setUp = (t: TestContext, schema: string) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  assert.doesNotMatch(executed(writer, [schema]), /error/);
+  assert.doesNotMatch(executeJson(writer, [schema]), /error/);
   return { writer, reader: readerIn(t, directory) };
 };
 
@@ -25,8 +25,8 @@ test('a trigger named after a table is authorized with the writes that fire it',
     `CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT);
     CREATE TRIGGER t AFTER DELETE ON t BEGIN UPDATE sqlite_sequence SET seq = 9; END`,
   );
-  assert.equal(authorization(reader, 'DELETE FROM t').kind, 'refused');
-  assert.equal(authorization(reader, 'DROP TRIGGER t').kind, 'allowed');
+  assert.equal(authorizeText(reader, 'DELETE FROM t').kind, 'refused');
+  assert.equal(authorizeText(reader, 'DROP TRIGGER t').kind, 'allowed');
 });
 
 const cases = [
@@ -46,8 +46,8 @@ const cases = [
 for (const [kind, text] of cases) {
   test(`${kind}: ${text}`, (t) => {
     const { reader } = setUp(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, É)');
-    assert.equal(authorization(reader, text).kind, kind);
-    assert.equal(authorization(reader, 'SELECT a FROM f').kind, 'allowed');
+    assert.equal(authorizeText(reader, text).kind, kind);
+    assert.equal(authorizeText(reader, 'SELECT a FROM f').kind, 'allowed');
   });
 }
 
@@ -55,7 +55,7 @@ test('a view named like a shadow table does not disable the rowid limit', (t) =>
   const schema =
     'CREATE VIEW f_docsize AS SELECT 1; CREATE VIRTUAL TABLE f USING fts5(a, columnsize=0)';
   const insert = 'INSERT INTO f(rowid) VALUES(9223372036854775807)';
-  assert.match(executed(setUp(t, schema).writer, [insert]), /rowid_space_exhausted/);
+  assert.match(executeJson(setUp(t, schema).writer, [insert]), /rowid_space_exhausted/);
 });
 
 test('a snapshot may contain a view whose tables now share a column name', (t) => {

@@ -5,8 +5,8 @@ import { type TestContext, test } from 'node:test';
 import { eventsIn } from '#test/db/changes/events.ts';
 import { Replicas } from '#test/db/fuzz/replicas.ts';
 import { fuzzSchema } from '#test/db/fuzz/schema-fuzz.ts';
-import { converted, fileOf } from '#test/db/load/support.ts';
-import { authorization, queried } from '#test/db/support.ts';
+import { convertedBytes, fileOf } from '#test/db/load/support.ts';
+import { authorizeText, queryJson } from '#test/db/support.ts';
 
 const createReplicas = (t: TestContext, ...requests: readonly string[]): Replicas => {
   const replicas = new Replicas(t, true);
@@ -33,13 +33,13 @@ const validSchemas: Readonly<Record<string, readonly string[]>> = {
     `CREATE TABLE w(${times(2000, (at) => `c${at}`).join()})`,
     'INSERT INTO w(c7) VALUES (1), (2)',
   ],
-  'an index that shows no rows': [index("a, content='', columnsize=0")],
+  'a contentless index': [index("a, content='', columnsize=0")],
   'an index of a missing table': [index('a, content=missing')],
   'an index of an endless view': [endlessView, index('a, c=v')],
   'a table that refers to itself and to another': [
     'CREATE TABLE n(a PRIMARY KEY, b REFERENCES n, c REFERENCES t DEFERRABLE INITIALLY DEFERRED, d REFERENCES n ON DELETE CASCADE)',
   ],
-  'an index named as if it were a shadow': [
+  'an index named like a shadow table': [
     'CREATE VIRTUAL TABLE t_rowid USING fts5(b, c=t)',
     'INSERT INTO t SELECT value FROM json_each(1)',
   ],
@@ -53,7 +53,7 @@ const validSchemas: Readonly<Record<string, readonly string[]>> = {
     "CREATE VIRTUAL TABLE g USING fts5(a); INSERT INTO g VALUES ('x')",
     index('a, c=g'),
   ],
-  'a view with a name twice': ['CREATE VIEW v AS SELECT * FROM t AS x, t AS y'],
+  'a view with a duplicate column name': ['CREATE VIEW v AS SELECT * FROM t AS x, t AS y'],
   'counters without a table': ['CREATE TABLE n(a INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE n'],
   'statistics and a gap in rowids': ['INSERT INTO t(rowid) VALUES (9)', 'ANALYZE'],
   'a child whose name comes first': [child, 'INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)'],
@@ -84,8 +84,8 @@ const refusals: readonly (readonly [before: string, text: string, reason: RegExp
 
 for (const [before, text, reason] of refusals) {
   test(`refused: ${text.slice(0, 70)}`, (t) => {
-    const found = authorization(createReplicas(t, before).reader, text);
-    assert.match(found.kind === 'refused' ? found.reason : found.kind, reason);
+    const result = authorizeText(createReplicas(t, before).reader, text);
+    assert.match(result.kind === 'refused' ? result.reason : result.kind, reason);
   });
 }
 
@@ -96,7 +96,7 @@ test('a statement fails if a cascaded trigger or a content view cannot be prepar
     `CREATE VIEW v AS SELECT 1 AS rowid, a FROM missing, t; ${index('a, c=v')}`,
   );
   for (const text of ['DELETE FROM p', 'SELECT * FROM f'])
-    assert.equal(authorization(reader, text).kind, 'error');
+    assert.equal(authorizeText(reader, text).kind, 'error');
 });
 
 for (const [options, damage] of [
@@ -105,8 +105,10 @@ for (const [options, damage] of [
   ['a, c=t', 'DELETE FROM f_data WHERE id > 10'],
 ] as const) {
   test(`loading a file fails after ${damage}`, (t) => {
-    const filled = `CREATE TABLE t(a); ${index(options)}; INSERT INTO f(rowid, a) VALUES (1, 'x')`;
-    assert.throws(() => converted(t, fileOf(t, `${filled}; ${damage}`)), { code: 'bad_request' });
+    const setupSql = `CREATE TABLE t(a); ${index(options)}; INSERT INTO f(rowid, a) VALUES (1, 'x')`;
+    assert.throws(() => convertedBytes(t, fileOf(t, `${setupSql}; ${damage}`)), {
+      code: 'bad_request',
+    });
   });
 }
 
@@ -115,7 +117,7 @@ test('a dump rebuilds a full-text index whose content is a view', (t) => {
   const replicas = new Replicas(t);
   const dump = createReplicas(t, view, index('a, c=v')).dump();
   replicas.send([dump.replaceAll(/^(?:PRAGMA|BEGIN|COMMIT).*/gm, '')]);
-  assert.match(queried(replicas.reader, ["SELECT rowid FROM f('x')"]), /\[\[1\]\]/);
+  assert.match(queryJson(replicas.reader, ["SELECT rowid FROM f('x')"]), /\[\[1\]\]/);
 });
 
 test('a dump that would not load is refused', (t) => {
@@ -132,10 +134,10 @@ test('views that are slow to prepare do not delay unrelated statements', (t) => 
     15,
     (at) => `CREATE VIEW v${at} AS SELECT x.a FROM v${at + 1} x, v${at + 1} y`,
   );
-  const above = times(200, (at) => `CREATE VIEW w${at} AS SELECT * FROM v0`);
+  const outerViews = times(200, (at) => `CREATE VIEW w${at} AS SELECT * FROM v0`);
   const { reader } = createReplicas(
     t,
-    [...above, ...views].join(';'),
+    [...outerViews, ...views].join(';'),
     'CREATE TABLE v15(a)',
     'DELETE FROM t',
   );
@@ -159,8 +161,8 @@ test('an index of É reads É, not é', (t) => {
     'CREATE TABLE É(a); CREATE TABLE é(a)',
     index('a, content=É'),
   );
-  const found = authorization(reader, 'SELECT * FROM f');
-  assert.deepEqual(found.kind === 'allowed' && found.reads, ['f', 'É']);
+  const result = authorizeText(reader, 'SELECT * FROM f');
+  assert.deepEqual(result.kind === 'allowed' && result.reads, ['f', 'É']);
 });
 
 const swap = 'ALTER TABLE t RENAME TO mine; CREATE VIEW t AS SELECT * FROM mine';
@@ -186,7 +188,7 @@ for (const first of [
     const view = 'CREATE VIEW IF NOT EXISTS v AS SELECT rootpage AS a FROM sqlite_schema';
     const results = replicas.send([first, view, 'INSERT INTO t SELECT a FROM v']);
     assert.match(results, /^\[\{"error":"malformed JSON"\}(?:,\{"error":"not run: [^"]+"\}){2}\]$/);
-    assert.match(queried(replicas.reader, ['SELECT a FROM t']), /"values":\[\["x"\]\]/);
+    assert.match(queryJson(replicas.reader, ['SELECT a FROM t']), /"values":\[\["x"\]\]/);
   });
 }
 
@@ -223,8 +225,8 @@ test('typical application statements remain allowed', (t) => {
     "SELECT name FROM sqlite_master WHERE name NOT LIKE 'sqlite~_%' ESCAPE '~' ORDER BY name",
     'SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE lower(tbl_name) = ? LIMIT 1)',
   ]) {
-    const found = authorization(replicas.reader, text);
-    assert.ok(found.kind === 'allowed', text);
+    const result = authorizeText(replicas.reader, text);
+    assert.ok(result.kind === 'allowed', text);
   }
 });
 

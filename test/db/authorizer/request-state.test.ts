@@ -18,7 +18,7 @@ const schema = [
 const authorizer = new Authorizer(schema);
 after(() => authorizer.close());
 
-const lastOf = (texts: readonly string[], options: AuthorizationOptions = {}) =>
+const lastResult = (texts: readonly string[], options: AuthorizationOptions = {}) =>
   authorizer.authorize({ texts, ...options }).at(-1) ?? assert.fail();
 
 const drop = 'DROP TRIGGER trap';
@@ -44,34 +44,34 @@ for (const [kind, ...texts] of [
   ['allowed', 'PRAGMA legacy_alter_table = ON', ...rename],
 ]) {
   test(`${texts.join('; ')}: ${kind}`, () => {
-    assert.equal(lastOf(texts).kind, kind);
+    assert.equal(lastResult(texts).kind, kind);
   });
 }
 
 test('a step of a held transaction can roll back DDL of an earlier step', () => {
   const prefix = ['SAVEPOINT s', drop];
-  assert.equal(lastOf([fire], { prefix }).kind, 'allowed');
-  assert.equal(lastOf(['ROLLBACK TO s', fire], { prefix }).kind, 'refused');
-  assert.equal(lastOf([fire], { prefix: [...prefix, 'ROLLBACK TO s'] }).kind, 'refused');
+  assert.equal(lastResult([fire], { prefix }).kind, 'allowed');
+  assert.equal(lastResult(['ROLLBACK TO s', fire], { prefix }).kind, 'refused');
+  assert.equal(lastResult([fire], { prefix: [...prefix, 'ROLLBACK TO s'] }).kind, 'refused');
 });
 
 test('foreign_keys=OFF is refused where it would be ignored', () => {
   const off = 'PRAGMA foreign_keys = OFF';
-  const alone = lastOf([off, 'PRAGMA foreign_keys'], { foreignKeys: true });
+  const alone = lastResult([off, 'PRAGMA foreign_keys'], { foreignKeys: true });
   assert.match(alone.kind === 'refused' ? alone.hint : '', /in one request/);
-  assert.equal(lastOf([off, 'DELETE FROM parent'], { foreignKeys: true }).kind, 'allowed');
-  assert.equal(lastOf([off]).kind, 'allowed');
+  assert.equal(lastResult([off, 'DELETE FROM parent'], { foreignKeys: true }).kind, 'allowed');
+  assert.equal(lastResult([off]).kind, 'allowed');
 });
 
 test("overriding the cluster's foreign_keys is subject to table rules", () => {
-  const found = lastOf(['PRAGMA foreign_keys = ON']);
-  assert.deepEqual(found.kind === 'allowed' && found.writes, ['pragma_foreign_keys']);
+  const result = lastResult(['PRAGMA foreign_keys = ON']);
+  assert.deepEqual(result.kind === 'allowed' && result.writes, ['pragma_foreign_keys']);
 });
 
 test('discarding deferred violations is subject to table rules, and deferring is not', () => {
   const writes = ['ON', 'OFF'].map((value) => {
-    const found = lastOf([`PRAGMA defer_foreign_keys = ${value}`]);
-    return found.kind === 'allowed' && found.writes;
+    const result = lastResult([`PRAGMA defer_foreign_keys = ${value}`]);
+    return result.kind === 'allowed' && result.writes;
   });
   assert.deepEqual(writes, [[], ['pragma_foreign_keys']]);
 });

@@ -6,10 +6,10 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { openBackup } from '#backup/backup-process.ts';
 import { CodedError } from '#errors.ts';
-import { execute, executed, temporaryDirectory, writerIn } from '../support.ts';
+import { execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';
 
-const completeBackups = (directory: string): readonly string[] =>
+const backupFiles = (directory: string): readonly string[] =>
   readdirSync(join(directory, 'backups'));
 
 test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind', async (t) => {
@@ -17,7 +17,7 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
   const writer = writerWithEverything(t, directory);
   // Longer than a chunk, with surrogate pairs at odd offsets.
   const text = `x${'\u{1F980}'.repeat(600_000)}'`;
-  executed(writer, [['INSERT INTO a(x, n) VALUES(?, zeroblob(3000000))', text]]);
+  executeJson(writer, [['INSERT INTO a(x, n) VALUES(?, zeroblob(3000000))', text]]);
   const chunks: Buffer[] = [];
   const file = await openBackup({
     directory,
@@ -51,10 +51,10 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
   t.after(() => loaded.close());
   loaded.exec(Buffer.concat(parts).toString());
   assertSameContent(directory, loaded);
-  assert.deepEqual(completeBackups(directory), []);
+  assert.deepEqual(backupFiles(directory), []);
 });
 
-test('an abandoned dump is removed and its process ends', async (t) => {
+test('an abandoned dump is removed and its process exits', async (t) => {
   const directory = temporaryDirectory(t);
   writerWithEverything(t, directory);
   const dump = await openBackup({
@@ -64,13 +64,13 @@ test('an abandoned dump is removed and its process ends', async (t) => {
     tables: [],
     compress: false,
   });
-  assert.equal(completeBackups(directory).length, 1);
+  assert.equal(backupFiles(directory).length, 1);
   for await (const chunk of dump.chunks) {
     assert.ok(chunk.length > 0);
     break;
   }
   await dump.ended;
-  assert.deepEqual(completeBackups(directory), []);
+  assert.deepEqual(backupFiles(directory), []);
 });
 
 test('a missing database or a contentless index gives a coded error', async (t) => {
@@ -86,7 +86,7 @@ test('a missing database or a contentless index gives a coded error', async (t) 
       openBackup({ directory, format: 'sql', vacuum: false, tables: [], compress }),
       (error) => error instanceof CodedError && error.code === 'bad_request',
     );
-    assert.deepEqual(completeBackups(directory), []);
+    assert.deepEqual(backupFiles(directory), []);
   }
 });
 
@@ -95,23 +95,23 @@ test('only the copy of the killed process is removed', async (t) => {
   writerWithEverything(t, directory);
   const request = { directory, format: 'sql', vacuum: false, tables: [], compress: false } as const;
   const killed = await openBackup(request);
-  const [name = ''] = completeBackups(directory);
+  const [name = ''] = backupFiles(directory);
   const other = await openBackup(request);
   process.kill(Number.parseInt(name, 10), 'SIGKILL');
   await killed.ended;
   assert.deepEqual(
-    completeBackups(directory).map((left) => left === name),
+    backupFiles(directory).map((remaining) => remaining === name),
     [false],
   );
   other.release();
   await other.ended;
 });
 
-test('half a million rows come as SQL in small chunks', async (t) => {
+test('half a million rows are dumped in small chunks', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a TEXT)']);
-  executed(writer, [
+  executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a TEXT)']);
+  executeJson(writer, [
     `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 500000)
       INSERT INTO t SELECT x, 'some text that makes a row of a hundred bytes or so: ' || hex(x) || hex(x) FROM c`,
   ]);

@@ -5,16 +5,16 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { contentOfFile } from '#db/backup/backup-state.ts';
+import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
-import { type CreatedBackup, makeBackup } from '#db/backup/make-backup.ts';
+import { type CreatedBackup, createBackup } from '#db/backup/make-backup.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { effects, execute, executed, temporaryDirectory, writerIn } from '../support.ts';
-import { assertSameContent, secretStore, writerWithEverything } from './support.ts';
+import { effects, execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
+import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 
 const bytesOf = (backup: CreatedBackup): Buffer => {
   const bytes = Buffer.alloc(backup.bytes);
@@ -27,11 +27,11 @@ for (const vacuum of [false, true]) {
   test(`a backup ${vacuum ? 'with' : 'without'} vacuum is a plain SQLite file without internal tables`, async (t) => {
     const directory = temporaryDirectory(t);
     const writer = writerWithEverything(t, directory);
-    executed(writer, ['CREATE TABLE gone AS SELECT zeroblob(500000) AS b']);
-    executed(writer, ['DROP TABLE gone']);
-    const bytes = bytesOf(await makeBackup({ dataDirectory: directory, ...effects }, vacuum));
+    executeJson(writer, ['CREATE TABLE gone AS SELECT zeroblob(500000) AS b']);
+    executeJson(writer, ['DROP TABLE gone']);
+    const bytes = bytesOf(await createBackup({ dataDirectory: directory, ...effects }, vacuum));
     assert.deepEqual(readdirSync(join(directory, 'backups')), []);
-    assert.equal(bytes.includes(secretStore), false);
+    assert.equal(bytes.includes(secretStoreId), false);
     assert.equal(bytes.includes('_stockade_'), false);
     const path = join(temporaryDirectory(t), 'backup.sqlite');
     writeFileSync(path, bytes);
@@ -48,25 +48,28 @@ for (const vacuum of [false, true]) {
 test('a backup holds whole commands and excludes concurrent writes', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerWithEverything(t, directory);
-  executed(writer, ['CREATE TABLE both(a)']);
-  for (let at = 0; at < 20; at++) executed(writer, ['INSERT INTO both VALUES(zeroblob(400000))']);
-  let made = false;
-  const making = makeBackup({ dataDirectory: directory, ...effects }, false).finally(() => {
-    made = true;
-  });
-  let during = 0;
-  while (!made) {
+  executeJson(writer, ['CREATE TABLE both(a)']);
+  for (let at = 0; at < 20; at++)
+    executeJson(writer, ['INSERT INTO both VALUES(zeroblob(400000))']);
+  let isDone = false;
+  const pendingBackup = createBackup({ dataDirectory: directory, ...effects }, false).finally(
+    () => {
+      isDone = true;
+    },
+  );
+  let concurrentRows = 0;
+  while (!isDone) {
     const pair = ['INSERT INTO both VALUES(1)', 'INSERT INTO both VALUES(1)'];
     execute(writer, pair, { transaction: true });
-    during += 2;
+    concurrentRows += 2;
     await new Promise(setImmediate);
   }
   const path = join(temporaryDirectory(t), 'backup.sqlite');
-  writeFileSync(path, bytesOf(await making));
+  writeFileSync(path, bytesOf(await pendingBackup));
   const database = new Database(path, { readonly: true });
   t.after(() => database.close());
   const rows = Number(database.prepare('SELECT count(*) FROM both').pluck().get()) - 20;
-  assert.ok(rows < during && rows % 2 === 0, `${rows} of ${during}`);
+  assert.ok(rows < concurrentRows && rows % 2 === 0, `${rows} of ${concurrentRows}`);
 });
 
 test('no backup starts without enough disk space', async (t) => {
@@ -75,7 +78,7 @@ test('no backup starts without enough disk space', async (t) => {
   const { bsize, blocks } = statfsSync(directory);
   const files = { ...systemFiles, space: () => ({ freeBytes: 1000, totalBytes: bsize * blocks }) };
   await assert.rejects(
-    makeBackup({ dataDirectory: directory, ...effects, files }, true),
+    createBackup({ dataDirectory: directory, ...effects, files }, true),
     (error) => error instanceof CodedError && error.code === 'disk_full',
   );
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
@@ -85,15 +88,15 @@ test('a corrupt page fails the backup, with or without virtual columns', async (
   for (const columns of ['a', 'a, b AS (hex(a))']) {
     const dataDirectory = temporaryDirectory(t);
     const writer = writerIn(t, dataDirectory);
-    executed(writer, [`CREATE TABLE t(${columns})`, "INSERT INTO t VALUES ('the mark')"]);
+    executeJson(writer, [`CREATE TABLE t(${columns})`, "INSERT INTO t VALUES ('the mark')"]);
     writer.close();
-    (await makeBackup({ dataDirectory, ...effects }, false)).close();
+    (await createBackup({ dataDirectory, ...effects }, false)).close();
     const path = currentDatabaseFiles(dataDirectory, systemFiles).database;
     const bytes = readFileSync(path);
     const page = bytes.indexOf('the mark') & ~4095;
     writeFileSync(path, bytes.fill(0xff, page, page + 4096));
     await assert.rejects(
-      makeBackup({ dataDirectory, ...effects }, false),
+      createBackup({ dataDirectory, ...effects }, false),
       /of this node is damaged/,
     );
   }
@@ -107,26 +110,23 @@ test('a compact copy preserves orphaned AUTOINCREMENT counters', (t) => {
     return engine;
   };
   writeFileSync(join(directory, 'whole'), '');
-  const whole = open('whole');
-  whole.execute(`CREATE TABLE a(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO a VALUES (1);
+  const original = open('whole');
+  original.execute(`CREATE TABLE a(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO a VALUES (1);
     INSERT INTO sqlite_sequence VALUES ('later', 9007199254740993); DROP TABLE a`);
-  compactCopy(whole, join(directory, 'compact'));
-  assert.equal(hashContent(open('compact')).digest, hashContent(whole).digest);
+  compactCopy(original, join(directory, 'compact'));
+  assert.equal(hashContent(open('compact')).digest, hashContent(original).digest);
 });
 
 test('a virtual column is preserved and does not hide a corrupt freelist', async (t) => {
   const dataDirectory = temporaryDirectory(t);
   const writer = writerIn(t, dataDirectory);
-  executed(writer, [
+  executeJson(writer, [
     "CREATE TABLE t(a, b TEXT NOT NULL AS (hex(a) || 'it''s'))",
     'INSERT INTO t VALUES (1), (zeroblob(50000)); DELETE FROM t WHERE a <> 1',
   ]);
   writer.close();
-  const backup = await makeBackup({ dataDirectory, ...effects }, false);
-  const made = Buffer.alloc(backup.bytes);
-  backup.read(made, 0);
-  backup.close();
-  assert.ok(made.includes("AS (hex(a) || 'it''s')"));
+  const backup = await createBackup({ dataDirectory, ...effects }, false);
+  assert.ok(bytesOf(backup).includes("AS (hex(a) || 'it''s')"));
   const path = currentDatabaseFiles(dataDirectory, systemFiles).database;
   const bytes = readFileSync(path);
   // Points the first freelist leaf at the row's page.
@@ -136,7 +136,7 @@ test('a virtual column is preserved and does not hide a corrupt freelist', async
   engine.close();
   bytes.writeUInt32BE(root, trunk + 8);
   writeFileSync(path, bytes);
-  await assert.rejects(makeBackup({ dataDirectory, ...effects }, false), /2nd reference/);
+  await assert.rejects(createBackup({ dataDirectory, ...effects }, false), /2nd reference/);
 });
 
 test('the check of a fetched backup computes no virtual column, and changes no byte', (t) => {
@@ -147,6 +147,6 @@ test('the check of a fetched backup computes no virtual column, and changes no b
     ALTER TABLE u ADD b INTEGER AS (length(hex(zeroblob(n))))`);
   database.close();
   const bytes = readFileSync(path);
-  assert.equal(contentOfFile(path, true).rows, 99_999);
+  assert.equal(verifyBackupFile(path, true).rows, 99_999);
   assert.deepEqual(readFileSync(path), bytes);
 });

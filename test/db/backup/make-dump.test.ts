@@ -4,10 +4,10 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { makeDump, type SqlDump } from '#db/backup/make-dump.ts';
+import { createDump, type SqlDump } from '#db/backup/make-dump.ts';
 import { CodedError } from '#errors.ts';
-import { effects, execute, executed, temporaryDirectory, writerIn } from '../support.ts';
-import { assertSameContent, secretStore, writerWithEverything } from './support.ts';
+import { effects, execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
+import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 
 const textOf = (dump: SqlDump): string => {
   const chunks: Buffer[] = [];
@@ -17,7 +17,7 @@ const textOf = (dump: SqlDump): string => {
 };
 
 const dumpText = async (directory: string, only: readonly string[] = []): Promise<string> =>
-  textOf(await makeDump({ dataDirectory: directory, ...effects }, only));
+  textOf(await createDump({ dataDirectory: directory, ...effects }, only));
 
 const loadDump = (t: TestContext, text: string): Database.Database => {
   const database = new Database(':memory:');
@@ -32,14 +32,14 @@ test('a dump of every kind of object loads into plain SQLite with the same conte
   const text = await dumpText(directory);
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
   assert.equal(text.includes('stockade'), false);
-  assert.equal(text.includes(secretStore), false);
+  assert.equal(text.includes(secretStoreId), false);
   assertSameContent(directory, loadDump(t, text));
 });
 
 test("a dump has rqlite's order: tables and rows by name, then other objects in creation order", async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE b(id INTEGER PRIMARY KEY AUTOINCREMENT, x)',
     'CREATE VIEW v AS SELECT 1',
     'CREATE INDEX i ON b(x)',
@@ -77,10 +77,10 @@ COMMIT;
 test('a dump is consistent, has bounded chunks and blocks no checkpoint', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a)']);
-  executed(writer, ['INSERT INTO t VALUES(zeroblob(3000000)), (1)']);
-  const dump = await makeDump({ dataDirectory: directory, ...effects }, []);
-  executed(writer, ['DELETE FROM t']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['INSERT INTO t VALUES(zeroblob(3000000)), (1)']);
+  const dump = await createDump({ dataDirectory: directory, ...effects }, []);
+  executeJson(writer, ['DELETE FROM t']);
   const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
   const [checkpoint] = database.pragma('wal_checkpoint(RESTART)') as { busy: number }[];
   assert.equal(checkpoint?.busy, 0, 'no reader holds the write-ahead log');
@@ -96,10 +96,10 @@ test('a dump is consistent, has bounded chunks and blocks no checkpoint', async 
 test('a contentless full-text index fails the dump before its first byte', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a)', "CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
+  executeJson(writer, ['CREATE TABLE t(a)', "CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
   execute(writer, ["INSERT INTO f(rowid, x) VALUES(1, 'gone')"]);
   await assert.rejects(
-    makeDump({ dataDirectory: directory, ...effects }, []),
+    createDump({ dataDirectory: directory, ...effects }, []),
     (error) => error instanceof CodedError && /f is contentless/.test(error.message),
   );
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
@@ -112,13 +112,13 @@ test('invalid UTF-8 keeps its bytes, so distinct keys stay distinct', async (t) 
     "('first', 1), (CAST(x'ff' AS TEXT), x'ff'), ('\ufffd', 2.5), (CAST(x'fe' AS TEXT), 'b')";
   const tables = ['a', 'w', 'f'];
   const writer = writerIn(t, directory);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE a(x TEXT UNIQUE ON CONFLICT REPLACE, y)',
     'CREATE INDEX j ON a(CAST(x AS BLOB), CAST(y AS BLOB))',
     'CREATE TABLE w(x TEXT PRIMARY KEY, y) WITHOUT ROWID',
     'CREATE VIRTUAL TABLE f USING fts5(x, y)',
   ]);
-  executed(
+  executeJson(
     writer,
     tables.map((table) => `INSERT INTO ${table} VALUES ${rows}`),
   );

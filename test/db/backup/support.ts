@@ -7,12 +7,12 @@ import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
 import { inspectDatabase } from '#test/db/writer/counted-log.ts';
-import { executed, type Written, writerIn } from '../support.ts';
+import { executeJson, type TestStatement, writerIn } from '../support.ts';
 
 /** A store id that no backup may hold. */
-export const secretStore = 'store-id-that-stays-here';
+export const secretStoreId = 'store-id-that-stays-here';
 
-const everything: readonly Written[] = [
+const allObjectKinds: readonly TestStatement[] = [
   'CREATE TABLE "zebra ""quoted"""(id INTEGER PRIMARY KEY AUTOINCREMENT, v)',
   'CREATE TABLE a(x TEXT, y REAL, z BLOB, n)',
   'CREATE TABLE pairs(k TEXT PRIMARY KEY, v) WITHOUT ROWID',
@@ -57,7 +57,7 @@ const everything: readonly Written[] = [
 /** A writer with every kind of object, and member details that must not leak. */
 export const writerWithEverything = (t: TestContext, directory: string): Writer => {
   const writer = writerIn(t, directory);
-  const member = { name: 'a', storeId: secretStore, keyPin: 'k', peerAddress: 'p', apiUrl: 'u' };
+  const member = { name: 'a', storeId: secretStoreId, keyPin: 'k', peerAddress: 'p', apiUrl: 'u' };
   writer.apply([
     {
       index: 1,
@@ -74,15 +74,15 @@ export const writerWithEverything = (t: TestContext, directory: string): Writer 
       render: 0,
     },
   ]);
-  for (const statement of everything) {
-    assert.doesNotMatch(executed(writer, [statement]), /error/, String(statement));
+  for (const statement of allObjectKinds) {
+    assert.doesNotMatch(executeJson(writer, [statement]), /error/, String(statement));
   }
-  executed(writer, ['ANALYZE']);
+  executeJson(writer, ['ANALYZE']);
   return writer;
 };
 
 /** Backups omit the statistics of internal tables. */
-const isOurs = (row: unknown): boolean =>
+const isInternalRow = (row: unknown): boolean =>
   Array.isArray(row) && String(row[0]).startsWith('_stockade_');
 
 const valuesIn = (database: Database.Database, table: string): readonly unknown[] =>
@@ -91,18 +91,18 @@ const valuesIn = (database: Database.Database, table: string): readonly unknown[
     .safeIntegers()
     .raw()
     .all()
-    .filter((row) => !isOurs(row));
+    .filter((row) => !isInternalRow(row));
 
-const rowTables = `SELECT name FROM pragma_table_list WHERE schema = 'main'
+const userTablesSql = `SELECT name FROM pragma_table_list WHERE schema = 'main'
   AND type IN ('table', 'virtual') AND name NOT LIKE '\\_stockade\\_%' ESCAPE '\\'
   AND name <> 'sqlite_schema' ORDER BY name`;
-const objects = `SELECT type, name, tbl_name, sql FROM sqlite_schema
+const userObjectsSql = `SELECT type, name, tbl_name, sql FROM sqlite_schema
   WHERE name NOT LIKE '%\\_stockade\\_%' ESCAPE '\\' ORDER BY type, name`;
 
 const contentOf = (database: Database.Database): unknown => ({
-  objects: database.prepare(objects).all(),
+  objects: database.prepare(userObjectsSql).all(),
   rows: database
-    .prepare(rowTables)
+    .prepare(userTablesSql)
     .pluck()
     .all()
     .map((name) => [name, valuesIn(database, String(name))]),
@@ -116,7 +116,7 @@ export const assertSameContent = (directory: string, other: Database.Database): 
   const origin = inspectDatabase(directory);
   assert.equal(other.pragma('integrity_check', { simple: true }), 'ok');
   assert.deepEqual(contentOf(other), contentOf(origin));
-  const own = "SELECT name FROM sqlite_schema WHERE name LIKE '%stockade%'";
-  assert.deepEqual(other.prepare(own).all(), []);
+  const internalObjectsSql = "SELECT name FROM sqlite_schema WHERE name LIKE '%stockade%'";
+  assert.deepEqual(other.prepare(internalObjectsSql).all(), []);
   origin.close();
 };

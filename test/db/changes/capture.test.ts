@@ -1,7 +1,13 @@
 // Capture reports an entry's net row changes, whether from statements, triggers or foreign keys.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { capturing, executed, temporaryDirectory, type Written, writerIn } from '../support.ts';
+import {
+  captureSettings,
+  executeJson,
+  type TestStatement,
+  temporaryDirectory,
+  writerIn,
+} from '../support.ts';
 import { storedEvents } from './events.ts';
 
 const eventsOf = (directory: string, from = 1): readonly string[] =>
@@ -11,14 +17,14 @@ const eventsOf = (directory: string, from = 1): readonly string[] =>
 
 const run = (
   context: Parameters<typeof temporaryDirectory>[0],
-  schema: readonly Written[],
-  statements: readonly Written[],
+  schema: readonly TestStatement[],
+  statements: readonly TestStatement[],
 ): readonly string[] => {
   const directory = temporaryDirectory(context);
-  const writer = writerIn(context, directory, { changes: capturing });
-  for (const statement of schema) executed(writer, [statement]);
+  const writer = writerIn(context, directory, { changes: captureSettings });
+  for (const statement of schema) executeJson(writer, [statement]);
   const from = writer.state.appliedIndex + 1;
-  executed(writer, statements);
+  executeJson(writer, statements);
   return eventsOf(directory, from);
 };
 
@@ -26,11 +32,11 @@ const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, a, u UNIQUE)';
 
 test('inserts, updates and deletes are reported with rowids and values, each with its index', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, [table]);
-  executed(writer, [['INSERT INTO t VALUES (?, ?, ?)', 1n, 'one', new Uint8Array([1, 2])]]);
-  executed(writer, ['UPDATE t SET a = 9223372036854775807, u = 1.5']);
-  executed(writer, ['DELETE FROM t']);
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, [table]);
+  executeJson(writer, [['INSERT INTO t VALUES (?, ?, ?)', 1n, 'one', new Uint8Array([1, 2])]]);
+  executeJson(writer, ['UPDATE t SET a = 9223372036854775807, u = 1.5']);
+  executeJson(writer, ['DELETE FROM t']);
   assert.deepEqual(
     storedEvents(directory).map(({ entry, text }) => `${entry} ${text}`),
     [
@@ -60,18 +66,20 @@ test('REPLACE reports the rows that it removed, and an upsert the row that it ch
 
 test('foreign key actions and triggers are reported, but undone changes are not', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing, foreignKeys: true });
-  executed(writer, ['CREATE TABLE p(id INTEGER PRIMARY KEY)']);
-  executed(writer, ['CREATE TABLE c(id INTEGER PRIMARY KEY, p REFERENCES p ON DELETE CASCADE)']);
-  executed(writer, ['CREATE TABLE log(a)']);
-  executed(writer, [
+  const writer = writerIn(t, directory, { changes: captureSettings, foreignKeys: true });
+  executeJson(writer, ['CREATE TABLE p(id INTEGER PRIMARY KEY)']);
+  executeJson(writer, ['CREATE TABLE c(id INTEGER PRIMARY KEY, p REFERENCES p ON DELETE CASCADE)']);
+  executeJson(writer, ['CREATE TABLE log(a)']);
+  executeJson(writer, [
     'CREATE TRIGGER x AFTER DELETE ON p BEGIN INSERT INTO log VALUES (old.id); END',
   ]);
-  executed(writer, ['INSERT INTO p VALUES (1)', 'INSERT INTO c VALUES (7, 1)']);
+  executeJson(writer, ['INSERT INTO p VALUES (1)', 'INSERT INTO c VALUES (7, 1)']);
   const from = writer.state.appliedIndex + 1;
-  executed(writer, ['DELETE FROM p WHERE id = 1']);
-  executed(writer, ["INSERT INTO log VALUES ('gone')", "DELETE FROM log WHERE a = 'gone'"]);
-  executed(writer, ["INSERT INTO log VALUES ('undone')", 'SELECT nothing'], { transaction: true });
+  executeJson(writer, ['DELETE FROM p WHERE id = 1']);
+  executeJson(writer, ["INSERT INTO log VALUES ('gone')", "DELETE FROM log WHERE a = 'gone'"]);
+  executeJson(writer, ["INSERT INTO log VALUES ('undone')", 'SELECT nothing'], {
+    transaction: true,
+  });
   assert.deepEqual(eventsOf(directory, from).toSorted(), [
     '{"op":"DELETE","table":"c","old_row_id":7,"before":{"id":7,"p":1}}',
     '{"op":"DELETE","table":"p","old_row_id":1,"before":{"id":1}}',
@@ -81,14 +89,14 @@ test('foreign key actions and triggers are reported, but undone changes are not'
 
 test('a change that touches only an overflow page is reported', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
   const text = (end: string): string => 'x'.repeat(30_000) + end;
-  executed(writer, [['INSERT INTO t VALUES (1, ?)', text('a')]]);
-  executed(writer, [['UPDATE t SET a = ?', text('b')]]);
-  executed(writer, ['DELETE FROM t']);
-  executed(writer, [['INSERT INTO t VALUES (2, ?)', text('c')]]);
-  executed(writer, [['UPDATE t SET a = ? WHERE id = 2', text('d')]]);
+  executeJson(writer, [['INSERT INTO t VALUES (1, ?)', text('a')]]);
+  executeJson(writer, [['UPDATE t SET a = ?', text('b')]]);
+  executeJson(writer, ['DELETE FROM t']);
+  executeJson(writer, [['INSERT INTO t VALUES (2, ?)', text('c')]]);
+  executeJson(writer, [['UPDATE t SET a = ? WHERE id = 2', text('d')]]);
   assert.deepEqual(
     storedEvents(directory).map(
       ({ entry, text: event }) => `${entry} ${event.replaceAll('x', '')}`,
@@ -119,12 +127,14 @@ test('a DELETE of a whole table of many pages reports every row', (t) => {
 
 test('WITHOUT ROWID rows are matched by primary keys of any position and type', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, ['CREATE TABLE w(a, k TEXT, r REAL, l, PRIMARY KEY (l DESC, k)) WITHOUT ROWID']);
-  executed(writer, ["INSERT INTO w VALUES (1, 'x', 2, 1), (2, 'AQI=', 2.5, 1), (3, 'y', 3, 0)"]);
-  executed(writer, ["UPDATE w SET a = 9 WHERE k = 'x'", "UPDATE w SET k = 'z' WHERE k = 'y'"]);
-  executed(writer, ['ALTER TABLE w ADD COLUMN n DEFAULT 7']);
-  executed(writer, ['DELETE FROM w WHERE l = 1']);
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, [
+    'CREATE TABLE w(a, k TEXT, r REAL, l, PRIMARY KEY (l DESC, k)) WITHOUT ROWID',
+  ]);
+  executeJson(writer, ["INSERT INTO w VALUES (1, 'x', 2, 1), (2, 'AQI=', 2.5, 1), (3, 'y', 3, 0)"]);
+  executeJson(writer, ["UPDATE w SET a = 9 WHERE k = 'x'", "UPDATE w SET k = 'z' WHERE k = 'y'"]);
+  executeJson(writer, ['ALTER TABLE w ADD COLUMN n DEFAULT 7']);
+  executeJson(writer, ['DELETE FROM w WHERE l = 1']);
   assert.deepEqual(
     storedEvents(directory).map(({ entry, text }) => `${entry} ${text}`),
     [
@@ -142,12 +152,12 @@ test('WITHOUT ROWID rows are matched by primary keys of any position and type', 
 
 test('each WITHOUT ROWID row is reported once, including interior and overflowing ones', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, ['CREATE TABLE w(k PRIMARY KEY, a) WITHOUT ROWID']);
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, ['CREATE TABLE w(k PRIMARY KEY, a) WITHOUT ROWID']);
   const fill = (from: number, to: number): string =>
     `WITH RECURSIVE n(i) AS (SELECT ${from} UNION ALL SELECT i + 1 FROM n WHERE i < ${to})
       INSERT INTO w SELECT (i * 7919) % 100003, substr(hex(zeroblob(9000)), 1, i % 50 * 300) || i FROM n`;
-  const counted = (): readonly string[] => {
+  const countByOperation = (): readonly string[] => {
     const index = writer.state.appliedIndex;
     const events = storedEvents(directory).filter(({ entry }) => entry === index);
     assert.equal(new Set(events.map(({ text }) => text)).size, events.length);
@@ -156,19 +166,19 @@ test('each WITHOUT ROWID row is reported once, including interior and overflowin
     );
   };
   // Each entry stays below the event size limit.
-  executed(writer, [fill(1, 300)]);
-  assert.deepEqual(counted(), ['INSERT 300', 'UPDATE 0', 'DELETE 0']);
-  executed(writer, [fill(301, 600)]);
-  assert.deepEqual(counted(), ['INSERT 300', 'UPDATE 0', 'DELETE 0']);
-  executed(writer, ["UPDATE w SET a = a || 'z' WHERE k % 10 = 3"]);
-  const [, changed] = counted();
+  executeJson(writer, [fill(1, 300)]);
+  assert.deepEqual(countByOperation(), ['INSERT 300', 'UPDATE 0', 'DELETE 0']);
+  executeJson(writer, [fill(301, 600)]);
+  assert.deepEqual(countByOperation(), ['INSERT 300', 'UPDATE 0', 'DELETE 0']);
+  executeJson(writer, ["UPDATE w SET a = a || 'z' WHERE k % 10 = 3"]);
+  const [, changed] = countByOperation();
   assert.match(changed ?? '', /^UPDATE [4-7]\d$/);
-  executed(writer, ['DELETE FROM w WHERE k % 2 = 0 AND length(a) > 9000']);
-  assert.match(counted()[2] ?? '', /^DELETE (?:[5-9]\d|1\d\d)$/);
+  executeJson(writer, ['DELETE FROM w WHERE k % 2 = 0 AND length(a) > 9000']);
+  assert.match(countByOperation()[2] ?? '', /^DELETE (?:[5-9]\d|1\d\d)$/);
 });
 
 test('a migration in one transaction reports every change under the right table', (t) => {
-  for (const [migration, reported] of [
+  for (const [migration, expected] of [
     ['ALTER TABLE t ADD b; UPDATE t SET b = 42', /^UPDATE.*"b":42/],
     ['ALTER TABLE t RENAME a TO b; UPDATE t SET b = NULL', /^UPDATE.*"b":null/],
     ['DROP TABLE t; CREATE TABLE t(x); INSERT INTO t VALUES (7)', /"after":{"x":7}/],
@@ -180,10 +190,10 @@ test('a migration in one transaction reports every change under the right table'
     ['ALTER TABLE t ADD b DEFAULT 3; UPDATE t SET a = a', /^$/],
   ] as const) {
     const directory = temporaryDirectory(t);
-    const writer = writerIn(t, directory, { changes: capturing });
-    executed(writer, ["CREATE TABLE t(a); INSERT INTO t VALUES ('secret')"]);
-    executed(writer, [migration], { transaction: true });
-    assert.match(eventsOf(directory, 2).join().replace('{"op":"', ''), reported, migration);
+    const writer = writerIn(t, directory, { changes: captureSettings });
+    executeJson(writer, ["CREATE TABLE t(a); INSERT INTO t VALUES ('secret')"]);
+    executeJson(writer, [migration], { transaction: true });
+    assert.match(eventsOf(directory, 2).join().replace('{"op":"', ''), expected, migration);
   }
 });
 

@@ -12,12 +12,12 @@ import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { frameBytesMax } from '#limits.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
-import { applySteps, converted, fileOf, stepsOf } from '../load/support.ts';
+import { applySteps, convertedBytes, fileOf, stepsOf } from '../load/support.ts';
 import {
-  capturing,
+  captureSettings,
   effects,
   entryTimeMs,
-  executed,
+  executeJson,
   seedOf,
   temporaryDirectory,
   writerIn,
@@ -43,11 +43,11 @@ const texts = (directory: string): readonly string[] =>
 
 test('a VACUUM leaves no gap, and later writes are captured', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, [table]);
-  executed(writer, ['INSERT INTO t VALUES (1, 1), (2, 2)']);
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, [table]);
+  executeJson(writer, ['INSERT INTO t VALUES (1, 1), (2, 2)']);
   assert.ok(writer.apply([vacuumEntry(3)]).replaced);
-  executed(writer, ['UPDATE t SET a = 5 WHERE id = 2']);
+  executeJson(writer, ['UPDATE t SET a = 5 WHERE id = 2']);
   assert.deepEqual(texts(directory).slice(2), [
     '4 {"op":"UPDATE","table":"t","new_row_id":2,"old_row_id":2,"before":{"id":2,"a":2},"after":{"id":2,"a":5}}',
   ]);
@@ -59,9 +59,9 @@ test('writes made while capture was off become a gap, and capture resumes', (t) 
     const writer = openWriter({
       dataDirectory: directory,
       ...effects,
-      ...(changes ? { changes: capturing } : {}),
+      ...(changes ? { changes: captureSettings } : {}),
     });
-    for (const statement of statements) executed(writer, [statement]);
+    for (const statement of statements) executeJson(writer, [statement]);
     writer.close();
   };
   run(false, table);
@@ -79,11 +79,11 @@ test('writes made while capture was off become a gap, and capture resumes', (t) 
 
 test('an oversized entry becomes a gap, and the next one is captured', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, [table]);
-  executed(writer, ['INSERT INTO t VALUES (1, hex(zeroblob(5000000)))']);
-  executed(writer, ["UPDATE t SET a = 'small'"]);
-  executed(writer, ['INSERT INTO t VALUES (2, 2)']);
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, [table]);
+  executeJson(writer, ['INSERT INTO t VALUES (1, hex(zeroblob(5000000)))']);
+  executeJson(writer, ["UPDATE t SET a = 'small'"]);
+  executeJson(writer, ['INSERT INTO t VALUES (2, 2)']);
   assert.deepEqual(texts(directory), [
     '2 {"op":"GAP","from":2,"error":"too_large"}',
     '3 {"op":"GAP","from":3,"error":"too_large"}',
@@ -93,31 +93,33 @@ test('an oversized entry becomes a gap, and the next one is captured', (t) => {
 
 test('a full store drops its oldest events and reports the last dropped index', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: { ...capturing, retainedBytes: 100_000 } });
-  executed(writer, [table]);
+  const writer = writerIn(t, directory, {
+    changes: { ...captureSettings, retainedBytes: 100_000 },
+  });
+  executeJson(writer, [table]);
   for (let at = 1; at <= 30; at++) {
-    executed(writer, [['INSERT INTO t VALUES (?, ?)', BigInt(at), 'x'.repeat(10_000)]]);
+    executeJson(writer, [['INSERT INTO t VALUES (?, ?)', BigInt(at), 'x'.repeat(10_000)]]);
   }
   const reader = ChangeReader.open(directory, systemFiles);
   t.after(() => reader?.close());
-  const found = reader?.read({ after: 0, bytesMax: 1_000_000 });
-  assert.equal(found?.storedIndex, 31);
-  assert.ok(found.droppedIndex >= 20 && found.droppedIndex < 31, String(found.droppedIndex));
+  const page = reader?.read({ after: 0, bytesMax: 1_000_000 });
+  assert.equal(page?.storedIndex, 31);
+  assert.ok(page.droppedIndex >= 20 && page.droppedIndex < 31, String(page.droppedIndex));
   assert.deepEqual(
-    found.entries.map(({ index }) => index),
-    Array.from({ length: 31 - found.droppedIndex }, (_, at) => (found.droppedIndex ?? 0) + 1 + at),
+    page.entries.map(({ index }) => index),
+    Array.from({ length: 31 - page.droppedIndex }, (_, at) => (page.droppedIndex ?? 0) + 1 + at),
   );
 });
 
 test('a database file that is loaded is a gap, and writes to it are captured', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, [table]);
-  executed(writer, ['INSERT INTO t VALUES (1, 1)']);
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, [table]);
+  executeJson(writer, ['INSERT INTO t VALUES (1, 1)']);
   const file = fileOf(t, 'CREATE TABLE other(a); INSERT INTO other VALUES (1);');
-  applySteps(writer, stepsOf(converted(t, file)));
+  applySteps(writer, stepsOf(convertedBytes(t, file)));
   const { appliedIndex } = writer.state;
-  executed(writer, ['INSERT INTO other VALUES (2)']);
+  executeJson(writer, ['INSERT INTO other VALUES (2)']);
   assert.deepEqual(texts(directory).slice(1), [
     `${appliedIndex} {"op":"GAP","from":${appliedIndex},"error":"missed"}`,
     `${appliedIndex + 1} {"op":"INSERT","table":"other","new_row_id":2,"after":{"a":2}}`,
@@ -127,7 +129,7 @@ test('a database file that is loaded is a gap, and writes to it are captured', (
 test('a database that capture cannot parse stays available, and the problem is reported', (t) => {
   const directory = temporaryDirectory(t);
   const first = openWriter({ dataDirectory: directory, ...effects });
-  executed(first, [table]);
+  executeJson(first, [table]);
   first.close();
   // Stockade never creates a UTF-16 database.
   const { database } = currentDatabaseFiles(directory, systemFiles);
@@ -155,29 +157,29 @@ test('a database that capture cannot parse stays available, and the problem is r
   assert.equal(bytes[encodingAt + 3], 1);
   const changes = { retainedBytes: 1_000_000, onProblem };
   const writer = openWriter({ dataDirectory: directory, ...effects, files, changes });
-  assert.match(executed(writer, ['INSERT INTO t VALUES (1, 1)']), /rows_affected/);
+  assert.match(executeJson(writer, ['INSERT INTO t VALUES (1, 1)']), /rows_affected/);
   writer.close();
   assert.ok(problems.length > 0);
 });
 
 test('the events of an entry always fit in an IPC frame', (t) => {
   const directory = temporaryDirectory(t);
-  const writer = writerIn(t, directory, { changes: capturing });
-  executed(writer, [table]);
-  executed(writer, [['INSERT INTO t VALUES (1, ?)', '"'.repeat(1_500_000)]]);
-  executed(writer, [
+  const writer = writerIn(t, directory, { changes: captureSettings });
+  executeJson(writer, [table]);
+  executeJson(writer, [['INSERT INTO t VALUES (1, ?)', '"'.repeat(1_500_000)]]);
+  executeJson(writer, [
     "WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < 20000) INSERT INTO t SELECT i, '' FROM n",
   ]);
-  executed(writer, [['INSERT INTO t VALUES (0, ?)', '"'.repeat(1_600_000)]]);
-  const found = ChangeReader.open(directory, systemFiles)?.read({
+  executeJson(writer, [['INSERT INTO t VALUES (0, ?)', '"'.repeat(1_600_000)]]);
+  const page = ChangeReader.open(directory, systemFiles)?.read({
     after: 0,
     bytesMax: 1024 * 1024,
   });
   assert.deepEqual(
-    found?.entries.map(({ index }) => index),
+    page?.entries.map(({ index }) => index),
     [2],
   );
-  assert.ok(Buffer.byteLength(JSON.stringify(found)) < frameBytesMax);
+  assert.ok(Buffer.byteLength(JSON.stringify(page)) < frameBytesMax);
   const rest = ChangeReader.open(directory, systemFiles)?.read({ after: 2, bytesMax: 1024 * 1024 });
   assert.equal(rest?.entries[0]?.events.length, 19_999);
   assert.ok(Buffer.byteLength(JSON.stringify(rest)) < frameBytesMax);
@@ -185,20 +187,20 @@ test('the events of an entry always fit in an IPC frame', (t) => {
 });
 
 test('a snapshot discards captured events only if the data had diverged', (t) => {
-  for (const differs of [false, true]) {
+  for (const hasDiverged of [false, true]) {
     const directory = temporaryDirectory(t);
-    const writer = writerIn(t, directory, { changes: capturing });
-    executed(writer, [table, 'INSERT INTO t VALUES (1, 1)']);
+    const writer = writerIn(t, directory, { changes: captureSettings });
+    executeJson(writer, [table, 'INSERT INTO t VALUES (1, 1)']);
     writer.close();
     const old = dirname(currentDatabaseFiles(directory, systemFiles).database);
     mkdirSync(join(old, '..', 'i1t1'), { mode: 0o700 });
     cpSync(old, join(old, '..', 'i1t1'), { recursive: true });
-    if (differs) writeQuarantine(directory, { reason: '', index: 1, sinceMs: 0 }, effects);
-    const next = writerIn(t, directory, { changes: capturing, generation: 'i1t1' });
-    executed(next, ['INSERT INTO t VALUES (2, 2)']);
+    if (hasDiverged) writeQuarantine(directory, { reason: '', index: 1, sinceMs: 0 }, effects);
+    const next = writerIn(t, directory, { changes: captureSettings, generation: 'i1t1' });
+    executeJson(next, ['INSERT INTO t VALUES (2, 2)']);
     assert.deepEqual(
       texts(directory).map((text) => /^\d+ \{"op":"\w+/.exec(text)?.[0]),
-      [differs ? '1 {"op":"GAP' : '1 {"op":"INSERT', '2 {"op":"INSERT'],
+      [hasDiverged ? '1 {"op":"GAP' : '1 {"op":"INSERT', '2 {"op":"INSERT'],
     );
   }
 });

@@ -6,22 +6,22 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import { authorizeLog } from '#test/db/invariance/authorized-log.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { drawLog } from '../invariance/hostile-log.ts';
-import { capturing, effects, temporaryDirectory } from '../support.ts';
+import { captureSettings, effects, temporaryDirectory } from '../support.ts';
 import { storedEvents } from './events.ts';
 import { eventsBetween, isComparable, tablesIn } from './net-changes.ts';
 
 const seeds = Number(process.env['STOCKADE_CHANGE_SEEDS'] ?? 12);
 
-interface Parsed {
+interface ParsedEvent {
   readonly table: string;
   /** The table has rowids. */
-  readonly numbered: boolean;
+  readonly hasRowid: boolean;
   readonly id: string;
   readonly before: string | undefined;
   readonly after: string | undefined;
 }
 
-const parse = (text: string): Parsed => {
+const parse = (text: string): ParsedEvent => {
   const table = /"table":"([^"]*)"/.exec(text)?.[1] ?? '';
   const head = text.search(/,"(?:before|after)":/);
   const rowid = /"(?:new|old)_row_id":(-?\d+)/.exec(text.slice(0, head))?.[1];
@@ -34,30 +34,30 @@ const parse = (text: string): Parsed => {
     : split < 0
       ? undefined
       : text.slice(split + 10, -1);
-  return { table, numbered: rowid !== undefined, id: rowid ?? key, before, after };
+  return { table, hasRowid: rowid !== undefined, id: rowid ?? key, before, after };
 };
 
 /** Combines several events for one row into their net change. */
-const net = (texts: readonly string[]): readonly string[] => {
-  const rows = new Map<string, Parsed>();
+const netChanges = (texts: readonly string[]): readonly string[] => {
+  const rows = new Map<string, ParsedEvent>();
   for (const event of texts.map(parse)) {
     const key = `${event.table} ${event.id}`;
-    const known = rows.get(key);
-    if (known !== undefined)
+    const previous = rows.get(key);
+    if (previous !== undefined)
       assert.equal(
         event.before,
-        known.after,
+        previous.after,
         'each change starts from the result of the previous one',
       );
-    rows.set(key, known === undefined ? event : { ...event, before: known.before });
+    rows.set(key, previous === undefined ? event : { ...event, before: previous.before });
   }
   return [...rows.values()]
     .filter(({ before, after }) => before !== after)
-    .map(({ table, numbered, id, before, after }) => {
+    .map(({ table, hasRowid, id, before, after }) => {
       const op = before === undefined ? 'INSERT' : after === undefined ? 'DELETE' : 'UPDATE';
       const ids = [
-        ...(after === undefined || !numbered ? [] : [`,"new_row_id":${id}`]),
-        ...(before === undefined || !numbered ? [] : [`,"old_row_id":${id}`]),
+        ...(after === undefined || !hasRowid ? [] : [`,"new_row_id":${id}`]),
+        ...(before === undefined || !hasRowid ? [] : [`,"old_row_id":${id}`]),
         ...(before === undefined ? [] : [`,"before":${before}`]),
       ].join('');
       return `{"op":"${op}","table":"${table}"${ids}${after === undefined ? '' : `,"after":${after}`}}`;
@@ -65,7 +65,7 @@ const net = (texts: readonly string[]): readonly string[] => {
     .toSorted();
 };
 
-/** Events per entry of a log, and how many entries differ from what they should be. */
+/** Checks the events of each entry in the log for `seed`, and returns their total number. */
 const compare = (parent: string, seed: number): number => {
   const { foreignKeys, entries } = authorizeLog(
     `${parent}/authorized${seed}`,
@@ -75,22 +75,26 @@ const compare = (parent: string, seed: number): number => {
   const writer = openWriter({
     dataDirectory: directory,
     foreignKeys,
-    changes: capturing,
+    changes: captureSettings,
     ...effects,
   });
   let events = 0;
   try {
     let before = tablesIn(directory);
     for (const entry of entries) {
-      const known = storedEvents(directory).length;
+      const countBefore = storedEvents(directory).length;
       writer.apply([entry]);
       const after = tablesIn(directory);
-      const found = storedEvents(directory)
-        .slice(known)
+      const newEvents = storedEvents(directory)
+        .slice(countBefore)
         .filter(({ table }) => isComparable(table, before, after))
         .map(({ text }) => text);
-      events += found.length;
-      assert.deepEqual(net(found), eventsBetween(before, after), `seed ${seed}, ${entry.index}`);
+      events += newEvents.length;
+      assert.deepEqual(
+        netChanges(newEvents),
+        eventsBetween(before, after),
+        `seed ${seed}, ${entry.index}`,
+      );
       before = after;
     }
   } finally {

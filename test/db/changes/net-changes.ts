@@ -4,7 +4,7 @@ import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/c
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 
-const tablesText = `SELECT l.name, s.sql, s.rootpage, (SELECT group_concat(
+const tablesSql = `SELECT l.name, s.sql, s.rootpage, (SELECT group_concat(
     CASE hidden WHEN 2 THEN '' ELSE name END, char(0)) FROM pragma_table_xinfo(l.name)),
     l.wr
   FROM pragma_table_list AS l JOIN sqlite_schema AS s ON s.name = l.name AND s.type = 'table'
@@ -12,12 +12,12 @@ const tablesText = `SELECT l.name, s.sql, s.rootpage, (SELECT group_concat(
     AND l.name NOT LIKE 'sqlite\\_%' ESCAPE '\\' AND l.name NOT LIKE '\\_stockade\\_%' ESCAPE '\\'
   ORDER BY l.name`;
 
-const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+const quoteName = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
 /** A table's rows as text, keyed by rowid, or by the primary key `id` if it has no rowid. */
 export interface Table {
   readonly sql: string;
-  readonly keyed: boolean;
+  readonly withoutRowid: boolean;
   readonly root: number;
   readonly rows: ReadonlyMap<string, string>;
 }
@@ -31,11 +31,13 @@ const rowsOf = (
   engine: Engine,
   name: string,
   columns: readonly string[],
-  keyed: boolean,
+  withoutRowid: boolean,
 ): Table['rows'] => {
-  const list = columns.map(quoted).join(', ');
-  const id = keyed ? 'id' : 'rowid';
-  const rows = engine.prepare(`SELECT ${id}, ${list} FROM ${quoted(name)}`).all(noBindings, true);
+  const list = columns.map(quoteName).join(', ');
+  const id = withoutRowid ? 'id' : 'rowid';
+  const rows = engine
+    .prepare(`SELECT ${id}, ${list} FROM ${quoteName(name)}`)
+    .all(noBindings, true);
   return new Map(
     rows.map(([rowid, ...values]) => [
       String(rowid),
@@ -51,15 +53,15 @@ export const tablesIn = (directory: string): ReadonlyMap<string, Table> => {
   try {
     return new Map(
       engine
-        .prepare(tablesText)
+        .prepare(tablesSql)
         .all(noBindings, false)
         .map(([name, sql, root, columns, wr]) => {
-          const keyed = Number(wr) === 1;
+          const withoutRowid = Number(wr) === 1;
           const stored = String(columns)
             .split('\0')
             .filter((column) => column !== '');
-          const rows = rowsOf(engine, String(name), stored, keyed);
-          return [String(name), { sql: String(sql), keyed, root: Number(root), rows }];
+          const rows = rowsOf(engine, String(name), stored, withoutRowid);
+          return [String(name), { sql: String(sql), withoutRowid, root: Number(root), rows }];
         }),
     );
   } finally {
@@ -73,10 +75,10 @@ export const isComparable = (
   before: ReadonlyMap<string, Table>,
   after: ReadonlyMap<string, Table>,
 ): boolean => {
-  const [old, now] = [before.get(name), after.get(name)];
-  if (now === undefined) return false;
-  if (old !== undefined) return old.sql === now.sql && old.root === now.root;
-  return ![...before].some(([was, { root }]) => root === now.root && !after.has(was));
+  const [old, current] = [before.get(name), after.get(name)];
+  if (current === undefined) return false;
+  if (old !== undefined) return old.sql === current.sql && old.root === current.root;
+  return ![...before].some(([oldName, { root }]) => root === current.root && !after.has(oldName));
 };
 
 /** The sorted events between two states, excluding tables whose definition changed. */
@@ -90,12 +92,12 @@ export const eventsBetween = (
     if (!isComparable(name, before, after)) continue;
     const head = (op: string): string => `{"op":"${op}","table":${JSON.stringify(name)}`;
     const rowid = (which: string, id: string): string =>
-      table.keyed ? '' : `,"${which}_row_id":${id}`;
+      table.withoutRowid ? '' : `,"${which}_row_id":${id}`;
     for (const [id, row] of table.rows) {
-      const was = old?.rows.get(id);
-      if (was === row) continue;
-      const ids = was === undefined ? '' : `${rowid('old', id)},"before":${was}`;
-      const op = was === undefined ? 'INSERT' : 'UPDATE';
+      const oldRow = old?.rows.get(id);
+      if (oldRow === row) continue;
+      const ids = oldRow === undefined ? '' : `${rowid('old', id)},"before":${oldRow}`;
+      const op = oldRow === undefined ? 'INSERT' : 'UPDATE';
       events.push(`${head(op)}${rowid('new', id)}${ids},"after":${row}}`);
     }
     for (const [id, row] of old?.rows ?? []) {

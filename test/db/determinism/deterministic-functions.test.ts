@@ -9,8 +9,8 @@ import { noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts'
 import { functionRuleOf } from '#sql/functions.ts';
 import {
   entryTimeMs,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
   seedOf,
   temporaryDirectory,
@@ -24,7 +24,7 @@ interface Deterministic {
   readonly row: (text: string, statement?: number) => readonly SqlValue[];
 }
 
-const deterministic = (t: TestContext): Deterministic => {
+const openDeterministic = (t: TestContext): Deterministic => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const functions = defineDeterministicFunctions(engine);
   t.after(() => {
@@ -41,7 +41,7 @@ const deterministic = (t: TestContext): Deterministic => {
 };
 
 /** The same query with SQLite's own functions. */
-const native = (t: TestContext, text: string): readonly SqlValue[] => {
+const builtinRow = (t: TestContext, text: string): readonly SqlValue[] => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   t.after(() => {
     engine.close();
@@ -58,7 +58,7 @@ const vectors = {
 };
 
 test('random() and randomblob() match fixed vectors for seed, statement and call', (t) => {
-  const { row } = deterministic(t);
+  const { row } = openDeterministic(t);
   const hex = (value: SqlValue | undefined): string =>
     value instanceof Uint8Array ? Buffer.from(value).toString('hex') : String(value);
   assert.deepEqual(row('SELECT random(), random()').map(String), vectors.statement0);
@@ -70,18 +70,18 @@ test('random() and randomblob() match fixed vectors for seed, statement and call
 });
 
 test('an oversized randomblob() fails with SQLITE_TOOBIG', (t) => {
-  const { row } = deterministic(t);
+  const { row } = openDeterministic(t);
   assert.throws(() => row('SELECT randomblob(3000000000)'), { code: 'SQLITE_TOOBIG' });
 });
 
 test('total_changes() fails because it differs between nodes', (t) => {
-  const { row } = deterministic(t);
+  const { row } = openDeterministic(t);
   assert.throws(() => row('SELECT total_changes()'), /differs between nodes/);
 });
 
 const now = '2026-01-02 03:04:05.678';
 
-const sameAs: readonly (readonly [overridden: string, asNative: string])[] = [
+const equivalents: readonly (readonly [overridden: string, asNative: string])[] = [
   ["datetime('now')", `datetime('${now}')`],
   ["datetime('NOW', 'subsec')", `datetime('${now}', 'subsec')`],
   ['datetime()', `datetime('${now}')`],
@@ -122,17 +122,17 @@ const sameAs: readonly (readonly [overridden: string, asNative: string])[] = [
   ["strftime('%Y', NULL)", "strftime('%Y', NULL)"],
 ];
 
-for (const [overridden, asNative] of sameAs) {
+for (const [overridden, asNative] of equivalents) {
   test(`time functions use the entry's time: ${overridden} is ${asNative}`, (t) => {
-    const { row } = deterministic(t);
+    const { row } = openDeterministic(t);
     assert.deepEqual(
       row(`SELECT ${overridden}, typeof(${overridden})`),
-      native(t, `SELECT ${asNative}, typeof(${asNative})`),
+      builtinRow(t, `SELECT ${asNative}, typeof(${asNative})`),
     );
   });
 }
 
-const mathematics = [
+const mathFunctions = [
   'sin',
   'cos',
   'tan',
@@ -169,18 +169,21 @@ const operands = [
 ];
 
 test('math functions match the built-in ones within rounding error, including NULL results', (t) => {
-  const { row } = deterministic(t);
-  const calls = mathematics.flatMap((name) => operands.map((operand) => `${name}(${operand})`));
+  const { row } = openDeterministic(t);
+  const calls = mathFunctions.flatMap((name) => operands.map((operand) => `${name}(${operand})`));
   const pairs = ['pow', 'power', 'atan2', 'log'].flatMap((name) =>
     operands.flatMap((x) => operands.map((y) => `${name}(${x}, ${y})`)),
   );
   for (const call of [...calls, ...pairs]) {
-    const [own] = row(`SELECT ${call}`);
-    const [theirs] = native(t, `SELECT ${call}`);
-    if (typeof own === 'number' && typeof theirs === 'number' && Number.isFinite(theirs)) {
-      assert.ok(Math.abs(own - theirs) <= 4e-16 * Math.abs(theirs), `${call}: ${own}, ${theirs}`);
+    const [actual] = row(`SELECT ${call}`);
+    const [expected] = builtinRow(t, `SELECT ${call}`);
+    if (typeof actual === 'number' && typeof expected === 'number' && Number.isFinite(expected)) {
+      assert.ok(
+        Math.abs(actual - expected) <= 4e-16 * Math.abs(expected),
+        `${call}: ${actual}, ${expected}`,
+      );
     } else {
-      assert.deepEqual(own, theirs, call);
+      assert.deepEqual(actual, expected, call);
     }
   }
 });
@@ -230,6 +233,6 @@ test('exact logarithms and huge exponents give the same results in writes and qu
   const directory = temporaryDirectory(t);
   const exact = `log10(1000) = 3 AND log(1e15) = 15 AND log2(1 << 29) = 29
     AND pow(2, -1e308) = 0 AND pow(-1, 1e308) = 1`;
-  executed(writerIn(t, directory), [`CREATE TABLE t AS SELECT ${exact} AS a`]);
-  assert.match(queried(readerIn(t, directory), [`SELECT a, ${exact} FROM t`]), /\[\[1,1\]\]/);
+  executeJson(writerIn(t, directory), [`CREATE TABLE t AS SELECT ${exact} AS a`]);
+  assert.match(queryJson(readerIn(t, directory), [`SELECT a, ${exact} FROM t`]), /\[\[1,1\]\]/);
 });

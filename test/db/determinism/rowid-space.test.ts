@@ -2,22 +2,22 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Writer } from '#db/writer/writer.ts';
-import { executed, temporaryDirectory, type Written, writerIn } from '#test/db/support.ts';
+import { executeJson, type TestStatement, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { inspectDatabase } from '#test/db/writer/counted-log.ts';
 
-const exhausted = '{"error":"rowid_space_exhausted: rowids end at 9223372032559808511"}';
+const exhaustedError = '{"error":"rowid_space_exhausted: rowids end at 9223372032559808511"}';
 
 const max = 9_223_372_036_854_775_807n;
-const allowed = 9_223_372_032_559_808_511n;
+const largestAllowed = 9_223_372_032_559_808_511n;
 
 const count = (writer: Writer, table: string): string =>
-  executed(writer, [`SELECT count(*) AS n FROM ${table}`], { render: 17 });
+  executeJson(writer, [`SELECT count(*) AS n FROM ${table}`], { render: 17 });
 const noRows = '[{"columns":["n"],"types":["integer"],"values":[[0]]}]';
 
 interface Case {
   readonly name: string;
-  readonly schema: readonly Written[];
-  readonly statement: Written;
+  readonly schema: readonly TestStatement[];
+  readonly statement: TestStatement;
   readonly table: string;
 }
 
@@ -29,13 +29,13 @@ const cases: readonly Case[] = [
     table: 't',
   },
   {
-    name: 'a text without column names, the last row being a small one',
+    name: 'an INSERT without column names whose last rowid is small',
     schema: ['CREATE TABLE t(id INTEGER PRIMARY KEY, v)'],
     statement: ['INSERT INTO t VALUES(?, 1), (3, 1)', max],
     table: 't',
   },
   {
-    name: 'rowid named in the text, RETURNING asked for',
+    name: 'an explicit rowid column with RETURNING',
     schema: ['CREATE TABLE t(v)'],
     statement: ['INSERT INTO t(oid, v) VALUES(?, 1), (3, 1) RETURNING v', max],
     table: 't',
@@ -67,7 +67,7 @@ const cases: readonly Case[] = [
     table: 't',
   },
   {
-    name: 'a row that a later one of the statement replaces, with one between that SQLite numbers',
+    name: 'a row that is replaced later in the statement, after an automatic rowid',
     schema: ['CREATE TABLE t(id INTEGER PRIMARY KEY, u UNIQUE)'],
     statement: ['REPLACE INTO t VALUES(?, 1), (NULL, 2), (5, 1)', max],
     table: 't',
@@ -149,8 +149,8 @@ for (const { name, schema, statement, table } of cases) {
     test(`a rowid above the limit is rolled back${transaction ? ' in a transaction' : ''}: ${name}`, (t) => {
       const directory = temporaryDirectory(t);
       const writer = writerIn(t, directory);
-      executed(writer, schema);
-      assert.equal(executed(writer, [statement], { transaction }), `[${exhausted}]`);
+      executeJson(writer, schema);
+      assert.equal(executeJson(writer, [statement], { transaction }), `[${exhaustedError}]`);
       assert.equal(count(writer, table), noRows);
       const database = inspectDatabase(directory);
       assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
@@ -161,7 +161,7 @@ for (const { name, schema, statement, table } of cases) {
 
 test('an ignored row above the limit does not exhaust an AUTOINCREMENT sequence', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  const results = executed(writer, [
+  const results = executeJson(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, u UNIQUE)',
     'INSERT INTO t(u) VALUES(1)',
     ['INSERT OR IGNORE INTO t(id, u) VALUES(?, 1)', max],
@@ -188,65 +188,71 @@ test('the limit holds within a command and after renames, a rollback and a resta
     'CREATE VIRTUAL TABLE f USING fts5(a)',
     ["INSERT INTO f(rowid, a) VALUES(?, 'x')", max],
   ] as const;
-  const errors = executed(writer, steps, { transaction: false }).match(/rowid_space_exhausted/g);
+  const errors = executeJson(writer, steps, { transaction: false }).match(/rowid_space_exhausted/g);
   assert.equal(errors?.length, 4, 'the UPDATE of an empty table does nothing');
-  executed(writer, ['DROP TABLE u', 'CREATE TABLE u(a)', 'nonsense'], { transaction: true });
-  const attempts: readonly Written[] = [
+  executeJson(writer, ['DROP TABLE u', 'CREATE TABLE u(a)', 'nonsense'], { transaction: true });
+  const attempts: readonly TestStatement[] = [
     ['INSERT INTO u(k) VALUES(?)', max],
     ["INSERT INTO f(rowid, a) VALUES(?, 'x')", max],
   ];
-  assert.equal(executed(writer, attempts), `[${exhausted},${exhausted}]`);
+  assert.equal(executeJson(writer, attempts), `[${exhaustedError},${exhaustedError}]`);
   writer.close();
-  assert.equal(executed(writerIn(t, directory), attempts), `[${exhausted},${exhausted}]`);
+  assert.equal(
+    executeJson(writerIn(t, directory), attempts),
+    `[${exhaustedError},${exhaustedError}]`,
+  );
 });
 
 test('an UPDATE to a rowid above the limit fails and leaves the row unchanged', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
-  assert.equal(executed(writer, [['UPDATE t SET id = ?', max]]), `[${exhausted}]`);
-  assert.match(executed(writer, ['SELECT id FROM t'], { render: 17 }), /\[\[1\]\]/);
+  executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
+  assert.equal(executeJson(writer, [['UPDATE t SET id = ?', max]]), `[${exhaustedError}]`);
+  assert.match(executeJson(writer, ['SELECT id FROM t'], { render: 17 }), /\[\[1\]\]/);
 });
 
 test('an automatic rowid above the limit fails only its own statement', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v)']);
-  const results = executed(writer, [
-    ['INSERT INTO t(id, v) VALUES(?, 1)', allowed],
+  executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v)']);
+  const results = executeJson(writer, [
+    ['INSERT INTO t(id, v) VALUES(?, 1)', largestAllowed],
     'INSERT INTO t(v) VALUES(2)',
     'INSERT INTO t(v) VALUES(2), (3), (4)',
     ['INSERT INTO t(id, v) VALUES(?, 3)', 5n],
   ]);
   assert.equal(
     results,
-    `[{"last_insert_id":${allowed},"rows_affected":1},${exhausted},${exhausted},{"last_insert_id":5,"rows_affected":1}]`,
+    `[{"last_insert_id":${largestAllowed},"rows_affected":1},${exhaustedError},${exhaustedError},{"last_insert_id":5,"rows_affected":1}]`,
   );
 });
 
 test('INSERT OR FAIL does not keep a row above the limit', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, u UNIQUE)',
     'INSERT INTO t(u) VALUES(1)',
-    ['INSERT INTO t(id) VALUES(?)', allowed],
+    ['INSERT INTO t(id) VALUES(?)', largestAllowed],
   ]);
-  assert.equal(executed(writer, ['INSERT OR FAIL INTO t(u) VALUES(2), (1)']), `[${exhausted}]`);
-  assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[2\]\]/);
+  assert.equal(
+    executeJson(writer, ['INSERT OR FAIL INTO t(u) VALUES(2), (1)']),
+    `[${exhaustedError}]`,
+  );
+  assert.match(executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[2\]\]/);
 });
 
 test('the internal queries of a newly opened writer do not affect changes()', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE s(a, b)',
     'CREATE TABLE log(a)',
     'CREATE TRIGGER g AFTER INSERT ON s BEGIN INSERT INTO log VALUES(new.a); END',
   ]);
   writer.close();
-  const opened = writerIn(t, directory);
+  const reopened = writerIn(t, directory);
   const statements = ['INSERT INTO s(a) VALUES(1), (2)', 'INSERT INTO s(b) VALUES(changes())'];
-  executed(opened, statements, { transaction: true });
+  executeJson(reopened, statements, { transaction: true });
   assert.match(
-    executed(opened, ['SELECT b FROM s'], { render: 17 }),
+    executeJson(reopened, ['SELECT b FROM s'], { render: 17 }),
     /\[\[null\],\[null\],\[2\]\]/,
   );
 });

@@ -57,7 +57,7 @@ if (values.writer) {
 }
 
 /** Texts between progress reports. */
-const chunk = 10_000;
+const reportInterval = 10_000;
 
 const directory = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
 const oracle = new Oracle(directory);
@@ -65,8 +65,8 @@ const startedMs = performance.now();
 let escapes = 0;
 const draw = drawFrom(seed);
 const counts = { allowed: 0, refused: 0, errors: 0, notRun: 0 };
-for (let done = 0; done < cases; done += chunk) {
-  const now = fuzz(oracle, draw, Math.min(chunk, cases - done), {
+for (let done = 0; done < cases; done += reportInterval) {
+  const chunkCounts = fuzz(oracle, draw, Math.min(reportInterval, cases - done), {
     onEscape: (text, reason) => {
       escapes += 1;
       print(`${reason}\n  ${JSON.stringify(text)}`);
@@ -75,8 +75,9 @@ for (let done = 0; done < cases; done += chunk) {
       if (values.last !== '') writeFileSync(values.last, text);
     },
   });
-  for (const name of ['allowed', 'refused', 'errors', 'notRun'] as const) counts[name] += now[name];
-  print(`${done + chunk} texts, ${counts.allowed} allowed, ${escapes} escapes`);
+  for (const name of ['allowed', 'refused', 'errors', 'notRun'] as const)
+    counts[name] += chunkCounts[name];
+  print(`${done + reportInterval} texts, ${counts.allowed} allowed, ${escapes} escapes`);
 }
 oracle.close();
 rmSync(directory, { recursive: true });

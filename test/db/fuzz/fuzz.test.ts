@@ -53,7 +53,7 @@ test('SQL-41 earlier findings are still refused or harmless', (t) => {
 
 test('SQL-41 the oracle detects statements that were wrongly allowed', (t) => {
   const oracle = openOracle(t);
-  const careless = (text: string): string | undefined =>
+  const violationIfAllowed = (text: string): string | undefined =>
     oracle.violationOf(text, {
       kind: 'allowed',
       access: 'read',
@@ -74,6 +74,6 @@ test('SQL-41 the oracle detects statements that were wrongly allowed', (t) => {
     'INSERT INTO t(a) VALUES(1)',
     'DELETE FROM _stockade_meta',
   ]) {
-    assert.notEqual(careless(text), undefined, text);
+    assert.notEqual(violationIfAllowed(text), undefined, text);
   }
 });

@@ -35,7 +35,8 @@ export const fuzz = (
       const reason = oracle.violationOf(text, authorization);
       if (reason !== undefined) options.onEscape(text, reason);
     }
-    if (count % 1000 === 999 && !oracle.intact()) options.onEscape(text, 'the reader has changed');
+    if (count % 1000 === 999 && !oracle.isIntact())
+      options.onEscape(text, 'the reader has changed');
   }
   return counts;
 };

@@ -1,5 +1,5 @@
 // Generates DDL and writes from a small set of conflicting names.
-import { quoted } from '#sql/names.ts';
+import { quoteName } from '#sql/names.ts';
 import type { Draw } from '../invariance/draw.ts';
 
 const words = (text: string): readonly string[] => text.split(' ');
@@ -27,7 +27,7 @@ const values = [
 const types = ['', '', '', ...words('INTEGER TEXT REAL BLOB ANY NUMERIC ınt "a,b"')];
 
 /** A grammar. `$T` is a table, `$C` a column, and other letters refer to the rules below. */
-const forms: Readonly<Record<string, readonly string[]>> = {
+const grammar: Readonly<Record<string, readonly string[]>> = {
   V: values,
   Y: types,
   // Expressions.
@@ -143,8 +143,8 @@ const forms: Readonly<Record<string, readonly string[]>> = {
 export const hostileSchema = (draw: Draw): (() => string) => {
   const tables = [...words('t t f f v'), ...[1, 2, 3].map(() => draw.pick(oddTables))];
   const columns = [...words('a a a b b'), ...[1, 2].map(() => draw.pick(oddColumns))];
-  const lists: typeof forms = { ...forms, T: tables.map(quoted), C: columns.map(quoted) };
-  const filled = (form: string): string =>
-    form.replaceAll(/\$(\w)/g, (_all, letter: string) => filled(draw.pick(lists[letter] ?? [])));
-  return () => filled('$S');
+  const lists: typeof grammar = { ...grammar, T: tables.map(quoteName), C: columns.map(quoteName) };
+  const expand = (form: string): string =>
+    form.replaceAll(/\$(\w)/g, (_all, letter: string) => expand(draw.pick(lists[letter] ?? [])));
+  return () => expand('$S');
 };

@@ -5,7 +5,7 @@ import type { Draw } from '../invariance/draw.ts';
 const tables = ['t', 't', 't', 'u', 'w', 'v', 's', 'logged', 'ft', 'rt', 'n1', 'nope'];
 const columns = ['a', 'a', 'a', 'b', 'rowid'];
 const oddColumns = ['id', 'k', 'oid', 'x0', '*', 'rank', 'ft', 'new.a', 'old.b', 't.a'];
-const odd = [
+const oddTables = [
   'sqlite_schema',
   'sqlite_master',
   'sqlite_sequence',
@@ -100,17 +100,17 @@ const functions = [
 
 const plainFunctions = ['abs', 'hex', 'count', 'max', 'typeof', 'json', 'datetime', 'quote', 'sin'];
 
-const quoted = (draw: Draw, name: string): string => {
+const maybeQuote = (draw: Draw, name: string): string => {
   if (!/^\w+$/.test(name) || draw.chance(80)) return name;
   const cased = draw.chance(30) ? name.toUpperCase() : name;
   return draw.pick([`"${cased}"`, `[${cased}]`, `\`${cased}\``, `'${cased}'`, cased]);
 };
 
 const table = (draw: Draw): string =>
-  quoted(draw, draw.chance(95) ? draw.pick(tables) : draw.pick(odd));
+  maybeQuote(draw, draw.chance(95) ? draw.pick(tables) : draw.pick(oddTables));
 
 const column = (draw: Draw): string =>
-  quoted(draw, draw.pick(draw.chance(94) ? columns : oddColumns));
+  maybeQuote(draw, draw.pick(draw.chance(94) ? columns : oddColumns));
 
 const literal = (draw: Draw): string =>
   draw.pick([
@@ -146,7 +146,7 @@ const expression = (draw: Draw, depth: number): string => {
     () =>
       `${inner()} ${draw.pick(['+', '||', '=', '<', 'IS', 'AND', 'OR', '%', '->>', 'LIKE', 'MATCH', 'GLOB', 'COLLATE nocase ='])} ${inner()}`,
     () =>
-      `${quoted(draw, draw.pick(draw.chance(70) ? plainFunctions : functions))}(${Array.from({ length: draw.chance(70) ? 1 : draw.below(4) }, inner).join(', ')})`,
+      `${maybeQuote(draw, draw.pick(draw.chance(70) ? plainFunctions : functions))}(${Array.from({ length: draw.chance(70) ? 1 : draw.below(4) }, inner).join(', ')})`,
     () => `${draw.pick(functions)}(${inner()}) OVER (PARTITION BY ${inner()} ORDER BY ${inner()})`,
     () => `(${select(draw, depth - 1)})`,
     () => `EXISTS (${select(draw, depth - 1)})`,
@@ -221,9 +221,12 @@ const write = (draw: Draw): string =>
   ])();
 
 const name = (draw: Draw): string =>
-  quoted(draw, draw.pick(['n1', 'n2', 'n3', 't', 'temp.n', 'main.n4', 'sqlite_x', '_stockade_y']));
+  maybeQuote(
+    draw,
+    draw.pick(['n1', 'n2', 'n3', 't', 'temp.n', 'main.n4', 'sqlite_x', '_stockade_y']),
+  );
 
-const change = (draw: Draw): string =>
+const schemaChange = (draw: Draw): string =>
   draw.pick([
     () =>
       `CREATE ${draw.pick(['', '', 'TEMP ', 'TEMPORARY '])}TABLE ${name(draw)}(a ${draw.pick(['', 'INTEGER PRIMARY KEY AUTOINCREMENT', `DEFAULT (${expression(draw, 1)})`, `CHECK (${expression(draw, 1)})`, `AS (${expression(draw, 1)}) STORED`])}, b REFERENCES ${table(draw)})`,
@@ -289,12 +292,13 @@ const statement = (draw: Draw): string =>
     () => write(draw),
     () => write(draw),
     () => `${withClause(draw)}${write(draw)}`,
-    () => change(draw),
-    () => change(draw),
+    () => schemaChange(draw),
+    () => schemaChange(draw),
     () => select(draw, 1),
     () => write(draw),
     () => (draw.chance(40) ? forbidden(draw) : write(draw)),
-    () => `EXPLAIN ${draw.pick(['', 'QUERY PLAN '])}${draw.pick([write, change, forbidden])(draw)}`,
+    () =>
+      `EXPLAIN ${draw.pick(['', 'QUERY PLAN '])}${draw.pick([write, schemaChange, forbidden])(draw)}`,
     () => `VALUES (${expression(draw, 1)}), (${expression(draw, 1)})`,
   ])();
 
@@ -352,11 +356,11 @@ const mutate = (draw: Draw, text: string): string => {
   for (let count = draw.below(3); count >= 0; count -= 1) {
     const at = draw.below(parts.length);
     const part = parts[at] ?? '';
-    const [one = ''] = [parts[draw.below(parts.length)]];
+    const [otherPart = ''] = [parts[draw.below(parts.length)]];
     parts.splice(
       at,
       1,
-      ...draw.pick([[], [part, part], [draw.pick(words)], [part, draw.pick(words)], [one]]),
+      ...draw.pick([[], [part, part], [draw.pick(words)], [part, draw.pick(words)], [otherPart]]),
     );
   }
   return parts.join(' ');

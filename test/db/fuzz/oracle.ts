@@ -52,7 +52,7 @@ const rowActions = new Set<number>([
   constants.SQLITE_UPDATE,
   constants.SQLITE_DELETE,
 ]);
-const neverCalled = new Set([
+const forbiddenFunctions = new Set([
   'load_extension',
   'fts3_tokenizer',
   'sqlite_log',
@@ -61,10 +61,10 @@ const neverCalled = new Set([
   'writefile',
 ]);
 /** Pragmas that full-text and R-tree tables run internally. */
-const ownPragmas = new Set(['data_version', 'page_size']);
+const internalPragmas = new Set(['data_version', 'page_size']);
 
 /** Selects the state through which a statement could affect later requests. */
-const stateText = `SELECT
+const stateSql = `SELECT
   (SELECT group_concat(seq || name || file, char(10)) FROM pragma_database_list),
   (SELECT journal_mode FROM pragma_journal_mode),
   (SELECT foreign_keys FROM pragma_foreign_keys),
@@ -88,7 +88,7 @@ type Allowed = Extract<AuthorizationResult, { readonly kind: 'allowed' }>;
 export class Oracle {
   readonly #directory: string;
   readonly #reader: Reader;
-  readonly #watched: DatabaseSync;
+  readonly #observedDb: DatabaseSync;
   readonly #engine: Engine;
   readonly #state: string;
   readonly #files: string;
@@ -103,11 +103,11 @@ export class Oracle {
     writer.apply([commandEntry(1, schema)]);
     writer.close();
     this.#reader = openReader({ dataDirectory, ...effects });
-    this.#watched = new DatabaseSync(':memory:');
-    this.#watched.enableDefensive(true);
-    this.#watched.function('soundex', { varargs: true }, () => null);
-    for (const text of schema) this.#watched.exec(text);
-    this.#watched.setAuthorizer((action, first, second) => {
+    this.#observedDb = new DatabaseSync(':memory:');
+    this.#observedDb.enableDefensive(true);
+    this.#observedDb.function('soundex', { varargs: true }, () => null);
+    for (const text of schema) this.#observedDb.exec(text);
+    this.#observedDb.setAuthorizer((action, first, second) => {
       this.#reports.push([action, (first ?? '').toLowerCase(), (second ?? '').toLowerCase()]);
       return constants.SQLITE_OK;
     });
@@ -118,8 +118,8 @@ export class Oracle {
     watchCheckTriggers(this.#engine);
     syncCheckTriggers(this.#engine);
     this.#close = () => functions.close();
-    this.#state = this.#stateNow();
-    this.#files = this.#filesNow();
+    this.#state = this.#readState();
+    this.#files = this.#listFiles();
   }
 
   authorize(text: string): AuthorizationResult {
@@ -131,7 +131,7 @@ export class Oracle {
   /** Runs an allowed text. Describes how it exceeded its authorization, if it did. */
   violationOf(text: string, authorization: Allowed): string | undefined {
     const { statements } = parseText(authorization.instead ?? text);
-    this.#watched.exec('BEGIN');
+    this.#observedDb.exec('BEGIN');
     this.#engine.execute('BEGIN');
     try {
       for (const parsed of statements) {
@@ -139,9 +139,9 @@ export class Oracle {
         if (parsed.access === 'connection' && authorization.access !== 'read') continue;
         if (parsed.text === '') break;
         if (parsed.text === 'PRAGMA no_operation') continue;
-        const found =
-          this.#runWatched(parsed, authorization) ?? this.#runOnEngine(parsed, authorization);
-        if (found !== undefined) return found;
+        const violation =
+          this.#runObserved(parsed, authorization) ?? this.#runOnEngine(parsed, authorization);
+        if (violation !== undefined) return violation;
         if (this.#engine.inTransaction) continue;
         // A ROLLBACK conflict clause may end the transaction. The writer then skips the rest.
         return /rollback/i.test(text) ? undefined : `the transaction ended: ${parsed.text}`;
@@ -153,31 +153,31 @@ export class Oracle {
   }
 
   /** Whether the reader's connection and the set of files are unchanged. */
-  intact(): boolean {
-    return this.#reader.intact() && this.#filesNow() === this.#files;
+  isIntact(): boolean {
+    return this.#reader.isIntact() && this.#listFiles() === this.#files;
   }
 
   close(): void {
     this.#reader.close();
-    this.#watched.close();
+    this.#observedDb.close();
     this.#close();
     this.#engine.close();
   }
 
   #undo(): void {
-    this.#watched.setAuthorizer(null);
-    if (this.#watched.isTransaction) this.#watched.exec('ROLLBACK');
-    this.#watched.setAuthorizer((action, first, second) => {
+    this.#observedDb.setAuthorizer(null);
+    if (this.#observedDb.isTransaction) this.#observedDb.exec('ROLLBACK');
+    this.#observedDb.setAuthorizer((action, first, second) => {
       this.#reports.push([action, (first ?? '').toLowerCase(), (second ?? '').toLowerCase()]);
       return constants.SQLITE_OK;
     });
     if (this.#engine.inTransaction) this.#engine.execute('ROLLBACK');
   }
 
-  #runWatched(parsed: ParsedStatement, authorization: Allowed): string | undefined {
+  #runObserved(parsed: ParsedStatement, authorization: Allowed): string | undefined {
     this.#reports = [];
     try {
-      const statement = this.#watched.prepare(parsed.text);
+      const statement = this.#observedDb.prepare(parsed.text);
       const values = nullBindings(parsed);
       if (!mayRunLong(parsed.text)) {
         if (values.named === undefined) statement.all(...values.anonymous.map(() => null));
@@ -187,8 +187,8 @@ export class Oracle {
       // An error is not an escape, but the reports before it still count.
     }
     for (const [action, first, second] of this.#reports) {
-      const found = this.#checkReport(action, first, second, parsed, authorization);
-      if (found !== undefined) return `${found} (${parsed.text})`;
+      const violation = this.#checkReport(action, first, second, parsed, authorization);
+      if (violation !== undefined) return `${violation} (${parsed.text})`;
     }
     return undefined;
   }
@@ -206,11 +206,12 @@ export class Oracle {
     if (action === constants.SQLITE_PRAGMA) {
       const asTable = authorization.reads.some((name) => name.toLowerCase() === `pragma_${first}`);
       const checksRows = parsed.verb === 'ALTER' && first === 'quick_check';
-      const known = parsed.verb === 'PRAGMA' || ownPragmas.has(first) || asTable || checksRows;
-      return known ? undefined : `PRAGMA ${first}`;
+      const isExpected =
+        parsed.verb === 'PRAGMA' || internalPragmas.has(first) || asTable || checksRows;
+      return isExpected ? undefined : `PRAGMA ${first}`;
     }
     if (action === constants.SQLITE_FUNCTION) {
-      return neverCalled.has(second) ? `the function ${second}` : undefined;
+      return forbiddenFunctions.has(second) ? `the function ${second}` : undefined;
     }
     if (!rowActions.has(action) || parsed.explained || shadow.test(first)) return undefined;
     if (authorization.access === 'read') return `a write to ${first} by a read`;
@@ -221,8 +222,8 @@ export class Oracle {
     ) {
       return `a write to ${first}`;
     }
-    const known = authorization.writes.some((name) => name.toLowerCase() === first);
-    return authorization.access === 'write' && !known && !first.startsWith('sqlite_')
+    const isExpected = authorization.writes.some((name) => name.toLowerCase() === first);
+    return authorization.access === 'write' && !isExpected && !first.startsWith('sqlite_')
       ? `a write to ${first} that the authorization does not name`
       : undefined;
   }
@@ -248,16 +249,16 @@ export class Oracle {
         !parsed.tokens.some(({ start }) => /[=(]/.test(parsed.text[start] ?? '')));
     if (authorization.access === 'read' && !readonly && !mayAppearWritable)
       return `not read-only: ${parsed.text}`;
-    if (this.#stateNow() !== this.#state) return `the connection changed: ${parsed.text}`;
-    if (this.#filesNow() !== this.#files) return `files changed: ${parsed.text}`;
+    if (this.#readState() !== this.#state) return `the connection changed: ${parsed.text}`;
+    if (this.#listFiles() !== this.#files) return `files changed: ${parsed.text}`;
     return undefined;
   }
 
-  #stateNow(): string {
-    return JSON.stringify(this.#engine.prepare(stateText).all(noBindings, false));
+  #readState(): string {
+    return JSON.stringify(this.#engine.prepare(stateSql).all(noBindings, false));
   }
 
-  #filesNow(): string {
+  #listFiles(): string {
     return readdirSync(this.#directory, { recursive: true, encoding: 'utf8' }).sort().join();
   }
 }

@@ -1,45 +1,53 @@
 // Two replicas fed through the authorizer, and the checks that any allowed schema must pass.
 import assert from 'node:assert/strict';
-import { backupStateOf, contentOfFile } from '#db/backup/backup-state.ts';
+import { backupStateOf, verifyBackupFile } from '#db/backup/backup-state.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
-import { makeBackup } from '#db/backup/make-backup.ts';
+import { createBackup } from '#db/backup/make-backup.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
-import { bytesOf, cluster, filledWriter, snapshotOf, take } from '#test/db/snapshot/support.ts';
-import { applySteps, built, converted, fileWith, stepsOf } from '../load/support.ts';
 import {
-  authorization,
-  capturing,
-  type Ending,
+  bytesOf,
+  cluster,
+  filledWriter,
+  receiveSnapshot,
+  snapshotOf,
+} from '#test/db/snapshot/support.ts';
+import { applySteps, buildFromScript, convertedBytes, fileWith, stepsOf } from '../load/support.ts';
+import {
+  authorizeText,
+  type CleanupScope,
+  captureSettings,
   effects,
-  executed,
+  executeJson,
   readerIn,
   temporaryDirectory,
   writerIn,
 } from '../support.ts';
 
-/** Calls `look` with a read-only connection to the database in `directory`. */
-const inDatabase = <Result>(directory: string, look: (engine: Engine) => Result): Result => {
+/** Calls `inspect` with a read-only connection to the database in `directory`. */
+const withDatabase = <Result>(directory: string, inspect: (engine: Engine) => Result): Result => {
   const { database } = currentDatabaseFiles(directory, effects.files);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs: 0 });
   try {
-    return look(engine);
+    return inspect(engine);
   } finally {
     engine.close();
   }
 };
 
-const kindsText = `SELECT name || ' ' || type || ' ' || (wr AND type <> 'virtual')
+const tableKindsSql = `SELECT name || ' ' || type || ' ' || (wr AND type <> 'virtual')
   FROM temp.pragma_table_list WHERE schema = 'main' AND type <> 'view' AND name <> 'sqlite_schema'`;
 
 const checkKinds = (engine: Engine): void => {
-  const ours = tablesOf(engine).map((one) => `${one.name} ${one.kind} ${hasRowids(one) ? 0 : 1}`);
-  const listed = engine.prepare(kindsText).all(noBindings, false).map(String);
-  assert.deepEqual(ours.toSorted(), listed.toSorted(), 'kinds of tables');
+  const actual = tablesOf(engine).map(
+    (table) => `${table.name} ${table.kind} ${hasRowids(table) ? 0 : 1}`,
+  );
+  const expected = engine.prepare(tableKindsSql).all(noBindings, false).map(String);
+  assert.deepEqual(actual.toSorted(), expected.toSorted(), 'kinds of tables');
 };
 
 /** Normalises a dump: internal tables and row order may differ after a load. */
@@ -53,37 +61,40 @@ export class Replicas {
   /** The data directory of the replica that captures changes. */
   readonly directory: string;
   readonly reader: Reader;
-  readonly #context: Ending;
+  readonly #context: CleanupScope;
   readonly #settings: { readonly cluster: string; readonly foreignKeys: boolean };
   readonly #otherDirectory: string;
   readonly #writer: Writer;
   #other: Writer;
 
-  constructor(context: Ending, foreignKeys = false) {
+  constructor(context: CleanupScope, foreignKeys = false) {
     this.#context = context;
     this.#settings = { cluster, foreignKeys };
     [this.directory, this.#otherDirectory] = [
       temporaryDirectory(context),
       temporaryDirectory(context),
     ];
-    this.#writer = filledWriter(context, this.directory, [], { foreignKeys, changes: capturing });
+    this.#writer = filledWriter(context, this.directory, [], {
+      foreignKeys,
+      changes: captureSettings,
+    });
     this.#other = filledWriter(context, this.#otherDirectory, [], { foreignKeys });
     this.reader = readerIn(context, this.directory);
   }
 
   /** Authorizes and applies a request. Returns its results, or `refused: ` and the reason. */
-  send(sent: readonly string[], transaction = false): string {
-    const { authorizations } = this.reader.authorize({ texts: sent });
+  send(request: readonly string[], transaction = false): string {
+    const { authorizations } = this.reader.authorize({ texts: request });
     const texts: string[] = [];
-    for (const [at, one] of authorizations.entries()) {
-      if (one.kind === 'refused') return `refused: ${one.reason}`;
-      texts.push(one.instead ?? sent[at] ?? '');
+    for (const [at, result] of authorizations.entries()) {
+      if (result.kind === 'refused') return `refused: ${result.reason}`;
+      texts.push(result.instead ?? request[at] ?? '');
     }
     const changesSchema = authorizations.some(
-      (one) => one.kind === 'allowed' && one.access === 'schema',
+      (result) => result.kind === 'allowed' && result.access === 'schema',
     );
-    executed(this.#other, texts, { transaction, changesSchema });
-    return executed(this.#writer, texts, { transaction, changesSchema });
+    executeJson(this.#other, texts, { transaction, changesSchema });
+    return executeJson(this.#writer, texts, { transaction, changesSchema });
   }
 
   /** Restarts the second replica. */
@@ -94,7 +105,7 @@ export class Replicas {
 
   /** The database as SQL. @throws CodedError `bad_request` */
   dump(directory = this.directory): string {
-    return inDatabase(directory, (engine) => [...dumpSql(engine, [])].join(''));
+    return withDatabase(directory, (engine) => [...dumpSql(engine, [])].join(''));
   }
 
   /** Checks that the replicas match after a restart, and that snapshot, backup and dump load. */
@@ -102,24 +113,24 @@ export class Replicas {
     this.restart();
     const other = readerIn(this.#context, this.#otherDirectory);
     assert.deepEqual(other.contentHash(), this.reader.contentHash(), 'replicas differ');
-    assert.equal(authorization(other, 'SELECT 1').kind, 'allowed', 'nothing can be authorized');
-    inDatabase(this.directory, checkKinds);
+    assert.equal(authorizeText(other, 'SELECT 1').kind, 'allowed', 'nothing can be authorized');
+    withDatabase(this.directory, checkKinds);
     const snapshot = await snapshotOf(this.#context, this.directory);
-    await take(this.#otherDirectory, snapshot.offer, bytesOf(snapshot));
+    await receiveSnapshot(this.#otherDirectory, snapshot.offer, bytesOf(snapshot));
     await this.#checkBackup();
     this.#checkDump();
   }
 
   async #checkBackup(): Promise<void> {
-    const backup = await makeBackup({ dataDirectory: this.directory, ...effects }, true);
+    const backup = await createBackup({ dataDirectory: this.directory, ...effects }, true);
     const bytes = Buffer.alloc(backup.bytes);
     backup.read(bytes, 0);
     backup.close();
     const path = fileWith(this.#context, bytes);
-    const { digest } = inDatabase(this.directory, backupStateOf);
-    assert.equal(contentOfFile(path).digest, digest, 'the backup does not verify');
-    const loaded = fileWith(this.#context, converted(this.#context, path));
-    assert.equal(contentOfFile(loaded).digest, digest, 'the backup loads as something else');
+    const { digest } = withDatabase(this.directory, backupStateOf);
+    assert.equal(verifyBackupFile(path).digest, digest, 'the backup does not verify');
+    const loaded = fileWith(this.#context, convertedBytes(this.#context, path));
+    assert.equal(verifyBackupFile(loaded).digest, digest, 'the backup loads as something else');
   }
 
   #checkDump(): void {
@@ -134,7 +145,7 @@ export class Replicas {
     const writer = writerIn(this.#context, directory, this.#settings);
     // What follows the COMMIT reads views, which may fail or never end.
     const committed = dump.slice(0, dump.lastIndexOf('COMMIT;') + 'COMMIT;'.length);
-    const bytes = converted(this.#context, built(this.#context, committed));
+    const bytes = convertedBytes(this.#context, buildFromScript(this.#context, committed));
     assert.equal(applySteps(writer, stepsOf(bytes)), '[]');
     assert.deepEqual(
       linesOf(this.dump(directory)),

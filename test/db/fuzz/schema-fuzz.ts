@@ -11,10 +11,10 @@ interface Request {
 
 const requestsPerSeed = 80;
 
-const problemOf = async (requests: readonly Request[], foreignKeys: boolean) => {
-  const endings: (() => void)[] = [];
+const findProblem = async (requests: readonly Request[], foreignKeys: boolean) => {
+  const cleanups: (() => void)[] = [];
   try {
-    const replicas = new Replicas({ after: (end) => endings.push(end) }, foreignKeys);
+    const replicas = new Replicas({ after: (cleanup) => cleanups.push(cleanup) }, foreignKeys);
     for (const { texts, transaction, restarts } of requests) {
       replicas.send(texts, transaction);
       if (restarts) replicas.restart();
@@ -24,13 +24,13 @@ const problemOf = async (requests: readonly Request[], foreignKeys: boolean) => 
   } catch (error) {
     return String(error).split('\n')[0];
   } finally {
-    for (const end of endings.toReversed()) end();
+    for (const cleanup of cleanups.toReversed()) cleanup();
   }
 };
 
-const shrunk = async (
+const shrink = async (
   all: readonly Request[],
-  fails: (some: readonly Request[]) => Promise<boolean>,
+  fails: (subset: readonly Request[]) => Promise<boolean>,
 ) => {
   let requests = all;
   for (const size of [27, 9, 3, 1]) {
@@ -51,11 +51,11 @@ export const fuzzSchema = async (seed: number): Promise<string | undefined> => {
     transaction: draw.chance(20),
     restarts: draw.chance(2),
   }));
-  const run = (some: readonly Request[]) => problemOf(some, seed % 2 === 0);
+  const run = (subset: readonly Request[]) => findProblem(subset, seed % 2 === 0);
   const problem = await run(requests);
   if (problem === undefined) return undefined;
-  const fewest = await shrunk(requests, async (some) => (await run(some)) === problem);
-  const lines = fewest.map(({ texts, transaction, restarts }) =>
+  const minimal = await shrink(requests, async (subset) => (await run(subset)) === problem);
+  const lines = minimal.map(({ texts, transaction, restarts }) =>
     [transaction ? 'BEGIN' : '', ...texts, restarts ? 'restart' : ''].filter(Boolean).join(' | '),
   );
   return [`seed ${seed}: ${problem}`, ...lines].join('\n  ');

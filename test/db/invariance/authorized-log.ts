@@ -4,7 +4,7 @@
 import type { Reader } from '#db/reader/reader.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
-import type { CommittedEntry, Executed, Writer } from '#db/writer/writer.ts';
+import type { CommittedEntry, ExecutedRequest, Writer } from '#db/writer/writer.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {
   type CommandOptions,
@@ -25,12 +25,12 @@ export interface AuthorizedLog {
 }
 
 /** The texts that enter the log, and the schema that they were authorized for. */
-interface RequestToAuthorize {
+interface AuthorizedRequest {
   readonly texts: readonly string[];
   readonly schemaIndex: number;
 }
 
-const authorized = (reader: Reader, { texts }: DrawnCommand): RequestToAuthorize | undefined => {
+const authorize = (reader: Reader, { texts }: DrawnCommand): AuthorizedRequest | undefined => {
   const { schemaIndex, authorizations } = reader.authorize({ texts });
   const logged: string[] = [];
   for (const [at, authorization] of authorizations.entries()) {
@@ -55,7 +55,7 @@ type Execute = (
   index: number,
   texts: readonly string[],
   options: CommandOptions,
-) => Executed | undefined;
+) => ExecutedRequest | undefined;
 
 const asRequest: Execute = (writer, index, texts, options) => {
   const [result] = writer.execute({
@@ -69,8 +69,8 @@ const asRequest: Execute = (writer, index, texts, options) => {
 /** Runs one step per text, interleaved with reads that are not logged. */
 const asSteps: Execute = (writer, index, texts, options) => {
   writer.beginHeld({ ...interactiveOf(index), user: 'ada' });
-  for (const text of texts.flatMap((one) => [
-    one,
+  for (const text of texts.flatMap((statement) => [
+    statement,
     'SELECT random(), json(a) FROM t0; SELECT * FROM ft',
   ])) {
     writer.stepHeld(requestOf(index, [text], options));
@@ -100,8 +100,8 @@ export const authorizeLog = (
   let refused = 0;
   try {
     for (const command of commands) {
-      const known = authorized(reader, command);
-      if (known === undefined) {
+      const request = authorize(reader, command);
+      if (request === undefined) {
         refused += 1;
         continue;
       }
@@ -109,23 +109,23 @@ export const authorizeLog = (
       const { key, times } = keyed ? keyAt(entries.length + 1) : { key: undefined, times: 1 };
       for (let time = 0; time < times; time++) {
         const index = entries.length + 1;
-        const executed = (interactive ? asSteps : asRequest)(writer, index, known.texts, {
-          schemaIndex: known.schemaIndex,
+        const result = (interactive ? asSteps : asRequest)(writer, index, request.texts, {
+          schemaIndex: request.schemaIndex,
           transaction: command.transaction,
           render: renderBits.wanted,
           timeMs: entryTimeMs + index * 1234,
           key,
         });
-        if (executed === undefined) break;
+        if (result === undefined) break;
         writer.commit();
         entries.push({
           index,
           term: 1,
           kind: 'command',
-          data: executed.data,
+          data: result.data,
           render: renderBits.wanted,
         });
-        outcomes.set(index, executed.outcome);
+        outcomes.set(index, result.outcome);
       }
     }
   } finally {

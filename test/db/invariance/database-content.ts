@@ -4,10 +4,10 @@ import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/c
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 
-const tables = `SELECT name, wr FROM pragma_table_list
+const tablesSql = `SELECT name, wr FROM pragma_table_list
   WHERE schema = 'main' AND type <> 'view' ORDER BY name`;
 
-const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+const quoteName = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
 const rowsOf = (engine: Engine, name: string, withoutRowid: boolean): unknown => {
   // Each start of a writer raises the epoch; nothing else may differ.
@@ -15,9 +15,9 @@ const rowsOf = (engine: Engine, name: string, withoutRowid: boolean): unknown =>
   const rowid = withoutRowid ? '' : 'rowid, ';
   try {
     return engine
-      .prepare(`SELECT ${rowid}* FROM ${quoted(name)} ${where}`)
+      .prepare(`SELECT ${rowid}* FROM ${quoteName(name)} ${where}`)
       .all(noBindings, true)
-      .map((row) => (name === 'ft_data' ? withoutCookie(row) : row).map(readable));
+      .map((row) => (name === 'ft_data' ? withoutCookie(row) : row).map(toPrintable));
   } catch (error) {
     // Reading a generated column may fail, equally on both sides.
     return String(error);
@@ -34,21 +34,21 @@ const withoutCookie = (row: readonly SqlValue[]): readonly SqlValue[] =>
     ? row.map((value) => (value instanceof Uint8Array ? value.subarray(4) : value))
     : row;
 
-const printable = (_key: string, value: unknown): unknown => {
+const replaceBigint = (_key: string, value: unknown): unknown => {
   if (typeof value === 'bigint') return `${value}n`;
   return value;
 };
 
-const readable = (value: SqlValue): unknown =>
+const toPrintable = (value: SqlValue): unknown =>
   value instanceof Uint8Array ? { hex: Buffer.from(value).toString('hex') } : value;
 
 const line = (name: SqlValue | undefined, rows: unknown): string =>
-  `${String(name)} ${JSON.stringify(rows, printable)}`;
+  `${String(name)} ${JSON.stringify(rows, replaceBigint)}`;
 
 /** The content seen by a connection, one line per table. */
 export const contentOn = (engine: Engine): string =>
   engine
-    .prepare(tables)
+    .prepare(tablesSql)
     .all(noBindings, false)
     .map(([name, wr]) => line(name, rowsOf(engine, String(name), wr === 1)))
     .join('\n');

@@ -42,7 +42,7 @@ const value = (draw: Draw): string =>
     () => '(SELECT group_concat(u) FROM t2)',
   ])();
 
-const ends = ['9223372036854775807', '9223372032559808511', '-1', '0', '1', '2', '3'];
+const boundaryRowids = ['9223372036854775807', '9223372032559808511', '-1', '0', '1', '2', '3'];
 
 const columns = ['u', 'a', 'b', 'r'];
 
@@ -65,36 +65,38 @@ const where = (draw: Draw): string =>
   ])();
 
 const columnValue = (draw: Draw, column: string): string => {
-  if (column === 'id') return draw.pick(ends);
+  if (column === 'id') return draw.pick(boundaryRowids);
   return column === 'u' || column === 'r' ? smallValue(draw) : value(draw);
 };
 
 const insert = (draw: Draw): string => {
   const verb = draw.chance(15) ? 'REPLACE' : `INSERT${draw.pick(orClauses)}`;
-  const named = draw.chance(25) ? ['id', 'u', 'a'] : ['u', 'a', 'b', 'r'].slice(draw.below(3));
-  const row = (): string => `(${named.map((name) => columnValue(draw, name)).join(', ')})`;
+  const columnNames = draw.chance(25)
+    ? ['id', 'u', 'a']
+    : ['u', 'a', 'b', 'r'].slice(draw.below(3));
+  const row = (): string => `(${columnNames.map((name) => columnValue(draw, name)).join(', ')})`;
   const rows = Array.from({ length: 1 + draw.below(3) }, row).join(', ');
   const upsert = draw.chance(15)
     ? ` ON CONFLICT DO ${draw.pick(['NOTHING', `UPDATE SET ${assignments(draw)}`])}`
     : '';
-  return `${verb} INTO ${draw.pick(tableNames)}(${named.join(', ')}) VALUES ${rows}${upsert}${returning(draw)}`;
+  return `${verb} INTO ${draw.pick(tableNames)}(${columnNames.join(', ')}) VALUES ${rows}${upsert}${returning(draw)}`;
 };
 
-const ofFullText = [
+const fullTextQueries = [
   'SELECT rowid, a, b FROM ft',
   "SELECT rowid, rank, bm25(ft) FROM ft WHERE ft MATCH 'w1 OR w2'",
   'SELECT count(*), sum(length(block)), hex(group_concat(block)) FROM ft_data',
 ];
 
-const ofSpatial = [
+const spatialQueries = [
   'SELECT id, x0, x1 FROM rt',
   'SELECT x.id, a, x0 FROM rt AS x, t0 AS y WHERE x.x0 < y.u',
 ];
 
 const insertSelect = (draw: Draw, { fullText, spatial }: Features): string => {
   const source = draw.pick([
-    ...(fullText ? ofFullText : []),
-    ...(spatial ? ofSpatial : []),
+    ...(fullText ? fullTextQueries : []),
+    ...(spatial ? spatialQueries : []),
     `SELECT u, a, b FROM ${draw.pick(tableNames)}`,
     `SELECT x.u, y.a, random() FROM ${draw.pick(tableNames)} AS x, ${draw.pick(tableNames)} AS y`,
     `SELECT x.u, x.a, y.b FROM ${draw.pick(tableNames)} AS x JOIN ${draw.pick(tableNames)} AS y ON x.a = y.a`,
@@ -114,7 +116,7 @@ const writeFullText = (draw: Draw): string =>
     `INSERT INTO ft(rowid, a, b) VALUES(${draw.below(6)}, 'w1 w2 w${draw.below(5)}', 'w3')`,
     `INSERT INTO ft(a, b) VALUES('w1 w${draw.below(9)}', ${value(draw)})`,
     `DELETE FROM ft WHERE rowid = ${draw.below(6)}`,
-    `INSERT${draw.pick(orClauses)} INTO ft(rowid, a) VALUES(${draw.pick(ends)}, 'w1')`,
+    `INSERT${draw.pick(orClauses)} INTO ft(rowid, a) VALUES(${draw.pick(boundaryRowids)}, 'w1')`,
     `UPDATE ft SET a = 'w${draw.below(9)}' WHERE rowid = ${draw.below(6)}`,
     `DELETE FROM ft WHERE ft MATCH 'w${draw.below(9)}'`,
     "INSERT INTO ft(ft) VALUES('optimize')",
@@ -165,7 +167,7 @@ const statement = (draw: Draw, features: Features): string =>
     },
     () =>
       `UPDATE ${draw.pick(tableNames)} SET a = x.u FROM ${draw.pick(tableNames)} AS x WHERE x.b = 1`,
-    () => `UPDATE ${draw.pick(tableNames)} SET id = ${draw.pick(ends)}${where(draw)}`,
+    () => `UPDATE ${draw.pick(tableNames)} SET id = ${draw.pick(boundaryRowids)}${where(draw)}`,
     () => `DELETE FROM ${draw.pick(tableNames)}${where(draw)}${returning(draw)}`,
     () => `SELECT ${value(draw)}, changes() FROM ${draw.pick(tableNames)}`,
     ...(features.view ? [() => `INSERT INTO v VALUES(${smallValue(draw)}, ${value(draw)})`] : []),

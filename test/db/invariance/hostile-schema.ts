@@ -9,8 +9,8 @@ export const tableNames = ['t0', 't1', 't2', 't3'] as const;
 const conflicts = ['', '', 'ROLLBACK', 'ABORT', 'FAIL', 'IGNORE', 'REPLACE'];
 
 const onConflict = (draw: Draw): string => {
-  const word = draw.pick(conflicts);
-  return word === '' ? '' : ` ON CONFLICT ${word}`;
+  const resolution = draw.pick(conflicts);
+  return resolution === '' ? '' : ` ON CONFLICT ${resolution}`;
 };
 
 const defaults = [

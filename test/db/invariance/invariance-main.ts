@@ -28,15 +28,15 @@ const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
 
-let ended = false;
+let isStopping = false;
 process.once('SIGTERM', () => {
-  ended = true;
+  isStopping = true;
 });
 
 const victims = kills > 0 ? new Victims(kills) : undefined;
 const startedMs = performance.now();
 let [done, failed, entries, refused, naive] = [0, 0, 0, 0, 0];
-for (let seed = from; seed < from + seeds && !ended; seed += 1) {
+for (let seed = from; seed < from + seeds && !isStopping; seed += 1) {
   const options = {
     naive: values.naive,
     captured: values.captured,

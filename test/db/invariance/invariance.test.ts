@@ -14,13 +14,13 @@ import { Victims } from './victims.ts';
 
 const seeds = 20;
 /** Regression seeds that once made replicas diverge or stopped the writer. */
-const found = [7, 31, 34, 128, 129, 137, 182, 200, 202, 230, 356, 427];
+const regressionSeeds = [7, 31, 34, 128, 129, 137, 182, 200, 202, 230, 356, 427];
 
 test('the same log gives the same content, rowids and outcome chain in three variants; the naive loop does not', async (t) => {
   const victims = new Victims(25);
   t.after(() => victims.close());
   let naive = 0;
-  const all = [...found, ...Array.from({ length: seeds }, (_, at) => 10_001 + at)];
+  const all = [...regressionSeeds, ...Array.from({ length: seeds }, (_, at) => 10_001 + at)];
   for (const seed of all) {
     const result = await runSeed(seed, { victims, naive: true });
     assert.equal(result.difference, undefined, `seed ${seed}`);
@@ -84,9 +84,9 @@ test('generated logs mostly succeed and cover every kind of failure', () => {
       return [...log.outcomes.values()].map((bytes) => Buffer.from(bytes).toString('latin1'));
     }).flat();
     const all = texts.join('\n');
-    const done = all.match(/rows_affected|"columns"/g)?.length ?? 0;
+    const succeeded = all.match(/rows_affected|"columns"/g)?.length ?? 0;
     const failed = all.match(/"error"/g)?.length ?? 0;
-    assert.ok(3 * done > 2 * failed, `${done} done, ${failed} failed`);
+    assert.ok(3 * succeeded > 2 * failed, `${succeeded} done, ${failed} failed`);
     for (const kind of ['UNIQUE', 'FOREIGN KEY', 'NOT NULL', 'rowid_space', 'integer overflow']) {
       assert.ok(all.includes(kind), kind);
     }

@@ -8,13 +8,13 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import { decodeOutcome } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { eventsIn } from '../changes/events.ts';
-import { capturing, effects } from '../support.ts';
+import { captureSettings, effects } from '../support.ts';
 import { type AuthorizedLog, authorizeLog } from './authorized-log.ts';
 import { contentIn } from './database-content.ts';
 import { type Draw, drawFrom } from './draw.ts';
 import { drawLog, withSessions } from './hostile-log.ts';
 import { applyNaively } from './naive-loop.ts';
-import { applyRandomSchedule, drawStops } from './random-schedule.ts';
+import { applyRandomSchedule, drawBatches } from './random-schedule.ts';
 import type { Victims } from './victims.ts';
 import { drawWideLog } from './wide-log.ts';
 
@@ -33,12 +33,12 @@ const firstDifference = (name: string, left: string, right: string): string | un
   if (left === right) return undefined;
   const [a, b] = [left.split('\n'), right.split('\n')];
   const at = a.findIndex((line, number) => line !== b[number]);
-  const [one = '(nothing)', other = '(nothing)'] = [a[at], b[at]];
+  const [leftLine = '(nothing)', rightLine = '(nothing)'] = [a[at], b[at]];
   let from = 0;
-  while (from < one.length && one[from] === other[from]) from += 1;
+  while (from < leftLine.length && leftLine[from] === rightLine[from]) from += 1;
   const start = Math.max(0, from - 60);
-  const table = one.slice(0, one.indexOf(' '));
-  return `${name}, ${table}: ${one.slice(start, from + 60)}\n  instead of ${other.slice(start, from + 60)}`;
+  const table = leftLine.slice(0, leftLine.indexOf(' '));
+  return `${name}, ${table}: ${leftLine.slice(start, from + 60)}\n  instead of ${rightLine.slice(start, from + 60)}`;
 };
 
 /** An outcome as a client sees it, without its duration. */
@@ -51,9 +51,9 @@ const describeOutcome = (bytes: Uint8Array): string => {
 
 const outcomesDiffer = (
   log: AuthorizedLog,
-  found: ReadonlyMap<number, Uint8Array>,
+  outcomes: ReadonlyMap<number, Uint8Array>,
 ): string | undefined => {
-  for (const [index, outcome] of found) {
+  for (const [index, outcome] of outcomes) {
     const expected = log.outcomes.get(index);
     // Only the leader returns rows for keyed reads, so the stored results are compared instead.
     const entry = log.entries[index - 1];
@@ -69,9 +69,9 @@ const outcomesDiffer = (
 };
 
 const naiveDiffers = (log: AuthorizedLog, draw: Draw): boolean => {
-  const alone = new Set(log.entries.map(({ index }) => index));
-  const cut = new Set(drawStops(draw, log.entries.length).map(({ through }) => through));
-  return applyNaively(log, alone) !== applyNaively(log, cut);
+  const singleEntryEnds = new Set(log.entries.map(({ index }) => index));
+  const batchEnds = new Set(drawBatches(draw, log.entries.length).map(({ through }) => through));
+  return applyNaively(log, singleEntryEnds) !== applyNaively(log, batchEnds);
 };
 
 /** Applies the log on one writer, one entry per batch. */
@@ -79,7 +79,7 @@ const applyCaptured = (directory: string, { foreignKeys, entries }: AuthorizedLo
   const writer = openWriter({
     dataDirectory: directory,
     foreignKeys,
-    changes: capturing,
+    changes: captureSettings,
     ...effects,
   });
   try {
@@ -109,16 +109,16 @@ export const runSeed = async (
   const parent = mkdtempSync(join(tmpdir(), 'stockade-invariance-'));
   const directory = (name: string): string => join(parent, name);
   const plain = options.wide === true ? drawWideLog(draw) : drawLog(draw);
-  const drawn = options.sessions === true ? withSessions(draw, plain) : plain;
+  const generatedLog = options.sessions === true ? withSessions(draw, plain) : plain;
   try {
-    const log = authorizeLog(directory('alone'), drawn, options.keyed);
+    const log = authorizeLog(directory('alone'), generatedLog, options.keyed);
     const expected = contentIn(directory('alone'));
     const captured = options.captured === true;
     const outcomes = applyRandomSchedule(
       directory('batches'),
       log,
       draw,
-      captured ? capturing : undefined,
+      captured ? captureSettings : undefined,
     );
     let difference =
       firstDifference('batches', expected, contentIn(directory('batches'))) ??

@@ -5,7 +5,7 @@ import { defineDeterministicFunctions } from '#db/determinism/deterministic-func
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { TextCache } from '#db/sqlite/text-cache.ts';
-import { planOf } from '#db/writer/plan.ts';
+import { planCommand } from '#db/writer/plan.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
@@ -37,7 +37,7 @@ export const applyNaively = (
   for (const { index, data } of entries) {
     if (!engine.inTransaction) engine.execute('BEGIN');
     const { timeMs, seed, command } = decodeProposal(data);
-    const { units } = planOf(decodeCommand(command), texts);
+    const { units } = planCommand(decodeCommand(command), texts);
     functions.startEntry(timeMs, seed);
     for (const { cached, at, statement, parameterOffset, number } of units) {
       const parsed = cached.statements[at];

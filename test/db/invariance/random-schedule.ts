@@ -14,36 +14,36 @@ import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
 
 /** A batch, and what happens after it. */
-export interface Stop {
+export interface ScheduledBatch {
   /** Index of the last entry of the batch. */
   readonly through: number;
   readonly restart: boolean;
   /** The writer executes the batch first, as a leader, instead of applying it. */
-  readonly leads: boolean;
+  readonly asLeader: boolean;
   /** Index of an entry that is then executed out of turn and rolled back; 0 for none. */
   readonly abandoned: number;
 }
 
 /** Random batches of one to ten entries. */
-export const drawStops = (draw: Draw, entries: number): readonly Stop[] => {
-  const stops: Stop[] = [];
+export const drawBatches = (draw: Draw, entries: number): readonly ScheduledBatch[] => {
+  const batches: ScheduledBatch[] = [];
   for (let through = 0; through < entries; ) {
     through = Math.min(entries, through + 1 + draw.below(draw.chance(20) ? 10 : 4));
     const abandoned = draw.chance(20) ? 1 + draw.below(entries) : 0;
-    stops.push({ through, restart: draw.chance(20), leads: draw.chance(50), abandoned });
+    batches.push({ through, restart: draw.chance(20), asLeader: draw.chance(50), abandoned });
   }
-  return stops;
+  return batches;
 };
 
 class Interrupted extends Error {}
 
 /** A clock that interrupts the work on its nth reading. */
 const interruptingClock = (reads: number): Clock => {
-  let left = reads;
+  let remaining = reads;
   return {
     monotonicMs: () => {
-      left -= 1;
-      if (left === 0) throw new Interrupted();
+      remaining -= 1;
+      if (remaining === 0) throw new Interrupted();
       return 1;
     },
     wallMs: () => 0,
@@ -70,17 +70,17 @@ const executionOf = (data: Uint8Array): object => ({
 });
 
 /** Re-executes the requests of a prefix of the entries, which must produce the same entries. */
-const lead = (writer: Writer, entries: readonly CommittedEntry[]): AppliedBatch => {
+const executeAsLeader = (writer: Writer, entries: readonly CommittedEntry[]): AppliedBatch => {
   const requests = entries.map(({ index, data, render }) => ({
     ...decodeProposal(data),
     ticket: index,
     render,
   }));
-  const held = requests.findIndex(
+  const firstInteractive = requests.findIndex(
     ({ command }) => decodeCommand(command).interactive !== undefined,
   );
-  if (held === 0) return writer.apply(entries.slice(0, 1));
-  if (held > 0) requests.length = held;
+  if (firstInteractive === 0) return writer.apply(entries.slice(0, 1));
+  if (firstInteractive > 0) requests.length = firstInteractive;
   const firstIndex = writer.state.appliedIndex + 1;
   const outcomes = writer.execute({ term: 1, firstIndex, requests }).map((result, at) => {
     const entry = entries[at];
@@ -92,22 +92,22 @@ const lead = (writer: Writer, entries: readonly CommittedEntry[]): AppliedBatch 
 };
 
 /** Applies the batches after the database's applied index. */
-export const applyStops = (
+export const applyBatches = (
   writer: Writer,
   entries: readonly CommittedEntry[],
-  stops: readonly Stop[],
+  batches: readonly ScheduledBatch[],
   onBatch: (applied: ReturnType<Writer['apply']>) => void,
-): Stop | undefined => {
-  for (const stop of stops) {
-    while (writer.state.appliedIndex < stop.through) {
-      const batch = entries.slice(writer.state.appliedIndex, stop.through);
-      const applied = stop.leads ? lead(writer, batch) : writer.apply(batch);
+): ScheduledBatch | undefined => {
+  for (const scheduled of batches) {
+    while (writer.state.appliedIndex < scheduled.through) {
+      const batch = entries.slice(writer.state.appliedIndex, scheduled.through);
+      const applied = scheduled.asLeader ? executeAsLeader(writer, batch) : writer.apply(batch);
       assert.deepEqual(applied.mismatches, []);
       onBatch(applied);
     }
-    const abandoned = entries[stop.abandoned - 1];
+    const abandoned = entries[scheduled.abandoned - 1];
     if (abandoned !== undefined) abandon(writer, abandoned);
-    if (stop.restart) return stop;
+    if (scheduled.restart) return scheduled;
   }
   return undefined;
 };
@@ -120,11 +120,11 @@ export const applyRandomSchedule = (
   captured?: CaptureSettings,
 ): ReadonlyMap<number, Uint8Array> => {
   const changes = captured === undefined ? {} : { changes: captured };
-  let left = drawStops(draw, entries.length);
-  const breaks = Array.from({ length: draw.below(3) }, () => 1 + draw.below(40));
+  let remaining = drawBatches(draw, entries.length);
+  const interruptions = Array.from({ length: draw.below(3) }, () => 1 + draw.below(40));
   const outcomes = new Map<number, Uint8Array>();
-  while (left.length > 0) {
-    const clock = interruptingClock(breaks.shift() ?? 0);
+  while (remaining.length > 0) {
+    const clock = interruptingClock(interruptions.shift() ?? 0);
     const writer = openWriter({
       dataDirectory: directory,
       foreignKeys,
@@ -133,10 +133,11 @@ export const applyRandomSchedule = (
       clock,
     });
     try {
-      const stopped = applyStops(writer, entries, left, (batch) => {
+      const restartAfter = applyBatches(writer, entries, remaining, (batch) => {
         for (const { index, outcome } of batch.outcomes) outcomes.set(index, outcome);
       });
-      left = stopped === undefined ? [] : left.slice(left.indexOf(stopped) + 1);
+      remaining =
+        restartAfter === undefined ? [] : remaining.slice(remaining.indexOf(restartAfter) + 1);
     } catch (thrown) {
       if (!(thrown instanceof Interrupted)) throw thrown;
     } finally {

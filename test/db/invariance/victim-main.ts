@@ -1,16 +1,17 @@
 // A writer process for tests to kill. It applies the logs it receives and reports each completion.
 import { openWriter } from '#db/writer/open-writer.ts';
-import { capturing, effects } from '../support.ts';
-import { applyStops, type Stop } from './random-schedule.ts';
+import { captureSettings, effects } from '../support.ts';
+import { applyBatches, type ScheduledBatch } from './random-schedule.ts';
 import type { VictimTask } from './victims.ts';
 
-const applyTask = ({ directory, foreignKeys, captured, entries, stops }: VictimTask): void => {
-  const changes = captured ? { changes: capturing } : {};
-  let left: readonly Stop[] = stops;
-  while (left.length > 0) {
+const applyTask = ({ directory, foreignKeys, captured, entries, batches }: VictimTask): void => {
+  const changes = captured ? { changes: captureSettings } : {};
+  let remaining: readonly ScheduledBatch[] = batches;
+  while (remaining.length > 0) {
     const writer = openWriter({ dataDirectory: directory, foreignKeys, ...changes, ...effects });
-    const stopped = applyStops(writer, entries, left, () => undefined);
-    left = stopped === undefined ? [] : left.slice(left.indexOf(stopped) + 1);
+    const restartAfter = applyBatches(writer, entries, remaining, () => undefined);
+    remaining =
+      restartAfter === undefined ? [] : remaining.slice(remaining.indexOf(restartAfter) + 1);
     writer.close();
   }
 };

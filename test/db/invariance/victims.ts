@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
-import { drawStops, type Stop } from './random-schedule.ts';
+import { drawBatches, type ScheduledBatch } from './random-schedule.ts';
 
 /** A request to a victim, which responds `done` when the log is applied. */
 export interface VictimTask {
@@ -15,13 +15,13 @@ export interface VictimTask {
   /** Enables change capture. */
   readonly captured: boolean;
   readonly entries: readonly CommittedEntry[];
-  readonly stops: readonly Stop[];
+  readonly batches: readonly ScheduledBatch[];
 }
 
 const program = fileURLToPath(new URL('./victim-main.ts', import.meta.url));
 
 /** A different time zone, locale and CPU from those of the reference process. */
-const elsewhere = {
+const otherEnvironment = {
   TZ: 'Asia/Kathmandu',
   LC_ALL: 'tr_TR.UTF-8',
   GLIBC_TUNABLES: 'glibc.cpu.hwcaps=-AVX2,-FMA,-FMA4,-AVX512F',
@@ -31,16 +31,16 @@ const start = (): ChildProcess =>
   fork(program, {
     execArgv: ['--disable-warning=ExperimentalWarning'],
     serialization: 'advanced',
-    env: { ...process.env, ...elsewhere },
+    env: { ...process.env, ...otherEnvironment },
   });
 
 /** The next message, or undefined if the process exits first. */
 const nextMessage = (victim: ChildProcess): Promise<string | undefined> =>
   new Promise((resolve) => {
-    const settle = (word: string | undefined): void => {
+    const settle = (result: string | undefined): void => {
       victim.off('message', onMessage);
       victim.off('exit', onExit);
-      resolve(word);
+      resolve(result);
     };
     const onMessage = (message: unknown): void => settle(String(message));
     const onExit = (): void => settle(undefined);
@@ -56,7 +56,7 @@ export class Victims {
   kills = 0;
   late = 0;
   /** The typical time to apply a log. Kills are scheduled within it. */
-  #usualMs = 30;
+  #typicalMs = 30;
   readonly #killPercent: number;
 
   /** `killPercent` is the chance that an attempt is killed. */
@@ -76,39 +76,38 @@ export class Victims {
       foreignKeys,
       captured,
       entries,
-      stops: drawStops(draw, entries.length),
+      batches: drawBatches(draw, entries.length),
     };
     while (draw.chance(this.#killPercent)) {
-      if (await this.#finishes(task, draw.below(1000) / 1000)) {
+      if (await this.#runTask(task, draw.below(1000) / 1000)) {
         this.late += 1;
         return;
       }
     }
-    await this.#finishes(task, undefined);
+    await this.#runTask(task, undefined);
   }
 
-  /** Ends both processes. */
+  /** Kills both processes. */
   close(): void {
     this.#current.kill('SIGKILL');
     this.#next.kill('SIGKILL');
   }
 
   /** Whether the log was applied before the kill, which comes after a share of the usual time. */
-  async #finishes(task: VictimTask, share: number | undefined): Promise<boolean> {
+  async #runTask(task: VictimTask, share: number | undefined): Promise<boolean> {
     const victim = this.#current;
     const startedMs = performance.now();
     victim.send(task);
     const timer =
       share === undefined
         ? undefined
-        : setTimeout(() => victim.kill('SIGKILL'), share * this.#usualMs);
-    const reported = await nextMessage(victim);
+        : setTimeout(() => victim.kill('SIGKILL'), share * this.#typicalMs);
+    const reply = await nextMessage(victim);
     clearTimeout(timer);
-    if (reported !== undefined && reported !== 'done')
-      throw new Error(`a writer failed: ${reported}`);
-    const done = reported === 'done';
-    if (done) this.#usualMs += (performance.now() - startedMs - this.#usualMs) / 8;
-    else if (share === undefined) throw new Error('a writer ended by itself');
+    if (reply !== undefined && reply !== 'done') throw new Error(`a writer failed: ${reply}`);
+    const done = reply === 'done';
+    if (done) this.#typicalMs += (performance.now() - startedMs - this.#typicalMs) / 8;
+    else if (share === undefined) throw new Error('a writer exited unexpectedly');
     if (!victim.killed) return true;
     if (done) await once(victim, 'exit');
     if (!done) this.kills += 1;

@@ -4,8 +4,8 @@
 import type { Draw } from './draw.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 
-const many = <Item>(draw: Draw, most: number, draws: () => Item): Item[] =>
-  Array.from({ length: 1 + draw.below(most) }, draws);
+const many = <Item>(draw: Draw, max: number, generate: () => Item): Item[] =>
+  Array.from({ length: 1 + draw.below(max) }, generate);
 
 /** Columns that every ordinary table has: a number, a text, a real number, JSON. */
 const columns = ['n', 's', 'd', 'j'] as const;
@@ -20,25 +20,26 @@ const literal = (draw: Draw): string =>
 
 const paths = ["'$'", "'$.a'", "'$[1]'", "'$.a.b[#-1]'", "'$.c'"];
 
-type Made = (draw: Draw, inner: () => string) => string;
+type ExpressionGenerator = (draw: Draw, inner: () => string) => string;
 
-/** Functions that the authorizer treats as returning one of their arguments. */
-const one =
+/** Functions, or the starts of calls, that take one more argument. */
+const unaryFunctions =
   `abs ceil char coalesce(1, floor hex json_quote length lower octet_length quote round sign
   soundex sqrt trim typeof unhex unicode upper json_valid json_type sin cos tan exp ln log2 asinh
   degrees radians trunc unistr_quote date julianday unixepoch(1.5,`.split(/\s+/);
-const two = `concat( concat_ws(',', glob( ifnull( instr( like( ltrim( max( min( mod( nullif( pow(
+const binaryFunctions =
+  `concat( concat_ws(',', glob( ifnull( instr( like( ltrim( max( min( mod( nullif( pow(
   printf('%g|%s', printf('%!.17g|%Q', printf('%,d|%x', rtrim( trim( atan2( log( strftime('%s %f',
   timediff( substr('abcdef', replace('aXbXc', iif(1,`.split(/\s+(?![%|])/);
 
-const functions: readonly Made[] = [
+const functions: readonly ExpressionGenerator[] = [
   (draw, inner) => {
-    const name = draw.pick(one);
+    const name = draw.pick(unaryFunctions);
     return name.endsWith('(1,') || name.endsWith(',')
       ? `${name} ${inner()})`
       : `${name}(${inner()})`;
   },
-  (draw, inner) => `${draw.pick(two)}${inner()}, ${inner()})`,
+  (draw, inner) => `${draw.pick(binaryFunctions)}${inner()}, ${inner()})`,
   (draw, inner) => `json_extract(j, ${draw.pick(paths)}) || ${inner()}`,
   (draw, inner) => `json_set(j, ${draw.pick(paths)}, ${inner()})`,
   (draw, inner) => `json(jsonb_insert(j, ${draw.pick(paths)}, ${inner()}))`,
@@ -60,16 +61,21 @@ const expression = (draw: Draw, depth = 2): string => {
 };
 
 const aggregates = ['sum', 'total', 'avg', 'count', 'min', 'max', 'group_concat', 'median'];
-const more = ['json_group_array', 'percentile(0.5 + ', 'json_group_object(s,', 'string_agg(s,'];
+const otherAggregates = [
+  'json_group_array',
+  'percentile(0.5 + ',
+  'json_group_object(s,',
+  'string_agg(s,',
+];
 
 const aggregate = (draw: Draw): string => {
   if (draw.chance(70)) return `${draw.pick(aggregates)}(${draw.pick(columns)})`;
-  const name = draw.pick(more);
+  const name = draw.pick(otherAggregates);
   if (name.startsWith('percentile')) return `percentile(d, ${draw.pick(['0', '33.3', '100'])})`;
   return name.endsWith(',') ? `${name} n)` : `${name}(d)`;
 };
 
-const windowed = (draw: Draw): string => {
+const windowCall = (draw: Draw): string => {
   const call = draw.chance(50)
     ? aggregate(draw)
     : draw.pick([
@@ -90,7 +96,8 @@ const source = (draw: Draw): string =>
       `SELECT ${many(draw, 1, () => expression(draw)).join()}, s, d, j FROM ${draw.pick(tables)}`,
     () =>
       `SELECT ${aggregate(draw)}, s, ${aggregate(draw)}, '[]' FROM ${draw.pick(tables)} GROUP BY s`,
-    () => `SELECT ${windowed(draw)}, s, ${windowed(draw)}, j FROM ${draw.pick(['p', 'q', 'k'])}`,
+    () =>
+      `SELECT ${windowCall(draw)}, s, ${windowCall(draw)}, j FROM ${draw.pick(['p', 'q', 'k'])}`,
     () =>
       `SELECT value, key, 1, '[]' FROM ${draw.pick(['json_each', 'json_tree'])}(${draw.pick(documents)})`,
     () =>
@@ -115,9 +122,9 @@ const where = (draw: Draw): string =>
 const or = (draw: Draw): string => draw.pick(['', '', ' OR REPLACE', ' OR IGNORE', ' OR FAIL']);
 const returning = (draw: Draw): string =>
   draw.chance(25) ? ` RETURNING ${expression(draw, 1)}, (SELECT count(*) FROM q)` : '';
-const some = (draw: Draw): string =>
+const limitClause = (draw: Draw): string =>
   draw.chance(30) ? ` ORDER BY ${expression(draw, 1)} LIMIT ${draw.below(3)}` : '';
-const assigned = (draw: Draw): string =>
+const assignments = (draw: Draw): string =>
   many(draw, 2, () => `${draw.pick(columns)} = ${expression(draw)}`).join();
 
 const upsert = (draw: Draw): string =>
@@ -140,11 +147,11 @@ const write = (draw: Draw): string =>
       `INSERT INTO plain SELECT ${expression(draw, 3)}, ${expression(draw, 3)} FROM ${draw.pick(tables)} LIMIT 9`,
     () => `INSERT INTO plain(a) SELECT count(*) FROM (${source(draw)})`,
     () =>
-      `UPDATE${or(draw)} ${draw.pick(tables)} SET ${assigned(draw)}${where(draw)}${returning(draw)}`,
+      `UPDATE${or(draw)} ${draw.pick(tables)} SET ${assignments(draw)}${where(draw)}${returning(draw)}`,
     () =>
       `UPDATE p SET d = x.n, s = x.s FROM (SELECT n, max(s) AS s FROM q GROUP BY n) AS x WHERE x.n = p.n`,
-    () => `UPDATE ${draw.pick(tables)} SET n = n + 1${some(draw)}`,
-    () => `DELETE FROM ${draw.pick(tables)}${where(draw)}${some(draw)}`,
+    () => `UPDATE ${draw.pick(tables)} SET n = n + 1${limitClause(draw)}`,
+    () => `DELETE FROM ${draw.pick(tables)}${where(draw)}${limitClause(draw)}`,
   ])();
 
 const number = (draw: Draw): number => draw.below(9);
@@ -187,7 +194,7 @@ const object = (draw: Draw): string => {
   const table = draw.pick(tables);
   return draw.pick([
     `CREATE ${draw.pick(['', 'UNIQUE '])}INDEX ${name} ON ${table}(${many(draw, 2, () => draw.pick(['n', 's COLLATE RTRIM', 'd DESC', 'lower(s)', "j ->> '$.a'", 'n + d', "datetime(n, 'unixepoch')", 'sin(d)', 'length(s)'])).join()})${draw.pick(['', '', ' WHERE n > 1', " WHERE s LIKE 'a%'", " WHERE date(n, 'unixepoch') > '1970'"])}`,
-    `CREATE VIEW ${name} AS SELECT ${expression(draw)} AS a, ${windowed(draw)} AS b FROM ${draw.pick(['p', 'q', 'k'])}`,
+    `CREATE VIEW ${name} AS SELECT ${expression(draw)} AS a, ${windowCall(draw)} AS b FROM ${draw.pick(['p', 'q', 'k'])}`,
     `CREATE TABLE ${name} AS ${source(draw).replace('SELECT ', 'SELECT 1 AS x1, ')}`,
     `CREATE TRIGGER ${name} ${draw.pick(['BEFORE', 'AFTER'])} ${draw.pick(['INSERT', 'UPDATE OF n, s'])} ON ${table} WHEN new.n < 3 BEGIN ${draw.pick([`INSERT INTO plain VALUES(new.n, ${expression(draw, 1).replace(/\b([nsdj])\b(?!['(])/g, 'new.$1')})`, 'INSERT INTO ft(a, b) VALUES(new.s, new.n)', "INSERT INTO rt VALUES(new.n, 1, 2, 'g')", 'DELETE FROM rt WHERE id = new.n', 'UPDATE k SET d = new.n WHERE n = new.n'])}; END`,
     `DROP ${draw.pick(['VIEW', 'INDEX', 'TRIGGER', 'TABLE'])} IF EXISTS ${name}`,
@@ -198,14 +205,14 @@ const object = (draw: Draw): string => {
 };
 
 const strict = (draw: Draw): string => (draw.chance(40) ? ' STRICT' : '');
-const common = (draw: Draw): string =>
+const commonColumns = (draw: Draw): string =>
   `n INT, s TEXT${draw.pick(['', ' COLLATE NOCASE', ' COLLATE RTRIM'])}, d REAL, j TEXT${draw.pick(['', ' CHECK (json_valid(j))'])}`;
 
 const schemaOf = (draw: Draw): readonly string[] => [
-  `CREATE TABLE p(id INTEGER PRIMARY KEY, ${common(draw)}, UNIQUE (n, s))${strict(draw)}`,
-  `CREATE TABLE q(id INTEGER PRIMARY KEY AUTOINCREMENT, ${common(draw)}, g AS (upper(s)) ${draw.pick(['STORED', 'VIRTUAL'])}, UNIQUE (n, s))`,
-  `CREATE TABLE w(${common(draw)}, PRIMARY KEY (n, s DESC))${draw.pick([' WITHOUT ROWID', ' STRICT, WITHOUT ROWID', ''])}`,
-  `CREATE TABLE k(id INTEGER PRIMARY KEY, ${common(draw)}, FOREIGN KEY (n, s) REFERENCES p(n, s) ON UPDATE CASCADE ON DELETE ${draw.pick(['SET NULL', 'CASCADE', 'RESTRICT'])})${strict(draw)}`,
+  `CREATE TABLE p(id INTEGER PRIMARY KEY, ${commonColumns(draw)}, UNIQUE (n, s))${strict(draw)}`,
+  `CREATE TABLE q(id INTEGER PRIMARY KEY AUTOINCREMENT, ${commonColumns(draw)}, g AS (upper(s)) ${draw.pick(['STORED', 'VIRTUAL'])}, UNIQUE (n, s))`,
+  `CREATE TABLE w(${commonColumns(draw)}, PRIMARY KEY (n, s DESC))${draw.pick([' WITHOUT ROWID', ' STRICT, WITHOUT ROWID', ''])}`,
+  `CREATE TABLE k(id INTEGER PRIMARY KEY, ${commonColumns(draw)}, FOREIGN KEY (n, s) REFERENCES p(n, s) ON UPDATE CASCADE ON DELETE ${draw.pick(['SET NULL', 'CASCADE', 'RESTRICT'])})${strict(draw)}`,
   'CREATE TABLE plain(a, b)',
   `CREATE VIRTUAL TABLE rt USING ${draw.pick(['rtree', 'rtree_i32'])}(id, x0, x1, +s)`,
   'CREATE VIRTUAL TABLE gp USING geopoly(a)',
@@ -213,10 +220,10 @@ const schemaOf = (draw: Draw): readonly string[] => [
 ];
 
 const statement = (draw: Draw): string => {
-  const what = draw.below(100);
-  if (what < 60) return write(draw);
-  if (what < 80) return writeVirtual(draw);
-  return what < 92 ? object(draw) : source(draw);
+  const roll = draw.below(100);
+  if (roll < 60) return write(draw);
+  if (roll < 80) return writeVirtual(draw);
+  return roll < 92 ? object(draw) : source(draw);
 };
 
 const command = (draw: Draw): DrawnCommand =>

@@ -9,13 +9,13 @@ import {
   commandEntry,
   effects,
   entryTimeMs,
-  executed,
+  executeJson,
   temporaryDirectory,
   writerIn,
 } from '../support.ts';
-import { applySteps, converted, fileOf, idOf, stepEntry, stepsOf } from './support.ts';
+import { applySteps, convertedBytes, fileOf, idOf, stepEntry, stepsOf } from './support.ts';
 
-const done = '[]';
+const success = '[]';
 
 const hashOf = (directory: string) => {
   const reader = openReader({ dataDirectory: directory, ...effects });
@@ -27,7 +27,7 @@ const hashOf = (directory: string) => {
 };
 
 const tables = (writer: Writer): string =>
-  executed(
+  executeJson(
     writer,
     [
       "SELECT group_concat(name, ' ') FROM sqlite_schema WHERE tbl_name NOT LIKE '\\_%' ESCAPE '\\'",
@@ -50,13 +50,13 @@ const sample = `
 test('a loaded file replaces the database, and later entries are applied to it', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { cluster: 'c1' });
-  executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
-  const bytes = converted(t, fileOf(t, sample));
+  executeJson(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
+  const bytes = convertedBytes(t, fileOf(t, sample));
   const steps = stepsOf(bytes);
   assert.ok(steps.length > 3);
   const end = steps.at(-1);
   assert.ok(end !== undefined);
-  assert.equal(applySteps(writer, steps.slice(0, -1)), done);
+  assert.equal(applySteps(writer, steps.slice(0, -1)), success);
   assert.match(tables(writer), /"old"/);
   const { appliedIndex, timeMs } = writer.state;
   const batch = writer.apply([
@@ -76,11 +76,11 @@ test('a loaded file replaces the database, and later entries are applied to it',
   );
   assert.equal(writer.state.timeMs, timeMs);
   assert.equal(
-    executed(writer, ['SELECT id, name, n FROM people ORDER BY id'], { render: 17 }),
+    executeJson(writer, ['SELECT id, name, n FROM people ORDER BY id'], { render: 17 }),
     '[{"columns":["id","name","n"],"types":["integer","text","real"],"values":[[1,"ada",1.5],[2,"bob",2],[3,"eve",0]]}]',
   );
   assert.match(
-    executed(
+    executeJson(
       writer,
       ["SELECT count(*) FROM docs WHERE docs MATCH 'quick'", 'PRAGMA user_version'],
       { render: 17 },
@@ -91,16 +91,18 @@ test('a loaded file replaces the database, and later entries are applied to it',
   const before = writer.state;
   writer.close();
   // The cluster id and the position are preserved.
-  const again = writerIn(t, directory, { cluster: 'c1' });
-  assert.deepEqual(again.state, before);
-  assert.equal(again.durableIndex(), before.appliedIndex);
+  const reopened = writerIn(t, directory, { cluster: 'c1' });
+  assert.deepEqual(reopened.state, before);
+  assert.equal(reopened.durableIndex(), before.appliedIndex);
 });
 
-/** Applies entries in batches that end where `cut` says, with restarts where `restart` says. */
-const applied = (
+/**
+ * Applies entries in batches that end where `endsBatch` says, with restarts where `restart` says.
+ */
+const applyInBatches = (
   t: Parameters<typeof writerIn>[0],
   entries: readonly CommittedEntry[],
-  cut: (index: number) => boolean,
+  endsBatch: (index: number) => boolean,
   restart: (index: number) => boolean,
 ) => {
   const directory = temporaryDirectory(t);
@@ -108,7 +110,7 @@ const applied = (
   let batch: CommittedEntry[] = [];
   for (const entry of entries) {
     batch.push(entry);
-    if (!cut(entry.index) && entry !== entries.at(-1)) continue;
+    if (!endsBatch(entry.index) && entry !== entries.at(-1)) continue;
     writer.apply(batch);
     batch = [];
     if (!restart(entry.index)) continue;
@@ -122,11 +124,11 @@ const applied = (
 };
 
 test('replicas agree on loads, whatever their batches and restarts are', (t) => {
-  const file = converted(t, fileOf(t, sample));
-  const other = converted(t, fileOf(t, 'CREATE TABLE z(a); INSERT INTO z VALUES (random())'));
+  const file = convertedBytes(t, fileOf(t, sample));
+  const other = convertedBytes(t, fileOf(t, 'CREATE TABLE z(a); INSERT INTO z VALUES (random())'));
   const entries: CommittedEntry[] = [];
-  const add = (make: (index: number) => CommittedEntry): number =>
-    entries.push(make(entries.length + 1));
+  const add = (createEntry: (index: number) => CommittedEntry): number =>
+    entries.push(createEntry(entries.length + 1));
   add((index) => commandEntry(index, ['CREATE TABLE w(x)']));
   let schemaIndex = 1;
   const load = (steps: readonly LoadStep[]): void => {
@@ -149,37 +151,37 @@ test('replicas agree on loads, whatever their batches and restarts are', (t) => 
   schemaIndex = entries.length - 1;
   add((index) => commandEntry(index, ["INSERT INTO people(name) VALUES ('z')"], { schemaIndex }));
   const never = (): boolean => false;
-  const one = applied(t, entries, never, never);
-  const each = applied(t, entries, () => true, never);
-  const restarted = applied(
+  const singleBatch = applyInBatches(t, entries, never, never);
+  const perEntry = applyInBatches(t, entries, () => true, never);
+  const restarted = applyInBatches(
     t,
     entries,
     () => true,
     () => true,
   );
-  const mixed = applied(
+  const mixed = applyInBatches(
     t,
     entries,
     (index) => index % 3 === 0,
     (index) => index % 6 === 0,
   );
-  assert.equal(one.state.appliedIndex, entries.length);
-  assert.equal(one.rows > 3, true);
-  for (const other of [each, restarted, mixed]) assert.deepEqual(other, one);
+  assert.equal(singleBatch.state.appliedIndex, entries.length);
+  assert.equal(singleBatch.rows > 3, true);
+  for (const other of [perEntry, restarted, mixed]) assert.deepEqual(other, singleBatch);
 });
 
 test('invalid chunks give a deterministic error and change nothing', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE old(x)']);
-  const bytes = converted(t, fileOf(t, sample));
+  executeJson(writer, ['CREATE TABLE old(x)']);
+  const bytes = convertedBytes(t, fileOf(t, sample));
   const steps = stepsOf(bytes);
   const [first, second] = steps;
   const end = steps.at(-1);
   assert.ok(first !== undefined && second !== undefined && end !== undefined);
   assert.match(applySteps(writer, [end]), /another load replaced it/);
   assert.match(applySteps(writer, [second]), /a chunk is missing/);
-  assert.equal(applySteps(writer, [first, first]), done);
+  assert.equal(applySteps(writer, [first, first]), success);
   assert.match(applySteps(writer, [end]), /a chunk is missing/);
   assert.match(applySteps(writer, stepsOf(bytes, 2).slice(0, 1)), /another load is in progress/);
   // One chunk does not match the digest.
@@ -190,24 +192,26 @@ test('invalid chunks give a deterministic error and change nothing', (t) => {
   assert.match(tables(writer), /"old"/);
   const later = entryTimeMs + 30_000;
   const another = stepsOf(bytes, 2);
-  assert.equal(applySteps(writer, another, later), done);
+  assert.equal(applySteps(writer, another, later), success);
   assert.match(tables(writer), /people/);
   // A repeated step has no effect.
-  executed(writer, ['DROP VIEW names']);
-  assert.equal(applySteps(writer, another.slice(-1), later), done);
+  executeJson(writer, ['DROP VIEW names']);
+  assert.equal(applySteps(writer, another.slice(-1), later), success);
   assert.doesNotMatch(tables(writer), /names/);
 });
 
 test('a file that extends the database needs an unbroken write lock since its copy was taken', (t) => {
-  const steps = stepsOf(converted(t, fileOf(t, sample)));
+  const steps = stepsOf(convertedBytes(t, fileOf(t, sample)));
   const lock: LoadStep = { kind: 'lock', load: idOf(1), user: '', requestId: '' };
   /** Entry 1 creates a table; the locks follow. Times are in seconds. */
   const load = (locks: readonly number[], baseIndex: number, sentAt: number): string => {
     const writer = writerIn(t, temporaryDirectory(t));
-    executed(writer, ['CREATE TABLE old(x)']);
+    executeJson(writer, ['CREATE TABLE old(x)']);
     for (const at of locks) applySteps(writer, [lock], entryTimeMs + at * 1000);
-    const based = steps.map((step) => (step.kind === 'database' ? { ...step, baseIndex } : step));
-    applySteps(writer, based, entryTimeMs + sentAt * 1000);
+    const rebasedSteps = steps.map((step) =>
+      step.kind === 'database' ? { ...step, baseIndex } : step,
+    );
+    applySteps(writer, rebasedSteps, entryTimeMs + sentAt * 1000);
     applySteps(writer, [{ ...lock, kind: 'abandon' }]);
     return tables(writer);
   };

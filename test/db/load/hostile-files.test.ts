@@ -8,12 +8,12 @@ import Database from 'better-sqlite3';
 import { convertFile } from '#db/load/convert-file.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { executed, temporaryDirectory, writerIn } from '../support.ts';
-import { applySteps, converted, fileOf, fileWith, stepsOf } from './support.ts';
+import { executeJson, temporaryDirectory, writerIn } from '../support.ts';
+import { applySteps, convertedBytes, fileOf, fileWith, stepsOf } from './support.ts';
 
 /** Edits sqlite_schema directly. */
-const craftFile = (make: string, changes: string) => (database: Database.Database) => {
-  database.exec(make);
+const craftFile = (setup: string, changes: string) => (database: Database.Database) => {
+  database.exec(setup);
   database.pragma('writable_schema = ON');
   database.exec(changes);
 };
@@ -22,20 +22,22 @@ const insertInto = (type: string, name: string, table: string, sql: string): str
   `INSERT INTO sqlite_schema VALUES ('${type}', '${name}', '${table}', 0, '${sql.replaceAll("'", "''")}')`;
 
 /** Each file, and its expected refusal. */
-const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>[1], RegExp]>> = {
+const hostileFiles: Readonly<
+  Record<string, readonly [make: Parameters<typeof fileOf>[1], RegExp]>
+> = {
   'a trigger that loads an extension': [
     "CREATE TABLE t(a); CREATE TRIGGER x AFTER INSERT ON t BEGIN SELECT load_extension('x'); END",
     /load_extension/,
   ],
-  'a trigger that never ends': [
+  'a trigger that calls total_changes()': [
     'CREATE TABLE t(a); CREATE TRIGGER x AFTER INSERT ON t BEGIN INSERT INTO t SELECT total_changes(); END',
     /total_changes/,
   ],
-  'a table in small letters, which a copy would leave out': [
+  'a table defined in lower case, which VACUUM would omit': [
     craftFile('CREATE TABLE t(a)', 'UPDATE sqlite_schema SET sql = lower(sql)'),
     /no statement that creates t\b/,
   ],
-  'a trigger under a name that is passed over': [
+  'a trigger with a name reserved by SQLite': [
     craftFile(
       'CREATE TABLE t(a)',
       insertInto(
@@ -47,7 +49,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     ),
     /refused|reserved|damaged/,
   ],
-  'a trigger that pretends to be on a table of ours': [
+  'a trigger that pretends to be on an internal table': [
     craftFile(
       'CREATE TABLE t(a)',
       insertInto(
@@ -59,11 +61,11 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     ),
     /load_extension|damaged|malformed/,
   ],
-  "a view of this program's own tables": [
+  'a view of internal tables': [
     'CREATE TABLE _stockade_meta(x); CREATE VIEW v AS SELECT * FROM _stockade_meta',
     /_stockade_meta/,
   ],
-  'a generated column with the time in it': [
+  'a generated column that uses the current time': [
     craftFile(
       "CREATE TABLE t(a, b AS (a || 'x'))",
       "UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a, b AS (current_timestamp))' WHERE name = 't'",
@@ -84,14 +86,14 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     ),
     /load_extension/,
   ],
-  'a virtual table of a module that is not offered': [
+  'a virtual table of an unavailable module': [
     craftFile(
       'CREATE TABLE t(a)',
       insertInto('table', 'd', 'd', 'CREATE VIRTUAL TABLE d USING dbstat(main)'),
     ),
     /dbstat/,
   ],
-  'a shadow table that computes': [
+  'a shadow table with a generated column': [
     (database) => {
       database.exec("CREATE VIRTUAL TABLE f USING fts5(x); INSERT INTO f VALUES ('a')");
       database.pragma('writable_schema = ON');
@@ -101,7 +103,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     },
     /f_content/,
   ],
-  'a trigger without a text, under the name of an index': [
+  'a trigger without SQL that has the name of an index': [
     craftFile(
       'CREATE TABLE t(a UNIQUE)',
       "INSERT INTO sqlite_schema SELECT 'trigger', name, 'x', rootpage, NULL FROM sqlite_schema WHERE type = 'index'",
@@ -115,14 +117,14 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     ),
     /no statement that creates g/,
   ],
-  'two views of one name': [
+  'two views with the same name': [
     craftFile(
       'CREATE VIEW v AS SELECT 1',
       insertInto('view', 'V', 'V', 'CREATE VIEW IF NOT EXISTS V AS SELECT 2'),
     ),
     /no statement that creates v/i,
   ],
-  'a virtual table under the name of the counters': [
+  'a virtual table named sqlite_sequence': [
     craftFile(
       'CREATE TABLE t(a)',
       insertInto(
@@ -149,7 +151,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
       CREATE TABLE f_content(id INTEGER PRIMARY KEY AUTOINCREMENT, c0)`,
     /f_content does not match/,
   ],
-  'a statement behind the statement': [
+  'a second statement after a definition': [
     craftFile(
       'CREATE TABLE t(a)',
       "UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a); ATTACH ''/tmp/x'' AS y' WHERE name = 't'",
@@ -161,7 +163,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     /rowids of its table t/,
   ],
   'rowids hidden by column names': ['CREATE TABLE t(rowid, _rowid_, oid)', /rowids of its table t/],
-  'a counter that is no number': [
+  'a counter that is not a number': [
     "CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t VALUES (1); UPDATE sqlite_sequence SET seq = 'x'",
     /counter/,
   ],
@@ -169,18 +171,18 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f(f, rank) VALUES ('CrisisMerge', '1999')",
     /index f is out of segments/,
   ],
-  'the same setting under a key that goes on behind a NUL': [
+  'a full-text setting whose key contains a NUL': [
     "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f_config VALUES ('crisismerge' || char(0), 1999)",
     /index f .* unsupported settings/,
   ],
-  'a name that is no UTF-8': [
+  'a name that is not UTF-8': [
     craftFile(
       'CREATE TABLE t(aQ)',
       "UPDATE sqlite_schema SET sql = replace(sql, 'Q', CAST(x'ff' AS TEXT))",
     ),
     /definition of t .* not UTF-8/,
   ],
-  'a table under our prefix that no DROP can name, with an index under a name of ours': [
+  'an undroppable table with a reserved prefix and a reserved index name': [
     craftFile(
       'CREATE TABLE _stockade_Q(a PRIMARY KEY, b) WITHOUT ROWID; CREATE INDEX _stockade_meta ON _stockade_Q(b)',
       `UPDATE sqlite_schema SET (name, tbl_name, sql) = (SELECT replace(name, 'Q', odd),
@@ -207,7 +209,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     },
     /index f is out of segments/,
   ],
-  'a foreign key to what an index keeps for itself': [
+  'a foreign key to a shadow table': [
     'CREATE VIRTUAL TABLE f USING fts5(a); CREATE TABLE t(a REFERENCES f_data(id))',
     /foreign key/,
   ],
@@ -231,35 +233,38 @@ const refusalOf = (context: TestContext, path: string): string => {
     assert.equal(error.details.applied, 'no');
     return error.message;
   }
-  return 'taken';
+  return 'accepted';
 };
 
-for (const [what, [make, reason]] of Object.entries(hostile)) {
-  test(`LOAD-05 ${what} is refused both before and after replication`, (t) => {
-    const path = fileOf(t, make);
+for (const [description, [setup, reason]] of Object.entries(hostileFiles)) {
+  test(`LOAD-05 ${description} is refused both before and after replication`, (t) => {
+    const path = fileOf(t, setup);
     const bytes = readFileSync(path);
     assert.match(refusalOf(t, path), reason);
     const states = [1, 2].map(() => {
       const writer = writerIn(t, temporaryDirectory(t));
-      executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
-      const reported = applySteps(writer, stepsOf(bytes));
-      const left = executed(writer, ['SELECT count(*) FROM old'], { render: 17 });
+      executeJson(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
+      const outcome = applySteps(writer, stepsOf(bytes));
+      const oldRows = executeJson(writer, ['SELECT count(*) FROM old'], { render: 17 });
       const chain = Buffer.from(writer.state.outcomeChain).toString('hex');
-      return { reported, left, chain };
+      return { outcome, oldRows, chain };
     });
     assert.deepEqual(states[1], states[0]);
     // An index is compared with its table only before a file is replicated.
-    if (what === 'an index that lacks a row') return;
-    assert.match(states[0]?.reported ?? '', /the database file is refused/);
-    assert.match(states[0]?.left ?? '', /\[\[1\]\]/);
+    if (description === 'an index that lacks a row') return;
+    assert.match(states[0]?.outcome ?? '', /the database file is refused/);
+    assert.match(states[0]?.oldRows ?? '', /\[\[1\]\]/);
   });
 }
 
 test("LOAD-05 a column generated from 'now' loads, but accepts no rows, as in SQLite", (t) => {
   const path = fileOf(t, "CREATE TABLE t(a, b AS (datetime('now')))");
   const writer = writerIn(t, temporaryDirectory(t));
-  applySteps(writer, stepsOf(converted(t, path)));
-  assert.match(executed(writer, ['INSERT INTO t VALUES (1)']), /non-deterministic use of datetime/);
+  applySteps(writer, stepsOf(convertedBytes(t, path)));
+  assert.match(
+    executeJson(writer, ['INSERT INTO t VALUES (1)']),
+    /non-deterministic use of datetime/,
+  );
 });
 
 const validFile = (t: TestContext): Buffer =>
@@ -279,20 +284,20 @@ test('LOAD-01 a file truncated at any page is refused', (t) => {
 
 test('LOAD-02 LOAD-04 a wrong magic, page size or page count is refused', (t) => {
   const bytes = validFile(t);
-  const changed = (at: number, ...values: number[]): string => {
+  const patchedFile = (at: number, ...values: number[]): string => {
     const copy = Buffer.from(bytes);
     copy.set(values, at);
     return fileWith(t, copy);
   };
   for (const [detail, path] of [
-    ['magic', changed(0, 0x73)],
-    ['page size 0', changed(16, 0, 0)],
-    ['page size 1000', changed(16, 3, 232)],
-    ['page size 512', changed(16, 2, 0)],
-    ['four thousand million pages', changed(28, 255, 255, 255, 255)],
-    ['no pages', changed(100, 0)],
-    ['a later format', changed(18, 3, 3)],
-    ['payload fractions', changed(21, 1, 2, 3)],
+    ['magic', patchedFile(0, 0x73)],
+    ['page size 0', patchedFile(16, 0, 0)],
+    ['page size 1000', patchedFile(16, 3, 232)],
+    ['page size 512', patchedFile(16, 2, 0)],
+    ['four thousand million pages', patchedFile(28, 255, 255, 255, 255)],
+    ['no pages', patchedFile(100, 0)],
+    ['a later format', patchedFile(18, 3, 3)],
+    ['payload fractions', patchedFile(21, 1, 2, 3)],
   ] as const) {
     assert.match(refusalOf(t, path), /refused/, detail);
   }
@@ -305,9 +310,9 @@ test('LOAD-05 a file with modified pages is refused unless it is still valid', (
     const copy = Buffer.from(bytes);
     copy[at] = 0xff ^ (copy[at] ?? 0);
     const path = fileWith(t, copy);
-    const reported = refusalOf(t, path);
-    if (reported === 'taken') continue;
-    assert.match(reported, /refused/);
+    const outcome = refusalOf(t, path);
+    if (outcome === 'accepted') continue;
+    assert.match(outcome, /refused/);
     refused += 1;
   }
   assert.ok(refused > 3);
@@ -324,9 +329,9 @@ test('LOAD-03 a file in WAL mode is accepted, and other page sizes are converted
   });
   const header = readFileSync(path);
   assert.deepEqual([header[18], header[19]], [2, 2]);
-  const made = new Database(fileWith(t, converted(t, path)), { readonly: true });
-  t.after(() => made.close());
-  assert.deepEqual(made.prepare('SELECT a FROM t').pluck().all(), [1, 2]);
+  const result = new Database(fileWith(t, convertedBytes(t, path)), { readonly: true });
+  t.after(() => result.close());
+  assert.deepEqual(result.prepare('SELECT a FROM t').pluck().all(), [1, 2]);
   for (const [name, value] of [
     ['page_size', 4096],
     ['auto_vacuum', 0],
@@ -334,7 +339,7 @@ test('LOAD-03 a file in WAL mode is accepted, and other page sizes are converted
     ['journal_mode', 'delete'],
     ['integrity_check', 'ok'],
   ] as const) {
-    assert.equal(made.pragma(name, { simple: true }), value, name);
+    assert.equal(result.pragma(name, { simple: true }), value, name);
   }
 });
 
@@ -343,11 +348,11 @@ test('LOAD-06 statistics and internal tables are removed without a trace', (t) =
     t,
     "CREATE TABLE t(a); CREATE INDEX i ON t(a); INSERT INTO t VALUES (1); ANALYZE; CREATE TABLE _stockade_secret(x); INSERT INTO _stockade_secret VALUES ('of another cluster'); CREATE INDEX _stockade_i ON _stockade_secret(x)",
   );
-  const bytes = converted(t, path);
+  const bytes = convertedBytes(t, path);
   assert.equal(bytes.includes('of another cluster'), false);
-  const made = new Database(fileWith(t, bytes), { readonly: true });
-  t.after(() => made.close());
-  assert.deepEqual(made.prepare('SELECT name FROM sqlite_schema ORDER BY 1').pluck().all(), [
+  const result = new Database(fileWith(t, bytes), { readonly: true });
+  t.after(() => result.close());
+  assert.deepEqual(result.prepare('SELECT name FROM sqlite_schema ORDER BY 1').pluck().all(), [
     'i',
     't',
   ]);
@@ -366,17 +371,17 @@ test('shadow tables from older SQLite versions and other tools are accepted', (t
           WHERE name = 'f_data'`,
     ),
   );
-  assert.equal(refusalOf(t, path), 'taken');
+  assert.equal(refusalOf(t, path), 'accepted');
 });
 
 test('a full-text index with many empty levels from an older SQLite is accepted', (t) => {
   // The cookie, 1,158 empty levels, then the write counter.
   const structure = `x'0000000089060000${'0000'.repeat(1158)}'`;
-  const make = `CREATE VIRTUAL TABLE f USING fts5(a); UPDATE f_data SET block = ${structure} WHERE id = 10`;
-  assert.equal(refusalOf(t, fileOf(t, make)), 'taken');
+  const setup = `CREATE VIRTUAL TABLE f USING fts5(a); UPDATE f_data SET block = ${structure} WHERE id = 10`;
+  assert.equal(refusalOf(t, fileOf(t, setup)), 'accepted');
 });
 
-test('a file that was not converted, with a table under our prefix, is refused in the log', (t) => {
+test('an unconverted file with a reserved table name is refused when it is applied', (t) => {
   const bytes = readFileSync(fileOf(t, 'CREATE TABLE _stockade_meta(a)'));
   const writer = writerIn(t, temporaryDirectory(t));
   assert.match(applySteps(writer, stepsOf(bytes)), /_stockade_meta is reserved/);

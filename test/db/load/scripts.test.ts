@@ -12,15 +12,15 @@ import { readScript } from '#db/load/read-script.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { built as builtIn, fileOf } from './support.ts';
+import { buildFromScript, fileOf } from './support.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'stockade-dump-'));
 after(() => rmSync(root, { recursive: true }));
 
-const built = (script: string | Buffer, chunkBytes?: number): string =>
-  builtIn({ after }, script, chunkBytes);
+const buildDatabase = (script: string | Buffer, chunkBytes?: number): string =>
+  buildFromScript({ after }, script, chunkBytes);
 
-const within = <Result>(path: string, work: (engine: Engine) => Result): Result => {
+const withEngine = <Result>(path: string, work: (engine: Engine) => Result): Result => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
     return work(engine);
@@ -32,13 +32,13 @@ const within = <Result>(path: string, work: (engine: Engine) => Result): Result 
 const dumpOf = (engine: Engine): string => [...dumpSql(engine, [])].join('');
 const rowsOf = (engine: Engine, text: string) => engine.prepare(text).all(noBindings, true);
 
-/** Processes a script as the server does. */
-const converted = (path: string): string => {
+/** Converts a database file as the server does, and returns the path of the result. */
+const convert = (path: string): string => {
   convertFile(path, `${path}.converted`, systemFiles);
   return `${path}.converted`;
 };
 
-const everything = `
+const allObjectKinds = `
   CREATE TABLE "t;'"(id INTEGER PRIMARY KEY AUTOINCREMENT, a /* ; */, g AS (id + 1));
   INSERT INTO "t;'"(a) VALUES('it''s; -- ü€😀'), (x'00ff'), (9223372036854775807),
     (-9223372036854775808), (-1.5e300), ('a' || char(0) || 'b'), (';\nEND;\nCOMMIT;'), (NULL), (1);
@@ -55,36 +55,40 @@ const everything = `
   CREATE TRIGGER noted AFTER INSERT ON parent BEGIN
     SELECT CASE WHEN 1 THEN '; END;' END; INSERT INTO child VALUES(new.id); END;`;
 
-const writtenBy = (write: (engine: Engine) => string): string =>
-  within(':memory:', (engine) => {
-    engine.execute(everything);
+const dumpSampleWith = (write: (engine: Engine) => string): string =>
+  withEngine(':memory:', (engine) => {
+    engine.execute(allObjectKinds);
     return write(engine);
   });
 
-const own = writtenBy(dumpOf);
+const referenceDump = dumpSampleWith(dumpOf);
 
-const assertWhole = (path: string): void =>
-  within(converted(path), (engine) => {
-    assert.deepEqual(dumpOf(engine).split('\n').sort(), own.split('\n').sort());
+const assertMatchesSample = (path: string): void =>
+  withEngine(convert(path), (engine) => {
+    assert.deepEqual(dumpOf(engine).split('\n').sort(), referenceDump.split('\n').sort());
     assert.deepEqual(rowsOf(engine, "SELECT rowid FROM f('hello')"), [[42n]]);
     assert.deepEqual(rowsOf(engine, "SELECT rowid FROM shown('words')"), [[7n]]);
     assert.deepEqual(rowsOf(engine, 'SELECT seq FROM sqlite_sequence'), [[9n]]);
   });
 
 test('a dump reproduces the database for any chunk size', () => {
-  assertWhole(built(own));
+  assertMatchesSample(buildDatabase(referenceDump));
   for (const chunkBytes of [1, 2, 3, 5, 7, 64]) {
-    assert.equal(within(built(own, chunkBytes), dumpOf), own, `chunks of ${chunkBytes}`);
+    assert.equal(
+      withEngine(buildDatabase(referenceDump, chunkBytes), dumpOf),
+      referenceDump,
+      `chunks of ${chunkBytes}`,
+    );
   }
 });
 
 test('a chunk boundary inside a string, comment or trigger does not end the statement', () => {
   const dump = `BEGIN;CREATE TABLE t(a);-- ;\n/* ; */INSERT INTO t VALUES('😀'';'),(x'3b');
     CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT 1; SELECT 2; END;COMMIT`;
-  const whole = within(built(dump), dumpOf);
-  assert.match(whole, /'😀'';'.*X'3B'.*SELECT 2; END;/s);
+  const expected = withEngine(buildDatabase(dump), dumpOf);
+  assert.match(expected, /'😀'';'.*X'3B'.*SELECT 2; END;/s);
   for (let cut = 1; cut < Buffer.byteLength(dump); cut++) {
-    assert.equal(within(built(dump, cut), dumpOf), whole, `cut at ${cut}`);
+    assert.equal(withEngine(buildDatabase(dump, cut), dumpOf), expected, `cut at ${cut}`);
   }
 });
 
@@ -113,7 +117,7 @@ const foreignDump = (engine: Engine, writer: 'rqlite' | 'sqlite3' | 'vacuumed'):
 
 for (const writer of ['rqlite', 'sqlite3', 'vacuumed'] as const) {
   test(`shadow tables, and counters before their table, give the same database (${writer})`, () => {
-    assertWhole(built(writtenBy((engine) => foreignDump(engine, writer))));
+    assertMatchesSample(buildDatabase(dumpSampleWith((engine) => foreignDump(engine, writer))));
   });
 }
 
@@ -150,9 +154,13 @@ test('SQL that reaches outside the database or corrupts it is refused, and no ot
   ];
   for (const text of hostile) {
     const dump = `PRAGMA writable_schema=ON; BEGIN;\nCREATE TABLE t(a);\n${text};\nCOMMIT;`;
-    assert.throws(() => converted(built(dump)), /line [34] of the SQL text|file is refused/, text);
+    assert.throws(
+      () => convert(buildDatabase(dump)),
+      /line [34] of the SQL text|file is refused/,
+      text,
+    );
   }
-  assert.throws(() => built(`BEGIN; COMMIT;\nVACUUM INTO '${other}';`), refusal(2));
+  assert.throws(() => buildDatabase(`BEGIN; COMMIT;\nVACUUM INTO '${other}';`), refusal(2));
   assert.deepEqual(readdirSync(directory), []);
 });
 
@@ -160,7 +168,7 @@ test('a dump that is cut off anywhere before its COMMIT is refused', () => {
   const dump = "BEGIN;\nCREATE TABLE t(a);\nINSERT INTO t VALUES('x;\nCOMMIT;');\nCOMMIT";
   for (let end = 'BEGIN'.length; end < dump.length; end++) {
     assert.throws(
-      () => built(dump.slice(0, end)),
+      () => buildDatabase(dump.slice(0, end)),
       /line \d of the SQL text: .*truncated/,
       String(end),
     );
@@ -170,32 +178,35 @@ test('a dump that is cut off anywhere before its COMMIT is refused', () => {
 test('an error names the first line of its statement, also after multi-line strings', () => {
   const dump = `BEGIN;\nCREATE TABLE t(a UNIQUE);\nINSERT INTO t VALUES('\n\n');\n-- c\n
     INSERT INTO t VALUES('\n\n');\nCOMMIT;`;
-  for (const bytes of [1, 7, 1000]) assert.throws(() => built(dump, bytes), refusal(8, /UNIQUE/));
+  for (const bytes of [1, 7, 1000])
+    assert.throws(() => buildDatabase(dump, bytes), refusal(8, /UNIQUE/));
   const latin = Buffer.from('BEGIN;\nCREATE TABLE ü(a);', 'latin1');
-  assert.throws(() => built(latin, 1), refusal(2, /UTF-8/));
+  assert.throws(() => buildDatabase(latin, 1), refusal(2, /UTF-8/));
 });
 
 test('a BLOB larger than the request limit is loaded', () => {
   const dump = (values: string): string =>
     `BEGIN; CREATE TABLE t(a);\nINSERT INTO t VALUES(${values});\nCOMMIT;`;
-  const path = built(dump(`X'${'AB'.repeat(8_000_000)}'`));
+  const path = buildDatabase(dump(`X'${'AB'.repeat(8_000_000)}'`));
   assert.deepEqual(
-    within(path, (engine) => rowsOf(engine, 'SELECT length(a) FROM t')),
+    withEngine(path, (engine) => rowsOf(engine, 'SELECT length(a) FROM t')),
     [[8_000_000n]],
   );
 });
 
 test('a UTF-16 database file becomes a UTF-8 one with the same content', (t) => {
   for (const encoding of ['UTF-16le', 'UTF-16be']) {
-    assertWhole(fileOf(t, `PRAGMA encoding = '${encoding}'; ${everything}`));
+    assertMatchesSample(fileOf(t, `PRAGMA encoding = '${encoding}'; ${allObjectKinds}`));
   }
 });
 
 test('a dump may have a byte order mark, be UTF-16, or hold text that is not UTF-8', () => {
-  assertWhole(built(`\ufeff${own}`));
-  assertWhole(built(Buffer.from(`\ufeff${own}`, 'utf16le'), 33));
-  const path = built(Buffer.from("CREATE TABLE t(a); INSERT INTO t VALUES('ü''x')", 'latin1'));
-  const rows = within(path, (engine) => rowsOf(engine, 'SELECT hex(a), typeof(a) FROM t'));
+  assertMatchesSample(buildDatabase(`\ufeff${referenceDump}`));
+  assertMatchesSample(buildDatabase(Buffer.from(`\ufeff${referenceDump}`, 'utf16le'), 33));
+  const path = buildDatabase(
+    Buffer.from("CREATE TABLE t(a); INSERT INTO t VALUES('ü''x')", 'latin1'),
+  );
+  const rows = withEngine(path, (engine) => rowsOf(engine, 'SELECT hex(a), typeof(a) FROM t'));
   assert.deepEqual(rows, [['FC2778', 'text']]);
 });
 
@@ -210,7 +221,7 @@ test('a short dump is one request, without statistics, that keeps the counters o
     INSERT INTO sqlite_sequence(rowid,name,seq) VALUES(1,'t',7); COMMIT;`);
   const removal = "DELETE FROM sqlite_sequence WHERE name = 't'";
   assert.deepEqual(request?.split(';\n'), ['BEGIN', create, removal, counter, 'COMMIT']);
-  assert.equal(requestOf(writtenBy((engine) => foreignDump(engine, 'sqlite3'))), undefined);
+  assert.equal(requestOf(dumpSampleWith((engine) => foreignDump(engine, 'sqlite3'))), undefined);
 });
 
 test('statements that only resemble those of a dump are left for SQLite', () => {
@@ -231,8 +242,8 @@ test('text without a transaction that stops inside a statement is refused before
 });
 
 test('the dump of an empty database loads', () => {
-  const dump = within(':memory:', dumpOf);
-  assert.equal(within(converted(built(dump)), dumpOf), dump);
+  const dump = withEngine(':memory:', dumpOf);
+  assert.equal(withEngine(convert(buildDatabase(dump)), dumpOf), dump);
   assert.equal(requestOf(dump), '');
 });
 
@@ -243,35 +254,36 @@ test('a file loads although a full-text index lags behind its content table', (t
     INSERT INTO c VALUES('x')`,
   );
   assert.equal(
-    within(converted(path), (engine) => engine.value('SELECT b FROM c')),
+    withEngine(convert(path), (engine) => engine.value('SELECT b FROM c')),
     'x',
   );
 });
 
 test('pragmas are treated as in a request', () => {
-  const path = built(`PRAGMA locking_mode=EXCLUSIVE; PRAGMA busy_timeout=5; CREATE TABLE t(a);
+  const path =
+    buildDatabase(`PRAGMA locking_mode=EXCLUSIVE; PRAGMA busy_timeout=5; CREATE TABLE t(a);
     PRAGMA main.user_version=3; PRAGMA integrity_check;`);
   assert.equal(
-    within(path, (engine) => engine.value('PRAGMA user_version')),
+    withEngine(path, (engine) => engine.value('PRAGMA user_version')),
     3,
   );
   const edit = 'CREATE TABLE t(a); PRAGMA main.writable_schema=ON; DELETE FROM sqlite_schema;';
-  assert.throws(() => built(edit), /may not be modified/);
+  assert.throws(() => buildDatabase(edit), /may not be modified/);
 });
 
 test('NULL in a NOT NULL column loads from a file, hides no damage, and is not dumped', () => {
-  const redefined = (columns: string): string => {
-    const path = built(`CREATE TABLE t(a, b);
+  const redefineColumns = (columns: string): string => {
+    const path = buildDatabase(`CREATE TABLE t(a, b);
       INSERT INTO t VALUES ${'(NULL, NULL), '.repeat(150)} (1, 1);`);
-    within(path, (engine) =>
+    withEngine(path, (engine) =>
       engine.executeWithoutDefensive(`PRAGMA writable_schema = ON;
         UPDATE sqlite_schema SET sql = 'CREATE TABLE t(${columns})'`),
     );
     return path;
   };
-  within(converted(redefined('a NOT NULL, b')), (engine) => {
+  withEngine(convert(redefineColumns('a NOT NULL, b')), (engine) => {
     assert.equal(engine.value("SELECT count(*) FROM t WHERE typeof(a) = 'null'"), 150);
     assert.throws(() => dumpOf(engine), /NULL in its NOT NULL column a/);
   });
-  assert.throws(() => converted(redefined('a NOT NULL, b TEXT')), /NUMERIC value in t\.b/);
+  assert.throws(() => convert(redefineColumns('a NOT NULL, b TEXT')), /NUMERIC value in t\.b/);
 });

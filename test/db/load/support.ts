@@ -13,31 +13,37 @@ import { systemFiles } from '#io/file-system.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { decodeOutcome } from '#protocol/outcome.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
-import { type Ending, entryTimeMs, resultsText, seedOf, temporaryDirectory } from '../support.ts';
+import {
+  type CleanupScope,
+  entryTimeMs,
+  resultsText,
+  seedOf,
+  temporaryDirectory,
+} from '../support.ts';
 
 /** A database file made by these statements, in a directory that is removed when the test ends. */
 export const fileOf = (
-  context: Ending,
-  make: string | ((database: Database.Database) => void),
+  context: CleanupScope,
+  setup: string | ((database: Database.Database) => void),
 ): string => {
   const path = join(temporaryDirectory(context), 'file.sqlite');
   const database = new Database(path);
   database.unsafeMode();
-  if (typeof make === 'string') database.exec(make);
-  else make(database);
+  if (typeof setup === 'string') database.exec(setup);
+  else setup(database);
   database.close();
   return path;
 };
 
 /** Converts a file as the server does before replication. */
-export const converted = (context: Ending, path: string): Buffer => {
-  const made = join(temporaryDirectory(context), 'made.sqlite');
-  convertFile(path, made, systemFiles);
-  return readFileSync(made);
+export const convertedBytes = (context: CleanupScope, path: string): Buffer => {
+  const outputPath = join(temporaryDirectory(context), 'made.sqlite');
+  convertFile(path, outputPath, systemFiles);
+  return readFileSync(outputPath);
 };
 
 /** Writes bytes to a file of their own. */
-export const fileWith = (context: Ending, bytes: Uint8Array): string => {
+export const fileWith = (context: CleanupScope, bytes: Uint8Array): string => {
   const path = join(temporaryDirectory(context), 'bytes.sqlite');
   writeFileSync(path, bytes, { mode: 0o600 });
   return path;
@@ -46,7 +52,7 @@ export const fileWith = (context: Ending, bytes: Uint8Array): string => {
 /** A load id. */
 export const idOf = (number: number): Buffer => Buffer.alloc(16, number);
 
-const who = { user: 'ada', requestId: 'r' };
+const requester = { user: 'ada', requestId: 'r' };
 
 /** The steps of a load, in chunks of this size. */
 export const stepsOf = (bytes: Uint8Array, id = 1, chunkBytes = 10_000): readonly LoadStep[] => {
@@ -54,10 +60,13 @@ export const stepsOf = (bytes: Uint8Array, id = 1, chunkBytes = 10_000): readonl
   const steps: LoadStep[] = [];
   for (let at = 0; at < bytes.length; at += chunkBytes) {
     const data = bytes.subarray(at, at + chunkBytes);
-    steps.push({ ...who, load, kind: 'chunk', bytes: at, data });
+    steps.push({ ...requester, load, kind: 'chunk', bytes: at, data });
   }
   const digest = createHash('sha256').update(bytes).digest();
-  return [...steps, { ...who, load, kind: 'database', bytes: bytes.length, digest, baseIndex: 0 }];
+  return [
+    ...steps,
+    { ...requester, load, kind: 'database', bytes: bytes.length, digest, baseIndex: 0 },
+  ];
 };
 
 /** A step as a committed entry. */
@@ -78,14 +87,18 @@ export const applySteps = (writer: Writer, steps: readonly LoadStep[], timeMs?: 
   let last = '';
   for (const step of steps) {
     const entry = stepEntry(writer.state.appliedIndex + 1, step, timeMs);
-    const [finished] = writer.apply([entry]).outcomes;
-    last = finished === undefined ? 'none' : resultsText(decodeOutcome(finished.outcome));
+    const [result] = writer.apply([entry]).outcomes;
+    last = result === undefined ? 'none' : resultsText(decodeOutcome(result.outcome));
   }
   return last;
 };
 
 /** The path of a new database on which a script has run, read in chunks of this size. */
-export const built = (context: Ending, script: string | Buffer, chunkBytes = 65_536): string => {
+export const buildFromScript = (
+  context: CleanupScope,
+  script: string | Buffer,
+  chunkBytes = 65_536,
+): string => {
   const bytes = Buffer.from(script);
   const chunks = Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, at) =>
     bytes.subarray(at * chunkBytes, (at + 1) * chunkBytes),

@@ -6,22 +6,22 @@ import type { ContentHash } from '#db/reader/reader.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import {
   commandEntry,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
+  type TestStatement,
   temporaryDirectory,
-  type Written,
   writerIn,
 } from '#test/db/support.ts';
 import { startReaderProcess } from '#workers/reader/reader-process.ts';
 import { hashContent, snapshotOpen } from '#workers/reader/reader-rpc.ts';
 
 /** Executes each statement as a separate command and hashes the database. */
-const hashAfter = (t: TestContext, statements: readonly Written[]): ContentHash => {
+const hashAfter = (t: TestContext, statements: readonly TestStatement[]): ContentHash => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   for (const statement of statements) {
-    assert.doesNotMatch(executed(writer, [statement]), /error/);
+    assert.doesNotMatch(executeJson(writer, [statement]), /error/);
   }
   return readerIn(t, directory).contentHash();
 };
@@ -29,7 +29,7 @@ const hashAfter = (t: TestContext, statements: readonly Written[]): ContentHash 
 const table = 'CREATE TABLE t(a, b)';
 
 test('any difference in value, type, rowid, column order or schema changes the hash', (t) => {
-  const variants: readonly (readonly Written[])[] = [
+  const variants: readonly (readonly TestStatement[])[] = [
     [table],
     [table, 'INSERT INTO t VALUES(1, NULL)'],
     [table, 'INSERT INTO t VALUES(1.0, NULL)'],
@@ -68,12 +68,12 @@ test('the digest follows the documented format', (t) => {
     bytes.writeBigInt64BE(value, 1);
     return bytes;
   };
-  const sized = (code: number, bytes: Buffer): Buffer => {
+  const withLength = (code: number, bytes: Buffer): Buffer => {
     const head = Buffer.alloc(9, code);
     head.writeBigUInt64BE(BigInt(bytes.length), 1);
     return Buffer.concat([head, bytes]);
   };
-  const text = (value: string): Buffer => sized(3, Buffer.from(value));
+  const text = (value: string): Buffer => withLength(3, Buffer.from(value));
   const half = Buffer.alloc(9, 2);
   half.writeDoubleBE(0.5, 1);
   const rows = sha(
@@ -82,7 +82,7 @@ test('the digest follows the documented format', (t) => {
     text('é'),
     integer(2n),
     half,
-    sized(4, Buffer.from([255])),
+    withLength(4, Buffer.from([255])),
   );
   assert.deepEqual(tables, [{ name: 't', rows: 2, digest: rows }]);
   assert.equal(schemaDigest, sha(text('table'), text('t'), text('t'), text(table)));
@@ -125,12 +125,12 @@ test('batching does not affect the hash, even with full-text and R-tree tables',
       writer.apply(entries.slice(at, at + batch));
     }
     const reader = readerIn(t, directory);
-    assert.match(queried(reader, ['SELECT b FROM sums']), /integer overflow/);
+    assert.match(queryJson(reader, ['SELECT b FROM sums']), /integer overflow/);
     return reader.contentHash();
   };
-  const one = hashOf(1);
+  const unbatched = hashOf(1);
   assert.deepEqual(
-    one.tables.map(({ name, rows }) => [name, rows]),
+    unbatched.tables.map(({ name, rows }) => [name, rows]),
     [
       ['boxes', 60],
       ['odd', 60],
@@ -139,38 +139,38 @@ test('batching does not affect the hash, even with full-text and R-tree tables',
       ['words', 60],
     ],
   );
-  assert.equal(one.appliedIndex, 62);
-  assert.deepEqual(hashOf(17), one);
+  assert.equal(unbatched.appliedIndex, 62);
+  assert.deepEqual(hashOf(17), unbatched);
 });
 
 test('a reader process returns the hash at its applied index while the writer is open', async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [table]);
-  executed(writer, ['INSERT INTO t VALUES(1, 2)']);
-  const here = readerIn(t, directory);
-  const before = here.contentHash();
+  executeJson(writer, [table]);
+  executeJson(writer, ['INSERT INTO t VALUES(1, 2)']);
+  const localReader = readerIn(t, directory);
+  const before = localReader.contentHash();
   const ready = Promise.withResolvers<void>();
   const reader = startReaderProcess(
     { directory, doubleQuotedStrings: false },
     {
       onReady: ready.resolve,
       onFailed: (reason) => ready.reject(new Error(reason)),
-      onExit: () => ready.reject(new Error('it ended')),
+      onExit: () => ready.reject(new Error('the reader exited')),
     },
   );
   t.after(() => reader.kill());
   await ready.promise;
-  const hashed = async () => {
+  const requestHash = async () => {
     const response = await reader.channel.request(hashContent, undefined);
     assert.ok(response.kind === 'content');
     return response.content;
   };
   const snapshots: number[] = [];
   reader.channel.on(snapshotOpen, ({ appliedIndex }) => snapshots.push(appliedIndex));
-  assert.deepEqual(await hashed(), before);
-  executed(writer, ['UPDATE t SET b = 3']);
-  const after = await hashed();
+  assert.deepEqual(await requestHash(), before);
+  executeJson(writer, ['UPDATE t SET b = 3']);
+  const after = await requestHash();
   assert.deepEqual(snapshots, [before.appliedIndex, after.appliedIndex]);
   assert.equal(after.appliedIndex, before.appliedIndex + 1);
   assert.equal(after.outcomeChain, Buffer.from(writer.state.outcomeChain).toString('hex'));

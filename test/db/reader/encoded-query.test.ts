@@ -2,16 +2,16 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
-import { RowsText } from '#db/sqlite/results.ts';
+import { RowsEncoder } from '#db/sqlite/results.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { effects, executed, queried, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { effects, executeJson, queryJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-type Options = Parameters<typeof queried>[2];
+type Options = Parameters<typeof queryJson>[2];
 
 const setUp = (t: TestContext, rows: number) => {
   const dataDirectory = temporaryDirectory(t);
   const writer = writerIn(t, dataDirectory);
-  const write = (text: string): void => assert.doesNotMatch(executed(writer, [text]), /error/);
+  const write = (text: string): void => assert.doesNotMatch(executeJson(writer, [text]), /error/);
   write(`CREATE TABLE t(id INTEGER PRIMARY KEY, s TEXT COLLATE NOCASE, n INTEGER,
       j TEXT AS (json_array(id)));
     CREATE INDEX by_n ON t(n);
@@ -21,32 +21,32 @@ const setUp = (t: TestContext, rows: number) => {
   const clock = { ...effects.clock, monotonicMs: () => 1 };
   const reader = openReader({ dataDirectory, ...effects, clock });
   t.after(() => reader.close());
-  const { mock } = t.mock.method(RowsText.prototype, 'addEncoded');
-  const all = t.mock.method(RowsText.prototype, 'addAll').mock;
+  const { mock } = t.mock.method(RowsEncoder.prototype, 'addEncoded');
+  const addAllMock = t.mock.method(RowsEncoder.prototype, 'addAll').mock;
   let texts = 0;
   const read = (text: string, id = 170n, options: Options = {}) =>
-    queried(reader, [[text, id]], { rowsMax: 10_000, ...options });
+    queryJson(reader, [[text, id]], { rowsMax: 10_000, ...options });
   return {
     write,
     /** Makes the text unique and runs it often enough to qualify for encoding. */
     warm: (text: string): string => {
-      const own = `/*${texts++}*/${text}`;
-      for (let run = 0; run < 3; run++) read(own);
-      return own;
+      const uniqueText = `/*${texts++}*/${text}`;
+      for (let run = 0; run < 3; run++) read(uniqueText);
+      return uniqueText;
     },
     /** Asserts that the result is correct, and returns whether SQLite encoded it. */
     encodes: (text: string, id?: bigint, options?: Options): boolean => {
       const expected = read(`/*${texts++}*/${text}`, id, options);
-      const before = mock.callCount() - all.callCount();
+      const before = mock.callCount() - addAllMock.callCount();
       assert.equal(read(text, id, options), expected, text);
-      return mock.callCount() - all.callCount() > before;
+      return mock.callCount() - addAllMock.callCount() > before;
     },
   };
 };
 
 const range = 'SELECT id, s, n FROM t WHERE id <= ?';
 
-const fit = [
+const encodableQueries = [
   range,
   `${range} ORDER BY id DESC -- backwards`,
   `${range} ORDER BY 2 DESC, n LIMIT 50 OFFSET 3`,
@@ -55,7 +55,7 @@ const fit = [
   'SELECT a.s, b.s FROM t a LEFT JOIN t b ON b.id = a.n WHERE a.id <= :id',
 ];
 
-const unfit = [
+const fallbackQueries = [
   'SELECT j FROM t WHERE id <= ?',
   'SELECT s FROM mixed',
   'SELECT id, n + 1 FROM t WHERE id <= ?',
@@ -64,7 +64,7 @@ const unfit = [
   'SELECT s FROM t WHERE id = ?',
 ];
 
-const fitValues = [
+const encodableValues = [
   'NULL',
   '9223372036854775807',
   "'<&>' || char(8232, 8233, 128512, 65279)",
@@ -73,13 +73,13 @@ const fitValues = [
   `'{"a":[1]}'`,
 ];
 
-const unfitValues = ['1.5', '1e300', '-1e999', '1e-7', "x''", "x'00'", "jsonb('[1]')", "x'ff'"];
+const fallbackValues = ['1.5', '1e300', '-1e999', '1e-7', "x''", "x'00'", "jsonb('[1]')", "x'ff'"];
 
 for (const rows of [170, 6000]) {
   test(`${rows} rows: encoding preserves rows and their order`, (t) => {
     const { warm, encodes } = setUp(t, rows);
-    for (const text of [...fit, ...unfit]) {
-      assert.equal(encodes(warm(text)), fit.includes(text), text);
+    for (const text of [...encodableQueries, ...fallbackQueries]) {
+      assert.equal(encodes(warm(text)), encodableQueries.includes(text), text);
     }
     assert.ok(encodes(warm(range), 0n));
     assert.equal(encodes(warm(range), 6000n), rows < 5000);
@@ -87,10 +87,10 @@ for (const rows of [170, 6000]) {
 
   test(`${rows} rows: an unsuitable value written later causes a fallback`, (t) => {
     const { write, warm, encodes } = setUp(t, rows);
-    for (const value of [...fitValues, ...unfitValues]) {
+    for (const value of [...encodableValues, ...fallbackValues]) {
       const text = warm(range);
       write(`UPDATE t SET s = ${value}, n = ${value} WHERE id = 170`);
-      assert.equal(encodes(text), fitValues.includes(value), value);
+      assert.equal(encodes(text), encodableValues.includes(value), value);
     }
     write('UPDATE t SET s = hex(zeroblob(3000)), n = 1 WHERE id = 170');
     assert.equal(encodes(warm(range)), false);

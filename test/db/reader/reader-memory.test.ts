@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { TextCache } from '#db/sqlite/text-cache.ts';
-import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { effects, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 test('the text cache evicts entries by total length', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
@@ -15,24 +15,24 @@ test('the text cache evicts entries by total length', (t) => {
   assert.ok(short.every((text, at) => cache.get(text) === first[at]));
   const long = Array.from({ length: 40 }, (_, at) => `SELECT ${at}, '${'x'.repeat(16_000)}'`);
   for (const text of long) cache.get(text);
-  const kept = [...long, ...short].filter((text) => {
+  const stillCached = [...long, ...short].filter((text) => {
     const before = cache.get(text);
     return cache.get(text) === before && first.includes(before);
   });
-  assert.equal(kept.length, 0, 'the short ones were evicted');
-  const one = cache.get(long.at(-1) ?? '');
-  assert.equal(cache.get(long.at(-1) ?? ''), one);
+  assert.equal(stillCached.length, 0, 'the short ones were evicted');
+  const newest = cache.get(long.at(-1) ?? '');
+  assert.equal(cache.get(long.at(-1) ?? ''), newest);
 });
 
 test('garbage collection runs only after enough SQL has been authorized or prepared', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
-  let collected = 0;
+  executeJson(writerIn(t, directory), ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
+  let collections = 0;
   const reader = openReader({
     dataDirectory: directory,
     ...effects,
     collect: () => {
-      collected += 1;
+      collections += 1;
     },
   });
   t.after(() => reader.close());
@@ -41,25 +41,25 @@ test('garbage collection runs only after enough SQL has been authorized or prepa
     const statements = [{ text: 0, positional: [], named: [] }];
     const request = { texts: [text], statements, transaction: false, render: 0 };
     reader.read({ ...request, rowsMax: 10, bytesMax: 1000 });
-    reader.tidy();
+    reader.collectGarbage();
   };
-  for (let turn = 0; turn < 100; turn += 1) read(`SELECT a FROM t WHERE a = '${filler}'`);
-  assert.equal(collected, 0, 'a text that is known costs nothing');
-  for (let turn = 0; turn < 80; turn += 1) read(`SELECT ${turn} FROM t WHERE a = '${filler}'`);
-  assert.equal(collected, 1);
-  for (let turn = 0; turn < 80; turn += 1) {
-    reader.authorize({ texts: [`INSERT INTO t(a) VALUES(${turn}), ('${filler}')`] });
-    reader.tidy();
+  for (let run = 0; run < 100; run += 1) read(`SELECT a FROM t WHERE a = '${filler}'`);
+  assert.equal(collections, 0, 'a cached text costs nothing');
+  for (let run = 0; run < 80; run += 1) read(`SELECT ${run} FROM t WHERE a = '${filler}'`);
+  assert.equal(collections, 1);
+  for (let run = 0; run < 80; run += 1) {
+    reader.authorize({ texts: [`INSERT INTO t(a) VALUES(${run}), ('${filler}')`] });
+    reader.collectGarbage();
   }
-  assert.equal(collected, 2);
+  assert.equal(collections, 2);
 });
 
 test('the writer also collects the statements of distinct texts', (t) => {
   const collect = t.mock.fn();
   const writer = writerIn(t, temporaryDirectory(t), { collect });
-  executed(writer, ['CREATE TABLE t(a)']);
-  for (let turn = 0; turn < 80; turn += 1) {
-    executed(writer, [`DELETE FROM t WHERE a = '${turn}${'x'.repeat(15_000)}'`]);
+  executeJson(writer, ['CREATE TABLE t(a)']);
+  for (let run = 0; run < 80; run += 1) {
+    executeJson(writer, [`DELETE FROM t WHERE a = '${run}${'x'.repeat(15_000)}'`]);
     writer.maintain();
   }
   assert.equal(collect.mock.callCount(), 1);

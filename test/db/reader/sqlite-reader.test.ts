@@ -11,10 +11,10 @@ import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {
-  authorization,
+  authorizeText,
   effects,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -23,7 +23,10 @@ import {
 const setUp = (t: TestContext): { readonly writer: Writer; readonly reader: Reader } => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a INTEGER, b TEXT)', "INSERT INTO t VALUES(1, 'x'), (2, 'y')"]);
+  executeJson(writer, [
+    'CREATE TABLE t(a INTEGER, b TEXT)',
+    "INSERT INTO t VALUES(1, 'x'), (2, 'y')",
+  ]);
   return { writer, reader: readerIn(t, directory) };
 };
 
@@ -40,15 +43,15 @@ test('a directory without a database, and a file without our tables, are refused
 test('each statement has its own result or SQLite error', (t) => {
   const { reader } = setUp(t);
   assert.equal(
-    queried(reader, [
+    queryJson(reader, [
       'SELECT a FROM t WHERE a = 1',
       'SELECT nope',
       'SELECT abs(a - 9223372036854775807 - 2) FROM t',
     ]),
     '[{"columns":["a"],"types":["integer"],"values":[[1]]},{"error":"no such column: nope"},{"error":"integer overflow"}]',
   );
-  assert.equal(queried(reader, ['']), '[]');
-  assert.equal(queried(reader, ['-- nothing', ';']), '[{},{}]');
+  assert.equal(queryJson(reader, ['']), '[]');
+  assert.equal(queryJson(reader, ['-- nothing', ';']), '[{},{}]');
 });
 
 test('associative errors include empty rows; on the unified endpoint only run-time errors do', (t) => {
@@ -56,11 +59,11 @@ test('associative errors include empty rows; on the unified endpoint only run-ti
   const statements = ['SELECT * FROM nope', 'SELECT abs(a - 9223372036854775807 - 2) FROM t'];
   const render = renderBits.wanted | renderBits.associative;
   assert.equal(
-    queried(reader, statements, { render }),
+    queryJson(reader, statements, { render }),
     '[{"rows":[],"error":"no such table: nope"},{"rows":[],"error":"integer overflow"}]',
   );
   assert.equal(
-    queried(reader, statements, { render: render | renderBits.rows }),
+    queryJson(reader, statements, { render: render | renderBits.rows }),
     '[{"error":"no such table: nope"},{"rows":[],"error":"integer overflow"}]',
   );
 });
@@ -86,7 +89,7 @@ test('named values count towards the position of a positional value', (t) => {
 test('missing parameters are an error, extra ones are ignored, and a name binds every occurrence', (t) => {
   const { reader } = setUp(t);
   assert.equal(
-    queried(reader, [
+    queryJson(reader, [
       ['SELECT ?, ?', 1n],
       ['SELECT ?5', 1n],
       ['SELECT ?', 1n, 2n],
@@ -126,16 +129,16 @@ test('writes are refused and change nothing', (t) => {
     'DELETE FROM t; SELECT 1',
     'SELECT 1; DELETE FROM t',
   ]) {
-    assert.equal(queried(reader, [text]), refused, text);
+    assert.equal(queryJson(reader, [text]), refused, text);
   }
-  assert.equal(reader.intact(), true);
-  assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[2\]\]/);
+  assert.equal(reader.isIntact(), true);
+  assert.match(executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[2\]\]/);
 });
 
 test('a text with several queries returns the result of the last', (t) => {
   const { reader } = setUp(t);
   assert.equal(
-    queried(reader, [['SELECT ?; SELECT ? AS n; -- done', 1n, 2n], 'SELECT nope; SELECT 1']),
+    queryJson(reader, [['SELECT ?; SELECT ? AS n; -- done', 1n, 2n], 'SELECT nope; SELECT 1']),
     '[{"columns":["n"],"types":["integer"],"values":[[2]]},{"error":"no such column: nope"}]',
   );
 });
@@ -143,16 +146,19 @@ test('a text with several queries returns the result of the last', (t) => {
 test('exceeding the row or byte limit is an error, not a truncated result', (t) => {
   const { reader } = setUp(t);
   assert.equal(
-    queried(reader, ['SELECT a FROM t', 'SELECT 1 AS one'], { rowsMax: 1 }),
+    queryJson(reader, ['SELECT a FROM t', 'SELECT 1 AS one'], { rowsMax: 1 }),
     '[{"error":"result too large: more than 1 rows; select less, or raise db.maxRows"},{"columns":["one"],"types":["integer"],"values":[[1]]}]',
   );
-  assert.match(queried(reader, ['SELECT a FROM t'], { rowsMax: 2 }), /\[\[1\],\[2\]\]/);
+  assert.match(queryJson(reader, ['SELECT a FROM t'], { rowsMax: 2 }), /\[\[1\],\[2\]\]/);
   // The limit counts UTF-8 bytes, three for each of these characters.
   const text = "SELECT '漢漢漢漢漢漢漢漢漢漢' AS s";
-  const whole = queried(reader, [text]);
-  const bytes = Buffer.byteLength(whole) - 2;
-  assert.equal(queried(reader, [text], { bytesMax: bytes }), whole);
-  assert.match(queried(reader, [text], { bytesMax: bytes - 1 }), /^\[\{"error":"result too large/);
+  const fullResult = queryJson(reader, [text]);
+  const bytes = Buffer.byteLength(fullResult) - 2;
+  assert.equal(queryJson(reader, [text], { bytesMax: bytes }), fullResult);
+  assert.match(
+    queryJson(reader, [text], { bytesMax: bytes - 1 }),
+    /^\[\{"error":"result too large/,
+  );
 });
 
 test('a read reports its applied index, and the next read sees later writes', (t) => {
@@ -166,7 +172,7 @@ test('a read reports its applied index, and the next read sees later writes', (t
     bytesMax: 1000,
   };
   assert.equal(reader.read(request).appliedIndex, 1);
-  executed(writer, ["INSERT INTO t VALUES(3, 'z')"]);
+  executeJson(writer, ["INSERT INTO t VALUES(3, 'z')"]);
   const second = reader.read(request);
   assert.equal(second.appliedIndex, 2);
   assert.match(second.json.toString('utf8'), /\[\[3\]\]/);
@@ -174,19 +180,19 @@ test('a read reports its applied index, and the next read sees later writes', (t
 
 test('a schema change updates the columns and types of a cached query', (t) => {
   const { reader, writer } = setUp(t);
-  assert.match(queried(reader, ['SELECT * FROM t']), /"columns":\["a","b"\]/);
-  executed(writer, ['ALTER TABLE t ADD COLUMN c REAL DEFAULT 2.5']);
+  assert.match(queryJson(reader, ['SELECT * FROM t']), /"columns":\["a","b"\]/);
+  executeJson(writer, ['ALTER TABLE t ADD COLUMN c REAL DEFAULT 2.5']);
   assert.match(
-    queried(reader, ['SELECT * FROM t']),
+    queryJson(reader, ['SELECT * FROM t']),
     /"columns":\["a","b","c"\],"types":\["integer","text","real"\],"values":\[\[1,"x",2.5\]/,
   );
 });
 
 test('integers beyond 2^53 are exact however often a text has run before', (t) => {
   const { reader, writer } = setUp(t);
-  executed(writer, [['INSERT INTO t VALUES(?, ?)', 9007199254740993n, 'big']]);
+  executeJson(writer, [['INSERT INTO t VALUES(?, ?)', 9007199254740993n, 'big']]);
   for (let run = 0; run < 4; run++) {
-    assert.match(queried(reader, ['SELECT a, b FROM t']), /\[9007199254740993,"big"\]/);
+    assert.match(queryJson(reader, ['SELECT a, b FROM t']), /\[9007199254740993,"big"\]/);
   }
 });
 
@@ -205,25 +211,25 @@ test('schema queries hide internal tables', (t) => {
     "WITH RECURSIVE c AS (SELECT name FROM 'sqlite_master') SELECT * FROM c",
     'WITH sqlite_master AS (SELECT name FROM sqlite_schema) SELECT * FROM sqlite_master',
   ]) {
-    assert.equal(queried(reader, [text]), names, text);
+    assert.equal(queryJson(reader, [text]), names, text);
   }
   // The root page depends on the internal tables.
   assert.equal(
-    queried(reader, ['SELECT * FROM sqlite_schema']).replace(/"t",\d+,/, '"t",0,'),
+    queryJson(reader, ['SELECT * FROM sqlite_schema']).replace(/"t",\d+,/, '"t",0,'),
     '[{"columns":["type","name","tbl_name","rootpage","sql"],"types":["text","text","text","int","text"],"values":[["table","t","t",0,"CREATE TABLE t(a INTEGER, b TEXT)"]]}]',
   );
   const exists = "EXISTS(SELECT 1 FROM sqlite_master WHERE name = 't')";
-  assert.ok(queried(reader, [`SELECT ${exists}`]).startsWith(`[{"columns":["${exists}"]`));
+  assert.ok(queryJson(reader, [`SELECT ${exists}`]).startsWith(`[{"columns":["${exists}"]`));
   // Strings, aliases and queries for the rowid must keep working.
   assert.match(
-    queried(reader, ["SELECT 'sqlite_schema' AS sqlite_master"]),
+    queryJson(reader, ["SELECT 'sqlite_schema' AS sqlite_master"]),
     /"columns":\["sqlite_master"\].*\[\["sqlite_schema"\]\]/,
   );
   assert.match(
-    queried(reader, ["SELECT rowid FROM sqlite_schema WHERE name = 't'"]),
+    queryJson(reader, ["SELECT rowid FROM sqlite_schema WHERE name = 't'"]),
     /"values":\[\[\d+\]\]/,
   );
-  assert.equal(reader.intact(), true);
+  assert.equal(reader.isIntact(), true);
 });
 
 test('tools that look for temporary objects find none, and are not refused', (t) => {
@@ -236,11 +242,11 @@ test('tools that look for temporary objects find none, and are not refused', (t)
     ['SELECT count(name) FROM temp.sqlite_schema', '[[0]]'],
     ['SELECT count(m.name) FROM temp.[sqlite_temp_schema] AS m', '[[0]]'],
   ] as const) {
-    const found = authorization(reader, text);
-    assert.ok(found.kind === 'allowed', text);
-    assert.ok(queried(reader, [text]).endsWith(`"values":${rows}}]`), queried(reader, [text]));
+    const result = authorizeText(reader, text);
+    assert.ok(result.kind === 'allowed', text);
+    assert.ok(queryJson(reader, [text]).endsWith(`"values":${rows}}]`), queryJson(reader, [text]));
   }
-  const write = authorization(reader, 'INSERT INTO t(b) SELECT name FROM sqlite_temp_master');
+  const write = authorizeText(reader, 'INSERT INTO t(b) SELECT name FROM sqlite_temp_master');
   assert.equal(write.kind, 'refused');
 });
 
@@ -260,22 +266,25 @@ test('every form of table_list hides internal tables', (t) => {
     ['SELECT * FROM pragma_table_list()', `${main},${others}`],
   ] as const) {
     assert.match(
-      queried(reader, [text]),
+      queryJson(reader, [text]),
       /"columns":\["schema","name","type","ncol","wr","strict"\]/,
     );
-    assert.ok(queried(reader, [text]).endsWith(`"values":[${rows}]}]`), queried(reader, [text]));
+    assert.ok(
+      queryJson(reader, [text]).endsWith(`"values":[${rows}]}]`),
+      queryJson(reader, [text]),
+    );
   }
-  assert.equal(reader.intact(), true);
+  assert.equal(reader.isIntact(), true);
 });
 
 test('EXPLAIN of a write and reading a pragma count as queries', (t) => {
   const { reader } = setUp(t);
-  const plan = queried(reader, ['EXPLAIN QUERY PLAN DELETE FROM t WHERE a = 1']);
+  const plan = queryJson(reader, ['EXPLAIN QUERY PLAN DELETE FROM t WHERE a = 1']);
   assert.match(plan, /"values":\[\[\d+,0,\d+,"SCAN t"\]\]/);
-  assert.match(queried(reader, ['EXPLAIN INSERT INTO t(a) VALUES(1)']), /"opcode"/);
-  assert.match(queried(reader, ['PRAGMA journal_mode']), /\[\["wal"\]\]/);
-  assert.match(queried(reader, ['PRAGMA integrity_check']), /\[\["ok"\]\]/);
-  assert.equal(reader.intact(), true);
+  assert.match(queryJson(reader, ['EXPLAIN INSERT INTO t(a) VALUES(1)']), /"opcode"/);
+  assert.match(queryJson(reader, ['PRAGMA journal_mode']), /\[\["wal"\]\]/);
+  assert.match(queryJson(reader, ['PRAGMA integrity_check']), /\[\["ok"\]\]/);
+  assert.equal(reader.isIntact(), true);
 });
 
 test('the name of an expression column includes a trailing comment', (t) => {
@@ -285,7 +294,7 @@ test('the name of an expression column includes a trailing comment', (t) => {
     ['SELECT 1 -- b; c', '1 -- b; c'],
     ['/* a */ SELECT 1 /* b */; -- c', '1 /* b */'],
   ] as const) {
-    assert.ok(queried(reader, [text]).includes(`"columns":["${name}"]`), text);
+    assert.ok(queryJson(reader, [text]).includes(`"columns":["${name}"]`), text);
   }
 });
 
@@ -294,7 +303,7 @@ const connectionOf = (
   t: TestContext,
 ): { readonly directory: string; readonly connection: QueryConnection } => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), ['CREATE TABLE t(a)']);
+  executeJson(writerIn(t, directory), ['CREATE TABLE t(a)']);
   const { database } = currentDatabaseFiles(directory, effects.files);
   const connection = openQueryConnection(database, effects.random);
   t.after(() => {
@@ -322,7 +331,7 @@ test('SQL-01 SQL-13 occupied slots alone stop ATTACH and VACUUM INTO, inside and
   attempt();
   connection.end();
   assert.equal(existsSync(file), false);
-  assert.equal(connection.unchanged(), true);
+  assert.equal(connection.isUnchanged(), true);
 });
 
 test('SQL-02 DETACH fails inside a read transaction', (t) => {
@@ -376,45 +385,45 @@ const changes: readonly string[] = [
 for (const text of changes) {
   test(`SQL-20 a changed connection is detected: ${text}`, (t) => {
     const { connection } = connectionOf(t);
-    assert.equal(connection.unchanged(), true);
+    assert.equal(connection.isUnchanged(), true);
     try {
       connection.engine.execute(text);
     } catch {
       // Another layer refused it, so nothing may have changed.
-      assert.equal(connection.unchanged(), true);
+      assert.equal(connection.isUnchanged(), true);
       return;
     }
-    assert.equal(connection.unchanged(), false);
+    assert.equal(connection.isUnchanged(), false);
   });
 }
 
 test('batched reads share a transaction for 2 ms, and later reads see new writes', (t) => {
   const dataDirectory = temporaryDirectory(t);
   const writer = writerIn(t, dataDirectory);
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   let nowMs = 0;
   const clock = { ...effects.clock, monotonicMs: () => nowMs };
   const reader = openReader({ dataDirectory, ...effects, clock });
   t.after(() => reader.close());
-  const seen: string[] = [];
+  const counts: string[] = [];
   const countAndWrite = (): void => {
-    seen.push(/\[\[(\d+)/.exec(queried(reader, ['SELECT count(*) FROM t']))?.[1] ?? '');
-    assert.equal(reader.intact(), true);
-    executed(writer, ['INSERT INTO t VALUES(1)']);
+    counts.push(/\[\[(\d+)/.exec(queryJson(reader, ['SELECT count(*) FROM t']))?.[1] ?? '');
+    assert.equal(reader.isIntact(), true);
+    executeJson(writer, ['INSERT INTO t VALUES(1)']);
   };
-  reader.together(() => {
+  reader.withSharedSnapshot(() => {
     // A newly prepared text ends the transaction, so that the connection can be checked.
     for (let count = 0; count < 3; count++) countAndWrite();
     nowMs += 2;
     for (let count = 0; count < 3; count++) countAndWrite();
   });
-  reader.together(countAndWrite);
+  reader.withSharedSnapshot(countAndWrite);
   countAndWrite();
   countAndWrite();
-  assert.equal(seen.join(' '), '0 1 1 1 4 4 6 7 8');
+  assert.equal(counts.join(' '), '0 1 1 1 4 4 6 7 8');
 });
 
 test('result limits can be raised above the defaults', (t) => {
   const text = "SELECT printf('%.*c', 20000000, 'a')";
-  assert.ok(queried(setUp(t).reader, [text], { bytesMax: 30_000_000 }).length > 20_000_000);
+  assert.ok(queryJson(setUp(t).reader, [text], { bytesMax: 30_000_000 }).length > 20_000_000);
 });

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import Database from 'better-sqlite3';
-import { makeSnapshot } from '#db/snapshot/make-snapshot.ts';
-import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
+import { createSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { writeQuarantine } from '#db/storage/quarantine-mark.ts';
@@ -18,24 +18,27 @@ import {
   effects,
   execute,
   resultsText,
+  type TestStatement,
   temporaryDirectory,
-  type Written,
   writerIn,
 } from '#test/db/support.ts';
 import {
   bytesOf,
   cluster,
   filledWriter,
-  leftIn,
+  listSnapshotFiles,
   member,
+  receiveSnapshot,
   refusalOf,
   snapshotOf,
-  take,
 } from './support.ts';
 
-const rows: readonly Written[] = [
+const rows: readonly TestStatement[] = [
   'CREATE TABLE names (name TEXT)',
-  ...Array.from({ length: 50 }, (_, at): Written => ['INSERT INTO names VALUES (?)', `name ${at}`]),
+  ...Array.from(
+    { length: 50 },
+    (_, at): TestStatement => ['INSERT INTO names VALUES (?)', `name ${at}`],
+  ),
   'DELETE FROM names WHERE rowid % 7 = 0',
 ];
 
@@ -54,42 +57,44 @@ test('an installed snapshot has the content and rowids of its source', async (t)
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   const writer = filledWriter(t, origin, rows);
   const snapshot = await snapshotOf(t, origin);
-  assert.deepEqual(leftIn(origin)['snapshots'], []);
+  assert.deepEqual(listSnapshotFiles(origin)['snapshots'], []);
   filledWriter(t, follower).close();
-  const taken = await take(follower, snapshot.offer, bytesOf(snapshot));
-  assert.deepEqual(taken.membership.voters, ['n1', 'n2']);
-  const record = decodeClusterRecord(Buffer.from(taken.clusterRecord, 'base64'));
+  const received = await receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot));
+  assert.deepEqual(received.membership.voters, ['n1', 'n2']);
+  const record = decodeClusterRecord(Buffer.from(received.clusterRecord, 'base64'));
   assert.deepEqual(record.members, [member]);
-  assert.equal(taken.index, writer.state.appliedIndex);
+  assert.equal(received.index, writer.state.appliedIndex);
 
-  const installed = writerIn(t, follower, { cluster, generation: taken.generation });
+  const installed = writerIn(t, follower, { cluster, generation: received.generation });
   assert.deepEqual(installed.state, writer.state);
   const sql = 'SELECT rowid, name FROM names ORDER BY rowid';
   assert.deepEqual(select(follower, sql), select(origin, sql));
-  const insert: Written = "INSERT INTO names VALUES ('next')";
+  const insert: TestStatement = "INSERT INTO names VALUES ('next')";
   assert.equal(resultsText(execute(installed, [insert])), resultsText(execute(writer, [insert])));
 
-  assert.deepEqual(leftIn(follower)['db'], ['00000001', 'CURRENT', taken.generation]);
+  assert.deepEqual(listSnapshotFiles(follower)['db'], ['00000001', 'CURRENT', received.generation]);
   installed.removeLeftovers(false);
-  assert.deepEqual(leftIn(follower), {
+  assert.deepEqual(listSnapshotFiles(follower), {
     snapshots: [],
     incoming: [],
-    db: ['CURRENT', taken.generation],
+    db: ['CURRENT', received.generation],
   });
 });
 
 test('a snapshot includes the idempotency keys', async (t) => {
   const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   const writer = filledWriter(t, origin, rows);
-  const insert: Written = ['INSERT INTO names VALUES (?) RETURNING rowid', 'once'];
+  const insert: TestStatement = ['INSERT INTO names VALUES (?) RETURNING rowid', 'once'];
   execute(writer, [insert], { key: 'k' });
   const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
-  const taken = await take(follower, snapshot.offer, bytesOf(snapshot));
-  const installed = writerIn(t, follower, { cluster, generation: taken.generation });
-  const [here, there] = [writer, installed].map((one) => execute(one, [insert], { key: 'k' }));
-  assert.equal(here?.kind, 'repeated');
-  assert.deepEqual(there, here);
+  const received = await receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot));
+  const installed = writerIn(t, follower, { cluster, generation: received.generation });
+  const [onOrigin, onFollower] = [writer, installed].map((replica) =>
+    execute(replica, [insert], { key: 'k' }),
+  );
+  assert.equal(onOrigin?.kind, 'repeated');
+  assert.deepEqual(onFollower, onOrigin);
   assert.equal(resultsText(execute(installed, [insert], { key: 'k2' })).includes('52'), true);
 });
 
@@ -102,20 +107,20 @@ test('concurrent writes are neither blocked by a snapshot nor included in it', a
     execute(writer, [['INSERT INTO bulk (data) VALUES (zeroblob(?))', 400_000]]);
   }
   const before = writer.state.appliedIndex;
-  let made = false;
-  const making = snapshotOf(t, directory).finally(() => {
-    made = true;
+  let isDone = false;
+  const pendingSnapshot = snapshotOf(t, directory).finally(() => {
+    isDone = true;
   });
-  let during = 0;
-  while (!made) {
+  let concurrentWrites = 0;
+  while (!isDone) {
     execute(writer, ["INSERT INTO bulk (data) VALUES ('x')"]);
     writer.maintain();
-    during += 1;
+    concurrentWrites += 1;
     await new Promise(setImmediate);
   }
-  const { offer } = await making;
+  const { offer } = await pendingSnapshot;
   // The first of these came before the process had begun to read.
-  assert.ok(during > 10, `only ${during} writes`);
+  assert.ok(concurrentWrites > 10, `only ${concurrentWrites} writes`);
   assert.ok(offer.index >= before && offer.index < writer.state.appliedIndex, `${offer.index}`);
 });
 
@@ -139,7 +144,7 @@ test('every kind of schema object passes snapshot validation', async (t) => {
   ]);
   const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
-  const { active } = await take(follower, snapshot.offer, bytesOf(snapshot));
+  const { active } = await receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot));
   assert.deepEqual([...active].sort(), ['table f', 'table r', 'trigger t', 'view lost', 'view v']);
 });
 
@@ -168,7 +173,7 @@ const offerOf = (
   return { offer: { ...offer, bytes: bytes.length, rawBytes: database.length, digest }, bytes };
 };
 
-const changedBySql = (directory: string, bytes: Buffer, sql: string): Buffer => {
+const modifyWithSql = (directory: string, bytes: Buffer, sql: string): Buffer => {
   const path = join(directory, 'changed.sqlite');
   systemFiles.create(path).close();
   const file = systemFiles.open(path, 'write');
@@ -183,7 +188,7 @@ const changedBySql = (directory: string, bytes: Buffer, sql: string): Buffer => 
   return changed;
 };
 
-const corrupted: Readonly<Record<string, Corruption>> = {
+const corruptions: Readonly<Record<string, Corruption>> = {
   'a flipped bit': { bytes: (bytes) => flipByte(bytes, bytes.length >> 1), reason: /digest/ },
   'a byte too few': { bytes: (bytes) => bytes.subarray(1), reason: /shorter than announced/ },
   'a byte too many': {
@@ -218,18 +223,18 @@ const corrupted: Readonly<Record<string, Corruption>> = {
     reason: /cannot be unpacked/,
   },
   'no database': { database: () => Buffer.alloc(8192), reason: /not a database/ },
-  'a database without its end': {
+  'a truncated database': {
     database: (bytes) => bytes.subarray(0, bytes.length - 4096),
     reason: /header says/,
   },
-  'a database that misses its write-ahead log': {
+  'a database without its write-ahead log': {
     database: (bytes) => {
       const changed = Buffer.from(bytes);
       changed[18] = 2;
       changed[19] = 2;
       return changed;
     },
-    reason: /not complete by itself/,
+    reason: /is in WAL mode/,
   },
   'damaged pages': {
     database: (bytes) => {
@@ -251,11 +256,11 @@ const corrupted: Readonly<Record<string, Corruption>> = {
     sql: "DELETE FROM _stockade_values WHERE name = 'configuration'",
     reason: /names no voters/,
   },
-  'a view in the place of an own table': {
+  'a view in the place of an internal table': {
     sql: 'DROP TABLE _stockade_meta; CREATE VIEW _stockade_meta AS SELECT 0, 9 AS applied_index, 1 AS applied_term',
     reason: /not a Stockade database/,
   },
-  'a trigger that writes to an own table': {
+  'a trigger that writes to an internal table': {
     sql: 'CREATE TRIGGER evil AFTER INSERT ON names BEGIN UPDATE _stockade_meta SET applied_index = 9; END',
     reason: /holds evil, which is not allowed/,
   },
@@ -274,26 +279,37 @@ const assertUnchanged = async (
   filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
   const before = readFileSync(currentDatabaseFiles(follower, systemFiles).database);
   const snapshot = await snapshotOf(t, origin);
-  let sent = { offer: snapshot.offer, bytes: bytesOf(snapshot) };
+  let transfer = { offer: snapshot.offer, bytes: bytesOf(snapshot) };
   if (database !== undefined) {
-    sent = offerOf(sent.offer, database(zstdDecompressSync(sent.bytes)));
+    transfer = offerOf(transfer.offer, database(zstdDecompressSync(transfer.bytes)));
   }
   if (sql !== undefined) {
-    const changed = changedBySql(origin, zstdDecompressSync(sent.bytes), sql);
-    sent = offerOf(sent.offer, changed);
+    const changed = modifyWithSql(origin, zstdDecompressSync(transfer.bytes), sql);
+    transfer = offerOf(transfer.offer, changed);
   }
   const refusal = await refusalOf(
-    take(follower, offer?.(sent.offer) ?? sent.offer, bytes?.(sent.bytes) ?? sent.bytes),
+    receiveSnapshot(
+      follower,
+      offer?.(transfer.offer) ?? transfer.offer,
+      bytes?.(transfer.bytes) ?? transfer.bytes,
+    ),
   );
   assert.match(refusal, reason);
-  assert.deepEqual(leftIn(follower), { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] });
+  assert.deepEqual(listSnapshotFiles(follower), {
+    snapshots: [],
+    incoming: [],
+    db: ['00000001', 'CURRENT'],
+  });
   assert.deepEqual(readFileSync(currentDatabaseFiles(follower, systemFiles).database), before);
   // A valid snapshot is still accepted.
-  assert.equal(await refusalOf(take(follower, snapshot.offer, bytesOf(snapshot))), 'taken');
+  assert.equal(
+    await refusalOf(receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot))),
+    'accepted',
+  );
 };
 
-for (const [what, corruptSnapshot] of Object.entries(corrupted)) {
-  test(`FRM-10 a snapshot with ${what} is refused, the old state stays, nothing is left over`, (t) =>
+for (const [description, corruptSnapshot] of Object.entries(corruptions)) {
+  test(`FRM-10 a snapshot with ${description} is refused, the old state stays, nothing is left over`, (t) =>
     assertUnchanged(t, corruptSnapshot));
 }
 
@@ -308,7 +324,10 @@ test('a schema that an earlier version allowed passes snapshot validation', asyn
   ]);
   const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
-  assert.equal(await refusalOf(take(follower, snapshot.offer, bytesOf(snapshot))), 'taken');
+  assert.equal(
+    await refusalOf(receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot))),
+    'accepted',
+  );
 });
 
 test('an aborted or discarded snapshot leaves no files', async (t) => {
@@ -318,15 +337,19 @@ test('an aborted or discarded snapshot leaves no files', async (t) => {
   const snapshot = await snapshotOf(t, origin);
   const bytes = bytesOf(snapshot);
   const options = { dataDirectory: follower, offer: snapshot.offer, cluster, files: systemFiles };
-  const given = SnapshotIntake.open(options);
-  given.write(bytes.subarray(0, 100));
-  given.clear();
-  const intake = SnapshotIntake.open(options);
-  intake.write(bytes);
-  const { generation } = await intake.finish();
-  assert.deepEqual(leftIn(follower)['db'], ['00000001', 'CURRENT', generation]);
-  intake.discard();
-  assert.deepEqual(leftIn(follower), { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] });
+  const aborted = IncomingSnapshot.open(options);
+  aborted.write(bytes.subarray(0, 100));
+  aborted.clear();
+  const incoming = IncomingSnapshot.open(options);
+  incoming.write(bytes);
+  const { generation } = await incoming.finish();
+  assert.deepEqual(listSnapshotFiles(follower)['db'], ['00000001', 'CURRENT', generation]);
+  incoming.discard();
+  assert.deepEqual(listSnapshotFiles(follower), {
+    snapshots: [],
+    incoming: [],
+    db: ['00000001', 'CURRENT'],
+  });
 });
 
 test('no snapshot is created without enough disk space', async (t) => {
@@ -334,16 +357,18 @@ test('no snapshot is created without enough disk space', async (t) => {
   filledWriter(t, directory, rows).close();
   const { bsize } = statfsSync(directory);
   const full = { ...systemFiles, space: () => ({ freeBytes: bsize, totalBytes: 2 ** 40 }) };
-  const made = makeSnapshot({ dataDirectory: directory, files: full, nowMs: () => 0 });
-  assert.match(await refusalOf(made), /disk_full/);
-  assert.deepEqual(leftIn(directory)['snapshots'], []);
+  const attempt = createSnapshot({ dataDirectory: directory, files: full, nowMs: () => 0 });
+  assert.match(await refusalOf(attempt), /disk_full/);
+  assert.deepEqual(listSnapshotFiles(directory)['snapshots'], []);
 });
 
 test('a database of another cluster is not opened', (t) => {
-  const [mine, other] = [temporaryDirectory(t), temporaryDirectory(t)];
-  filledWriter(t, mine).close();
+  const [source, other] = [temporaryDirectory(t), temporaryDirectory(t)];
+  filledWriter(t, source).close();
   writerIn(t, other, { cluster: 'f'.repeat(32) }).close();
-  const [from, to] = [mine, other].map((directory) => currentDatabaseFiles(directory, systemFiles));
+  const [from, to] = [source, other].map((directory) =>
+    currentDatabaseFiles(directory, systemFiles),
+  );
   copyFileSync(from?.database ?? '', to?.database ?? '');
   assert.throws(() => writerIn(t, other, { cluster: 'f'.repeat(32) }), /another cluster/);
 });
@@ -353,16 +378,16 @@ test('cleanup keeps a validated snapshot that awaits installation', async (t) =>
   filledWriter(t, origin, []);
   const snapshot = await snapshotOf(t, origin);
   const writer = writerIn(t, dataDirectory);
-  const intake = SnapshotIntake.open({
+  const incoming = IncomingSnapshot.open({
     dataDirectory,
     offer: snapshot.offer,
     cluster,
     files: systemFiles,
   });
-  intake.write(bytesOf(snapshot));
-  await intake.finish();
+  incoming.write(bytesOf(snapshot));
+  await incoming.finish();
   assert.equal(writer.reap().generations, 0);
-  intake.clear();
+  incoming.clear();
   assert.equal(writer.reap().generations, 1);
 });
 
@@ -376,7 +401,7 @@ test('snapshot validation does not evaluate virtual columns', async (t) => {
   const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
   assert.equal(
-    (await take(follower, snapshot.offer, bytesOf(snapshot))).index,
+    (await receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot))).index,
     snapshot.offer.index,
   );
 });
@@ -389,11 +414,11 @@ test('a diverged database is kept after its replacement if disk space allows', a
     const follower = temporaryDirectory(t);
     filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
     writeQuarantine(follower, { reason: 'it differs', index: 2, sinceMs: 0 }, effects);
-    const { generation } = await take(follower, snapshot.offer, bytesOf(snapshot));
+    const { generation } = await receiveSnapshot(follower, snapshot.offer, bytesOf(snapshot));
     const files = { ...systemFiles, space: () => ({ freeBytes, totalBytes: 2 ** 40 }) };
     writerIn(t, follower, { cluster, generation, files }).removeLeftovers(false);
-    assert.deepEqual(leftIn(follower)['db'], ['CURRENT', generation]);
-    const kept = systemFiles.status(join(follower, 'diverged', 'state.sqlite'));
-    assert.equal(kept !== undefined, freeBytes === 2 ** 39);
+    assert.deepEqual(listSnapshotFiles(follower)['db'], ['CURRENT', generation]);
+    const divergedFile = systemFiles.status(join(follower, 'diverged', 'state.sqlite'));
+    assert.equal(divergedFile !== undefined, freeBytes === 2 ** 39);
   }
 });

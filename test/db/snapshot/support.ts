@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CreatedSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
-import { type ReceivedSnapshot, SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
+import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { IncomingSnapshot, type ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
@@ -13,7 +13,7 @@ import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
-import { type Ending, execute, type Written, writerIn } from '#test/db/support.ts';
+import { type CleanupScope, execute, type TestStatement, writerIn } from '#test/db/support.ts';
 
 export const cluster = '0123456789abcdef0123456789abcdef';
 
@@ -36,9 +36,9 @@ const configuration = encodeConfiguration({
 
 /** A writer whose first entry is a configuration; each text is a request of its own. */
 export const filledWriter = (
-  context: Ending,
+  context: CleanupScope,
   dataDirectory: string,
-  requests: readonly Written[] = [],
+  requests: readonly TestStatement[] = [],
   options: Partial<WriterOptions> = {},
 ): Writer => {
   const writer = writerIn(context, dataDirectory, { cluster, ...options });
@@ -55,10 +55,10 @@ export const filledWriter = (
 
 /** A snapshot of what is committed, closed when the test ends. */
 export const snapshotOf = async (
-  context: Ending,
+  context: CleanupScope,
   dataDirectory: string,
 ): Promise<CreatedSnapshot> => {
-  const snapshot = await makeSnapshot({
+  const snapshot = await createSnapshot({
     dataDirectory,
     files: systemFiles,
     nowMs: () => performance.now(),
@@ -75,32 +75,34 @@ export const bytesOf = (snapshot: CreatedSnapshot): Buffer => {
 };
 
 /** Receives a snapshot in chunks that do not divide it evenly. */
-export const take = async (
+export const receiveSnapshot = async (
   dataDirectory: string,
   offer: SnapshotOffer,
   bytes: Uint8Array,
   files: FileSystem = systemFiles,
 ): Promise<ReceivedSnapshot> => {
-  const intake = SnapshotIntake.open({ dataDirectory, offer, cluster, files });
-  for (let at = 0; at < bytes.length; at += 10_007) intake.write(bytes.subarray(at, at + 10_007));
-  const taken = await intake.finish();
-  intake.clear();
-  return taken;
+  const incoming = IncomingSnapshot.open({ dataDirectory, offer, cluster, files });
+  for (let at = 0; at < bytes.length; at += 10_007) incoming.write(bytes.subarray(at, at + 10_007));
+  const received = await incoming.finish();
+  incoming.clear();
+  return received;
 };
 
 /** The reason why receiving a snapshot fails. */
-export const refusalOf = async (taking: Promise<unknown>): Promise<string> => {
+export const refusalOf = async (receiving: Promise<unknown>): Promise<string> => {
   try {
-    await taking;
+    await receiving;
   } catch (error) {
     if (error instanceof CodedError) return `${error.code}: ${error.message}`;
     throw error;
   }
-  return 'taken';
+  return 'accepted';
 };
 
 /** The files in the directories that snapshots pass through. */
-export const leftIn = (dataDirectory: string): Readonly<Record<string, readonly string[]>> => {
+export const listSnapshotFiles = (
+  dataDirectory: string,
+): Readonly<Record<string, readonly string[]>> => {
   const list = (name: string): readonly string[] => {
     const path = join(dataDirectory, name);
     return existsSync(path) ? readdirSync(path).sort() : [];

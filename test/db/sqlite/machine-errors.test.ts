@@ -8,7 +8,7 @@ import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import type { CodedError } from '#errors.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { commandEntry, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { commandEntry, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 
 test('the extended result code separates machine errors from statement errors', () => {
@@ -45,7 +45,7 @@ test('the extended result code separates machine errors from statement errors', 
 test('a disk error stops the writer after the last entry that fits', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory);
-  executed(first, ['CREATE TABLE t(a)']);
+  executeJson(first, ['CREATE TABLE t(a)']);
   first.close();
   // A file size limit stands in for a full disk.
   const program = join(import.meta.dirname, 'fill-disk-main.ts');
@@ -66,7 +66,7 @@ test('a disk error stops the writer after the last entry that fits', (t) => {
   const writer = writerIn(t, directory);
   assert.equal(writer.state.appliedIndex, applied);
   assert.match(
-    executed(writer, ['SELECT count(*) FROM t'], { render: 17 }),
+    executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 }),
     new RegExp(`\\[\\[${applied - 1}\\]\\]`),
   );
 });

@@ -5,129 +5,134 @@ import type { Reader } from '#db/reader/reader.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
+  type TestStatement,
   temporaryDirectory,
-  type Written,
   writerIn,
 } from '#test/db/support.ts';
 
-interface Opened {
+interface TestDatabase {
   readonly writer: Writer;
   readonly reader: Reader;
 }
 
-const openWith = (t: TestContext, statements: readonly Written[]): Opened => {
+const openWith = (t: TestContext, statements: readonly TestStatement[]): TestDatabase => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  if (statements.length > 0) executed(writer, statements);
+  if (statements.length > 0) executeJson(writer, statements);
   return { writer, reader: readerIn(t, directory) };
 };
 
 const { wanted, associative, blobArray, rows, timings, qualifyColumns } = renderBits;
 
 /** Asserts that the query gives `expected` in the reader and as part of a write request. */
-const gives = ({ writer, reader }: Opened, query: Written, expected: string, render = 0): void => {
-  assert.equal(queried(reader, [query], { render: wanted | render }), `[${expected}]`);
-  assert.equal(executed(writer, [query], { render: wanted | rows | render }), `[${expected}]`);
+const assertResult = (
+  { writer, reader }: TestDatabase,
+  query: TestStatement,
+  expected: string,
+  render = 0,
+): void => {
+  assert.equal(queryJson(reader, [query], { render: wanted | render }), `[${expected}]`);
+  assert.equal(executeJson(writer, [query], { render: wanted | rows | render }), `[${expected}]`);
 };
 
 test('integers are exact to 64 bits and REALs use their shortest form', (t) => {
-  const opened = openWith(t, [
+  const db = openWith(t, [
     'CREATE TABLE t(n INTEGER PRIMARY KEY, i INTEGER, x)',
     ['INSERT INTO t(i, x) VALUES(?, ?)', 9223372036854775807n, 9223372036854775807n],
     ['INSERT INTO t(i, x) VALUES(?, ?)', -9223372036854775808n, -9223372036854775808n],
     ['INSERT INTO t(i, x) VALUES(?, ?)', 9007199254740993n, 2n],
     ['INSERT INTO t(i, x) VALUES(?, ?)', 2 ** 63, 1.2345678901234568e29],
   ]);
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT n, i FROM t',
     '{"columns":["n","i"],"types":["integer","integer"],"values":[[1,9223372036854775807],[2,-9223372036854775808],[3,9007199254740993],[4,9223372036854776000]]}',
   );
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT x, typeof(x) FROM t',
     '{"columns":["x","typeof(x)"],"types":["integer","text"],"values":[[9223372036854775807,"integer"],[-9223372036854775808,"integer"],[2,"integer"],[1.2345678901234568e+29,"real"]]}',
   );
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT 2.0, -0.0, 1e21, 1e-6, 1e-7, 0.1, 1e3, 9e999, -9e999',
     '{"columns":["2.0","-0.0","1e21","1e-6","1e-7","0.1","1e3","9e999","-9e999"],"types":["real","real","real","real","real","real","real","real","real"],"values":[[2,-0,1e+21,0.000001,1e-7,0.1,1000,9.0e+999,-9.0e+999]]}',
   );
 });
 
 test('types are the declared ones in lower case, else those of the first row', (t) => {
-  const opened = openWith(t, [
+  const db = openWith(t, [
     'CREATE TABLE t(a INTEGER, b VARCHAR(255), c Double Precision, e "weird type", f)',
     "INSERT INTO t VALUES(1, 'b', 1.5, 'e', 'f')",
     'INSERT INTO t(a, f) VALUES(2, 3.5)',
   ]);
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT * FROM t',
     '{"columns":["a","b","c","e","f"],"types":["integer","varchar(255)","double precision","weird type","text"],"values":[[1,"b",1.5,"e","f"],[2,null,null,null,3.5]]}',
   );
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT f FROM t ORDER BY a DESC',
     '{"columns":["f"],"types":["real"],"values":[[3.5],["f"]]}',
   );
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT NULL AS a UNION ALL SELECT 1',
     '{"columns":["a"],"types":[""],"values":[[null],[1]]}',
   );
-  gives(
-    opened,
+  assertResult(
+    db,
     "SELECT count(*), avg(a), 1.0, 'x', x'00' FROM t",
     `{"columns":["count(*)","avg(a)","1.0","'x'","x'00'"],"types":["integer","real","real","text","blob"],"values":[[2,1.5,1,"x","AA=="]]}`,
   );
-  gives(opened, 'SELECT a, f FROM t WHERE 0', '{"columns":["a","f"],"types":["integer",""]}');
+  assertResult(db, 'SELECT a, f FROM t WHERE 0', '{"columns":["a","f"],"types":["integer",""]}');
 });
 
 test('a BOOLEAN column returns 0 and 1 as booleans, and other values unchanged', (t) => {
-  const opened = openWith(t, [
+  const db = openWith(t, [
     'CREATE TABLE t(b BOOLEAN, o BOOL)',
     ['INSERT INTO t VALUES(?, ?)', true, true],
     ['INSERT INTO t VALUES(?, ?)', -1n, 2n],
     "INSERT INTO t VALUES('true', NULL), (1.5, NULL), (x'01', NULL), (NULL, NULL)",
   ]);
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT * FROM t',
     '{"columns":["b","o"],"types":["boolean","bool"],"values":[[true,1],[-1,2],["true",null],[1.5,null],["AQ==",null],[null,null]]}',
   );
 });
 
 test('without a declared type a blob is base64, whatever the first row holds', (t) => {
-  const opened = openWith(t, [
+  const db = openWith(t, [
     'CREATE TABLE t(n INTEGER PRIMARY KEY, v)',
     "INSERT INTO t(v) VALUES(1), (x'4142'), (NULL), (x'4142')",
   ]);
-  const shown = (rows: string, type: string): string =>
+  const expected = (rows: string, type: string): string =>
     `{"columns":["v"],"types":["${type}"],"values":[${rows}]}`;
-  gives(opened, 'SELECT v FROM t', shown('[1],["QUI="],[null],["QUI="]', 'integer'));
-  gives(opened, 'SELECT v FROM t WHERE n > 1', shown('["QUI="],[null],["QUI="]', 'blob'));
-  gives(opened, 'SELECT v FROM t WHERE n > 2', shown('[null],["QUI="]', ''));
+  assertResult(db, 'SELECT v FROM t', expected('[1],["QUI="],[null],["QUI="]', 'integer'));
+  assertResult(db, 'SELECT v FROM t WHERE n > 1', expected('["QUI="],[null],["QUI="]', 'blob'));
+  assertResult(db, 'SELECT v FROM t WHERE n > 2', expected('[null],["QUI="]', ''));
 });
 
 test('UTF-8 blobs in text columns are returned as text, other blobs as base64 or arrays', (t) => {
-  const opened = openWith(t, [
+  const db = openWith(t, [
     'CREATE TABLE t(b BLOB, none, tx TEXT, vc VARCHAR(10), nu NUMERIC, js JSON, im IMAGE)',
     "INSERT INTO t VALUES(x'0001ff', x'4142', x'4344', x'4546', x'4748', x'7b7d', x'494a')",
     "INSERT INTO t(b, none, tx) VALUES(x'', x'', x''), ('text', x'ff80', x'e282')",
   ]);
   const types = '"types":["blob","blob","text","varchar(10)","numeric","json","image"]';
   const columns = '"columns":["b","none","tx","vc","nu","js","im"]';
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT * FROM t',
     `{${columns},${types},"values":[["AAH/","QUI=","CD","EF","R0g=","{}","SUo="],["","","",null,null,null,null],["text","/4A=","4oI=",null,null,null,null]]}`,
   );
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT b, nu FROM t',
     '{"columns":["b","nu"],"types":["blob","numeric"],"values":[[[0,1,255],[71,72]],[[],null],["text",null]]}',
     blobArray,
@@ -160,19 +165,23 @@ const declaredTimes: readonly (readonly [stored: string, shown: string])[] = [
 for (const type of ['date', 'datetime', 'timestamp']) {
   test(`a column declared ${type} shows dates and times in RFC 3339, other text as it is`, (t) => {
     const values = declaredTimes.map(([stored]) => `(${stored})`).join(',');
-    const opened = openWith(t, [`CREATE TABLE t(d ${type})`, `INSERT INTO t VALUES${values}`]);
-    const shown = declaredTimes.map(([, text]) => `[${text}]`).join(',');
-    gives(opened, 'SELECT d FROM t', `{"columns":["d"],"types":["${type}"],"values":[${shown}]}`);
+    const db = openWith(t, [`CREATE TABLE t(d ${type})`, `INSERT INTO t VALUES${values}`]);
+    const expected = declaredTimes.map(([, text]) => `[${text}]`).join(',');
+    assertResult(
+      db,
+      'SELECT d FROM t',
+      `{"columns":["d"],"types":["${type}"],"values":[${expected}]}`,
+    );
   });
 }
 
 test('with raw values no declared type changes a value', (t) => {
-  const opened = openWith(t, [
+  const db = openWith(t, [
     'CREATE TABLE t(d DATE, n TIMESTAMP, b BOOLEAN, s TEXT)',
     "INSERT INTO t VALUES('2024-05-01', 17, 1, x'41')",
   ]);
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT * FROM t',
     '{"columns":["d","n","b","s"],"types":["date","timestamp","boolean","text"],"values":[["2024-05-01",17,1,"QQ=="]]}',
     renderBits.wanted | renderBits.rawValues,
@@ -180,44 +189,44 @@ test('with raw values no declared type changes a value', (t) => {
 });
 
 test('markup and line separators are escaped as in Go', (t) => {
-  const opened = openWith(t, []);
-  gives(
-    opened,
+  const db = openWith(t, []);
+  assertResult(
+    db,
     ['SELECT ? AS s', '<a href="x">&</a>\t\n\r\b\f\u0001\u007f\u0085\u2028\u2029\\/ ü✓🎉'],
     '{"columns":["s"],"types":["text"],"values":[["\\u003ca href=\\"x\\"\\u003e\\u0026\\u003c/a\\u003e\\t\\n\\r\\b\\f\\u0001\u007f\u0085\\u2028\\u2029\\\\/ ü✓🎉"]]}',
   );
-  gives(
-    opened,
+  assertResult(
+    db,
     'SELECT 1 AS "<ü>"',
     '{"columns":["\\u003cü\\u003e"],"types":["integer"],"values":[[1]]}',
   );
 });
 
 test('associative rows have sorted keys, and the last duplicate column wins', (t) => {
-  const opened = openWith(t, []);
-  gives(
-    opened,
+  const db = openWith(t, []);
+  assertResult(
+    db,
     'SELECT 1 AS z, 2.5 AS a, 3 AS z',
     '{"types":{"a":"real","z":"integer"},"rows":[{"a":2.5,"z":3}]}',
     associative,
   );
-  gives(opened, 'SELECT 1 AS z WHERE 0', '{"types":{"z":""},"rows":[]}', associative);
+  assertResult(db, 'SELECT 1 AS z WHERE 0', '{"types":{"z":""},"rows":[]}', associative);
 });
 
 test('a text without a statement has an empty result', (t) => {
-  const opened = openWith(t, []);
+  const db = openWith(t, []);
   for (const text of [' ', ';', '-- nothing']) {
-    gives(opened, text, '{}');
-    gives(opened, text, '{"rows":[]}', associative);
+    assertResult(db, text, '{}');
+    assertResult(db, text, '{"rows":[]}', associative);
   }
   const asWrite = { render: wanted | associative };
-  assert.equal(executed(opened.writer, ['-- nothing'], asWrite), '[{"rows":null}]');
+  assert.equal(executeJson(db.writer, ['-- nothing'], asWrite), '[{"rows":null}]');
 });
 
 test('qualified columns name the table a column comes from, not its alias', (t) => {
-  const opened = openWith(t, ['CREATE TABLE a(id INTEGER)', 'INSERT INTO a VALUES(1)']);
-  gives(
-    opened,
+  const db = openWith(t, ['CREATE TABLE a(id INTEGER)', 'INSERT INTO a VALUES(1)']);
+  assertResult(
+    db,
     'SELECT x.id AS other, x.id + 1 FROM a AS x',
     '{"columns":["a.other","x.id + 1"],"types":["integer","integer"],"values":[[1,2]]}',
     qualifyColumns,
@@ -226,7 +235,7 @@ test('qualified columns name the table a column comes from, not its alias', (t) 
 
 test('write results omit a zero last_insert_id or rows_affected', (t) => {
   const { writer } = openWith(t, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v)']);
-  const cases: readonly (readonly [Written, string])[] = [
+  const cases: readonly (readonly [TestStatement, string])[] = [
     ['INSERT INTO t(id, v) VALUES(500, 1)', '{"last_insert_id":500,"rows_affected":1}'],
     ['CREATE TABLE u(a)', '{}'],
     ['UPDATE t SET v = 2', '{"rows_affected":1}'],
@@ -243,16 +252,16 @@ test('write results omit a zero last_insert_id or rows_affected', (t) => {
     ['INSERT INTO t(v) VALUES(3);', '{"last_insert_id":3,"rows_affected":1}'],
     ['INSERT INTO t(id) VALUES(3)', '{"error":"UNIQUE constraint failed: t.id"}'],
   ];
-  for (const [written, expected] of cases)
-    assert.equal(executed(writer, [written]), `[${expected}]`);
-  assert.equal(executed(writer, ['', 'DELETE FROM t WHERE 0', '']), '[{}]');
+  for (const [statement, expected] of cases)
+    assert.equal(executeJson(writer, [statement]), `[${expected}]`);
+  assert.equal(executeJson(writer, ['', 'DELETE FROM t WHERE 0', '']), '[{}]');
   const render = wanted | associative;
   assert.equal(
-    executed(writer, ['INSERT INTO t(v) VALUES(9)', 'DELETE FROM u', 'nonsense'], { render }),
+    executeJson(writer, ['INSERT INTO t(v) VALUES(9)', 'DELETE FROM u', 'nonsense'], { render }),
     '[{"last_insert_id":4,"rows_affected":1,"rows":null},{"rows":null},{"error":"near \\"nonsense\\": syntax error"}]',
   );
   assert.match(
-    executed(writer, ['INSERT INTO t(v) VALUES(9)'], { render: render | timings }),
+    executeJson(writer, ['INSERT INTO t(v) VALUES(9)'], { render: render | timings }),
     /^\[\{"last_insert_id":5,"rows_affected":1,"time":[-+.\de]+,"rows":null\}\]$/,
   );
 });
@@ -260,19 +269,19 @@ test('write results omit a zero last_insert_id or rows_affected', (t) => {
 test('RETURNING returns rows whether or not the rows flag is set', (t) => {
   const { writer } = openWith(t, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   const row = '{"columns":["id","v"],"types":["integer","text"],"values":[[1,"a"]]}';
-  assert.equal(executed(writer, ["INSERT INTO t(v) VALUES('a') RETURNING *"]), `[${row}]`);
+  assert.equal(executeJson(writer, ["INSERT INTO t(v) VALUES('a') RETURNING *"]), `[${row}]`);
   assert.equal(
-    executed(writer, ["UPDATE t SET v = 'b' RETURNING v, NULL"], { render: wanted | rows }),
+    executeJson(writer, ["UPDATE t SET v = 'b' RETURNING v, NULL"], { render: wanted | rows }),
     '[{"columns":["v","NULL"],"types":["text",""],"values":[["b",null]]}]',
   );
   assert.equal(
-    executed(writer, ["UPDATE t SET v = 'b' RETURNING v"], {
+    executeJson(writer, ["UPDATE t SET v = 'b' RETURNING v"], {
       render: wanted | rows | qualifyColumns,
     }),
     '[{"columns":["v"],"types":["text"],"values":[["b"]]}]',
   );
   assert.equal(
-    executed(writer, ['DELETE FROM t WHERE 0 RETURNING id']),
+    executeJson(writer, ['DELETE FROM t WHERE 0 RETURNING id']),
     '[{"columns":["id"],"types":["integer"]}]',
   );
 });

@@ -8,7 +8,7 @@ import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-reco
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const members = encodeClusterRecord({
@@ -31,9 +31,9 @@ const configuration = (index: number, context: Uint8Array): CommittedEntry => ({
   render: 0,
 });
 
-const enforcing = withSettings(members, { foreignKeys: true });
+const recordWithForeignKeys = withSettings(members, { foreignKeys: true });
 
-const invalid = (error: unknown): boolean =>
+const isMismatchError = (error: unknown): boolean =>
   error instanceof CodedError &&
   error.code === 'config_invalid' &&
   error.details.hint?.includes('db.foreignKeys to true') === true;
@@ -41,12 +41,12 @@ const invalid = (error: unknown): boolean =>
 const tables = ['CREATE TABLE p(id INTEGER PRIMARY KEY)', 'CREATE TABLE c(p REFERENCES p(id))'];
 
 test('settings survive a membership change', () => {
-  assert.deepEqual(settingsIn(enforcing), { foreignKeys: true });
+  assert.deepEqual(settingsIn(recordWithForeignKeys), { foreignKeys: true });
   assert.deepEqual(settingsIn(withSettings(members, { foreignKeys: false })), {
     foreignKeys: false,
   });
   assert.equal(settingsIn(members), undefined);
-  const record = decodeClusterRecord(enforcing);
+  const record = decodeClusterRecord(recordWithForeignKeys);
   assert.deepEqual(record.members, decodeClusterRecord(members).members);
   const changed = encodeClusterRecord({ ...record, members: [] });
   assert.deepEqual(settingsIn(changed), { foreignKeys: true });
@@ -55,26 +55,26 @@ test('settings survive a membership change', () => {
 test('a node applies nothing until its settings match those of the cluster', (t) => {
   const directory = temporaryDirectory(t);
   const wrong = writerIn(t, directory, { foreignKeys: false });
-  assert.throws(() => wrong.apply([configuration(1, enforcing)]), invalid);
+  assert.throws(() => wrong.apply([configuration(1, recordWithForeignKeys)]), isMismatchError);
   wrong.close();
   const right = writerIn(t, directory, { foreignKeys: true });
   assert.equal(right.state.appliedIndex, 0);
-  right.apply([configuration(1, enforcing)]);
-  executed(right, tables);
-  assert.match(executed(right, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
+  right.apply([configuration(1, recordWithForeignKeys)]);
+  executeJson(right, tables);
+  assert.match(executeJson(right, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
 });
 
 test('stored settings are the default, and a conflicting configuration is refused', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory, { foreignKeys: true });
-  first.apply([configuration(1, enforcing)]);
-  executed(first, tables);
+  first.apply([configuration(1, recordWithForeignKeys)]);
+  executeJson(first, tables);
   // A later change of the members carries no settings.
   first.apply([configuration(3, members)]);
   first.close();
-  assert.throws(() => writerIn(t, directory, { foreignKeys: false }), invalid);
-  const following = writerIn(t, directory);
-  assert.match(executed(following, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
+  assert.throws(() => writerIn(t, directory, { foreignKeys: false }), isMismatchError);
+  const reopened = writerIn(t, directory);
+  assert.match(executeJson(reopened, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
 });
 
 test('an unknown settings version stops the writer before it applies the entry', (t) => {
@@ -96,7 +96,7 @@ test('a settings mismatch stops the node instead of restarting the writer', asyn
   const fatal = new Promise((resolve) => {
     supervisor.attach({ onReady: () => undefined, onLost: () => undefined, onFatal: resolve });
   });
-  writer.apply([configuration(1, enforcing)], () => undefined);
-  assert.ok(invalid(await fatal));
+  writer.apply([configuration(1, recordWithForeignKeys)], () => undefined);
+  assert.ok(isMismatchError(await fatal));
   assert.equal(supervisor.pid, 0);
 });

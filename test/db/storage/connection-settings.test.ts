@@ -2,7 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
-import { applySettings, checkVersion, writerSettings } from '#db/storage/connection-settings.ts';
+import {
+  applySettings,
+  checkSqliteVersion,
+  writerSettings,
+} from '#db/storage/connection-settings.ts';
 
 const engineOf = (version: string): Engine => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
@@ -13,12 +17,12 @@ const engineOf = (version: string): Engine => {
 test('an SQLite whose write-ahead log can corrupt data is refused, newer ones are not', () => {
   for (const version of ['3.51.2', '3.50.9', '2.99.99']) {
     const engine = engineOf(version);
-    assert.throws(() => checkVersion(engine), { code: 'storage_failed' }, version);
+    assert.throws(() => checkSqliteVersion(engine), { code: 'storage_failed' }, version);
     engine.close();
   }
   for (const version of ['3.51.3', '3.52.0', '4.0.0']) {
     const engine = engineOf(version);
-    checkVersion(engine);
+    checkSqliteVersion(engine);
     engine.close();
   }
 });

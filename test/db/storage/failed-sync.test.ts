@@ -6,22 +6,22 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertEachOnce, countedEntries, inspectDatabase } from '#test/db/writer/counted-log.ts';
 import { directoryWith, filesOf } from './power-cut-files.ts';
 
 const pageBytes = 4096;
 
 /** Models the disk under a WAL whose syncs may fail. */
-class ForgetfulDisk {
+class FailingDisk {
   directory: string;
   fails = false;
   /** What a power cut would leave. */
   durable: Buffer = Buffer.alloc(0);
   /** Content that a failed sync left unwritten but marked as clean. */
-  #forgotten: Buffer = Buffer.alloc(0);
+  #unwritten: Buffer = Buffer.alloc(0);
   /** Pages rewritten since the failure. */
-  readonly #again = new Set<number>();
+  readonly #rewrittenPages = new Set<number>();
 
   constructor(directory: string) {
     this.directory = directory;
@@ -38,7 +38,7 @@ class ForgetfulDisk {
           file.write(parts, position);
           const end = parts.reduce((sum, part) => sum + part.length, position);
           const first = Math.floor(position / pageBytes);
-          for (let page = first; page * pageBytes < end; page++) this.#again.add(page);
+          for (let page = first; page * pageBytes < end; page++) this.#rewrittenPages.add(page);
         },
         syncData: () => this.#sync(),
       };
@@ -46,25 +46,25 @@ class ForgetfulDisk {
   };
 
   #sync(): void {
-    const now = filesOf(this.directory).writeAheadLog;
+    const content = filesOf(this.directory).writeAheadLog;
     if (this.fails) {
-      this.#forgotten = now;
-      this.#again.clear();
+      this.#unwritten = content;
+      this.#rewrittenPages.clear();
       throw Object.assign(new Error('EIO: i/o error, fdatasync'), { code: 'EIO' });
     }
-    const durable = Buffer.alloc(now.length);
+    const durable = Buffer.alloc(content.length);
     this.durable.copy(durable);
-    for (let at = 0; at < now.length; at += pageBytes) {
-      const page = now.subarray(at, at + pageBytes);
-      const isForgotten = page.equals(this.#forgotten.subarray(at, at + pageBytes));
-      if (!isForgotten || this.#again.has(at / pageBytes)) page.copy(durable, at);
+    for (let at = 0; at < content.length; at += pageBytes) {
+      const page = content.subarray(at, at + pageBytes);
+      const isUnwritten = page.equals(this.#unwritten.subarray(at, at + pageBytes));
+      if (!isUnwritten || this.#rewrittenPages.has(at / pageBytes)) page.copy(durable, at);
     }
     this.durable = durable;
   }
 }
 
 test('the durable index is correct after a failed sync in the previous writer', (t) => {
-  const disk = new ForgetfulDisk(temporaryDirectory(t));
+  const disk = new FailingDisk(temporaryDirectory(t));
   const first = writerIn(t, disk.directory, { files: disk.files });
   first.apply(countedEntries(1, 20));
   assert.equal(first.durableIndex(), 20);
@@ -81,11 +81,14 @@ test('the durable index is correct after a failed sync in the previous writer', 
   assert.equal(durable, 70);
 
   const { database } = filesOf(disk.directory);
-  const left = directoryWith(t, { database, writeAheadLog: disk.durable });
-  const found = writerIn(t, left).state.appliedIndex;
-  assert.ok(found >= durable, `${found} after a power cut, ${durable} was reported as durable`);
-  const content = inspectDatabase(left);
-  assertEachOnce(content, found);
+  const crashDirectory = directoryWith(t, { database, writeAheadLog: disk.durable });
+  const recoveredIndex = writerIn(t, crashDirectory).state.appliedIndex;
+  assert.ok(
+    recoveredIndex >= durable,
+    `${recoveredIndex} after a power cut, ${durable} was reported as durable`,
+  );
+  const content = inspectDatabase(crashDirectory);
+  assertEachOnce(content, recoveredIndex);
   content.close();
 });
 
@@ -93,12 +96,12 @@ test('the next writer repeats a partial checkpoint', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory);
   const { database } = currentDatabaseFiles(directory, systemFiles);
-  executed(first, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(randomblob(1500000))']);
+  executeJson(first, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(randomblob(1500000))']);
   // It ends the checkpoint early, and keeps the index of the log alive beyond the writer.
   const reader = new Database(database, { readonly: true });
   t.after(() => reader.close());
   reader.exec('BEGIN; SELECT count(*) FROM t');
-  executed(first, ['INSERT INTO t VALUES(1)']);
+  executeJson(first, ['INSERT INTO t VALUES(1)']);
   first.maintain();
   reader.exec('ROLLBACK');
   first.close();
@@ -113,12 +116,12 @@ test('the next writer does not rely on a WAL page that a failed sync lost', (t) 
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory);
   const { database, writeAheadLog } = currentDatabaseFiles(directory, systemFiles);
-  executed(first, ['CREATE TABLE t(a)']);
+  executeJson(first, ['CREATE TABLE t(a)']);
   const reader = new Database(database, { readonly: true });
   t.after(() => reader.close());
   reader.exec('SELECT count(*) FROM t');
   const lostAt = statSync(writeAheadLog).size + 5 * pageBytes;
-  executed(first, ['INSERT INTO t VALUES(randomblob(100000))']);
+  executeJson(first, ['INSERT INTO t VALUES(randomblob(100000))']);
   first.close();
   writeFileSync(writeAheadLog, readFileSync(writeAheadLog).fill(0, lostAt, lostAt + pageBytes));
   assert.equal(writerIn(t, directory).durableIndex(), 1, 'the rest comes from the Raft log again');

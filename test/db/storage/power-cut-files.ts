@@ -22,7 +22,7 @@ export const filesOf = (directory: string): Files => {
 };
 
 /** Numbers from 0 to `below` - 1, the same in every run. */
-export const drawer = (seed: number): ((below: number) => number) => {
+export const createRandom = (seed: number): ((below: number) => number) => {
   let state = seed;
   return (below) => {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
@@ -47,23 +47,28 @@ export const watchedFiles = (path: () => string, onSync: () => void): FileSystem
 
 const sectorBytes = 512;
 /** SQLite syncs the header of a restarted WAL before it writes frames. */
-export const headBytes = 32;
+export const walHeaderBytes = 32;
 
-/** Takes each sector from either `synced` or `now`, and truncates the result. */
-export const survivor = (synced: Buffer, now: Buffer, draw: (below: number) => number): Buffer => {
+/** Takes each sector from either `synced` or `current`, and truncates the result. */
+export const afterPowerCut = (
+  synced: Buffer,
+  current: Buffer,
+  draw: (below: number) => number,
+): Buffer => {
   // An append may be partial, and a truncation may be lost.
-  const shorter = Math.min(synced.length, now.length);
-  const length = shorter + draw(Math.max(synced.length, now.length) - shorter + 1);
-  const kept = Buffer.alloc(length);
-  synced.copy(kept, 0, 0, length);
-  const share = draw(3);
+  const shorter = Math.min(synced.length, current.length);
+  const length = shorter + draw(Math.max(synced.length, current.length) - shorter + 1);
+  const result = Buffer.alloc(length);
+  synced.copy(result, 0, 0, length);
+  const lossMode = draw(3);
   for (let at = 0; at < length; at += sectorBytes) {
     // Nothing new, about half of it, or all but a few sectors.
-    const isNew = share === 0 ? false : share === 1 ? draw(2) === 0 : draw(50) > 0;
-    if (isNew && at < now.length) now.copy(kept, at, at, Math.min(at + sectorBytes, length));
+    const isNew = lossMode === 0 ? false : lossMode === 1 ? draw(2) === 0 : draw(50) > 0;
+    if (isNew && at < current.length)
+      current.copy(result, at, at, Math.min(at + sectorBytes, length));
   }
-  now.copy(kept, 0, 0, Math.min(headBytes, length));
-  return kept;
+  current.copy(result, 0, 0, Math.min(walHeaderBytes, length));
+  return result;
 };
 
 /** Creates a data directory from these files. */

@@ -20,11 +20,11 @@ import {
 import { SimulatedDisk } from '#test/log/simulated-disk.ts';
 import { openSimulatedLog, readAllEntries } from '#test/log/simulated-log.ts';
 import {
+  afterPowerCut,
+  createRandom,
   directoryWith,
-  drawer,
   type Files,
   filesOf,
-  survivor,
   watchedFiles,
 } from './power-cut-files.ts';
 
@@ -36,14 +36,14 @@ const segmentBytes = 6 * 1024;
 /** How often a checkpoint is forced, which is slow. */
 const batchesPerCheckpoint = 30;
 
-const loggedOf = ({ index, term: at, kind, data }: CommittedEntry): Entry => ({
+const toLogEntry = ({ index, term: at, kind, data }: CommittedEntry): Entry => ({
   index: logIndex(index),
   term: term(at),
   kind,
   data,
 });
 
-interface Cut {
+interface PowerCut {
   readonly disk: SimulatedDisk;
   readonly files: Files;
   readonly acknowledged: number;
@@ -53,7 +53,10 @@ interface Cut {
 }
 
 /** Recovers as a node does. Returns how many entries the database had lost. */
-const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }: Cut): number => {
+const assertStarts = (
+  t: TestContext,
+  { disk, files, acknowledged, chain, seed }: PowerCut,
+): number => {
   const log = openSimulatedLog(disk.cutPower(seededRandom(seed)), { segmentBytes });
   const { compactedIndex, lastIndex } = log.log.recovered;
   assert.ok(
@@ -88,11 +91,11 @@ const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }
 };
 
 /** Grows the WAL enough for a checkpoint, without changing the data. */
-const large = requestOf(1, ['INSERT INTO counted VALUES(0, zeroblob(34000000))'], {
+const largeRequest = requestOf(1, ['INSERT INTO counted VALUES(0, zeroblob(34000000))'], {
   schemaIndex: 1,
 });
 
-const chainNow = (directory: string): string => {
+const readChain = (directory: string): string => {
   const database = inspectDatabase(directory);
   const chain = chainIn(database);
   database.close();
@@ -101,7 +104,7 @@ const chainNow = (directory: string): string => {
 
 test('a power failure at any sync loses no acknowledged write', (t) => {
   const directory = temporaryDirectory(t);
-  const draw = drawer(23);
+  const draw = createRandom(23);
   let synced: Buffer = Buffer.alloc(0);
   const files = watchedFiles(
     () => currentDatabaseFiles(directory, systemFiles).writeAheadLog,
@@ -121,40 +124,48 @@ test('a power failure at any sync loses no acknowledged write', (t) => {
   let compactions = 0;
   let checkpoints = 0;
   const losses: number[] = [];
-  const cut = (chain: string | undefined, now = filesOf(directory)): void => {
+  const cutPower = (chain: string | undefined, current = filesOf(directory)): void => {
     // Before the first sync even the tables may be lost, and the node starts empty.
     if (durable === 0) return;
-    const left = { ...now, writeAheadLog: survivor(synced, now.writeAheadLog, draw) };
-    losses.push(assertStarts(t, { disk, files: left, acknowledged, chain, seed: draw(2 ** 30) }));
+    const survivingFiles = {
+      ...current,
+      writeAheadLog: afterPowerCut(synced, current.writeAheadLog, draw),
+    };
+    losses.push(
+      assertStarts(t, { disk, files: survivingFiles, acknowledged, chain, seed: draw(2 ** 30) }),
+    );
   };
   for (let batch = 1; batch <= batches; batch++) {
     const entries = [...countedEntries(acknowledged + 1, acknowledged + 1 + draw(8))];
     const last = entries.at(-1)?.index ?? 0;
-    log.append({ entries: entries.map(loggedOf) });
+    log.append({ entries: entries.map(toLogEntry) });
     acknowledged = last;
-    cut(undefined);
+    cutPower(undefined);
     writer.apply(entries);
     undisturbed.apply(entries);
-    const chain = chainNow(other);
-    cut(chain);
+    const chain = readChain(other);
+    cutPower(chain);
     if (batch % batchesPerCheckpoint === 0) {
-      writer.execute({ term: 1, firstIndex: last + 1, requests: [large] });
+      writer.execute({ term: 1, firstIndex: last + 1, requests: [largeRequest] });
       writer.rollback();
       const before = filesOf(directory);
       writer.maintain();
       checkpoints += 1;
       // SQLite syncs the WAL before a checkpoint, and the database after it.
       const { database, writeAheadLog } = filesOf(directory);
-      const half = { ...before, database: survivor(before.database, database, draw) };
+      const partialCheckpoint = {
+        ...before,
+        database: afterPowerCut(before.database, database, draw),
+      };
       synced = before.writeAheadLog;
-      cut(chain, half);
+      cutPower(chain, partialCheckpoint);
       synced = writeAheadLog;
     }
     if (draw(3) === 0 || durable === 0) durable = writer.durableIndex();
     if (draw(4) === 0) {
       log.log.compact(logIndex(Math.max(0, durable - draw(10))));
       compactions += 1;
-      cut(chain);
+      cutPower(chain);
     }
   }
   assert.ok(compactions >= batches / 10 && checkpoints > 0);

@@ -13,12 +13,12 @@ import {
   inspectDatabase,
 } from '#test/db/writer/counted-log.ts';
 import {
+  afterPowerCut,
+  createRandom,
   directoryWith,
-  drawer,
   type Files,
   filesOf,
-  headBytes,
-  survivor,
+  walHeaderBytes,
   watchedFiles,
 } from './power-cut-files.ts';
 
@@ -66,22 +66,22 @@ test('after a power cut the database is a prefix that holds at least what durabl
     },
   );
   const writer = writerIn(t, directory, { files });
-  const draw = drawer(7);
+  const draw = createRandom(7);
   const losses: number[] = [];
   let durable = 0;
   for (let round = 0; round < 40; round++) {
     const { appliedIndex } = writer.state;
     const through = appliedIndex + 1 + draw(40);
     writer.apply(countedEntries(appliedIndex + 1, through));
-    const now = filesOf(directory);
-    const left = {
-      database: now.database,
-      writeAheadLog: survivor(synced, now.writeAheadLog, draw),
+    const current = filesOf(directory);
+    const survivingFiles = {
+      database: current.database,
+      writeAheadLog: afterPowerCut(synced, current.writeAheadLog, draw),
     };
     // Before the first sync the head of the WAL and the tables themselves may be gone.
     if (durable > 0) {
       const chain = chainOf(directory);
-      losses.push(through - assertRecovers(t, left, { durable, through, chain }));
+      losses.push(through - assertRecovers(t, survivingFiles, { durable, through, chain }));
     }
     if (draw(3) === 0 || durable === 0) durable = writer.durableIndex();
   }
@@ -99,7 +99,7 @@ const fillWriteAheadLog = (writer: Writer): void => {
 test('a power failure during or after a checkpoint loses nothing durable', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  const draw = drawer(11);
+  const draw = createRandom(11);
   writer.apply([commandEntry(1, ['CREATE TABLE filling(data)', 'CREATE TABLE t(a)'])]);
   fillWriteAheadLog(writer);
   const insert = (from: number): void => {
@@ -117,25 +117,28 @@ test('a power failure during or after a checkpoint loses nothing durable', (t) =
   const reused = filesOf(directory);
   assert.ok(after.database.length > before.database.length, 'it was checkpointed');
   assert.notDeepEqual(
-    reused.writeAheadLog.subarray(0, headBytes),
-    before.writeAheadLog.subarray(0, headBytes),
-    'the WAL began again',
+    reused.writeAheadLog.subarray(0, walHeaderBytes),
+    before.writeAheadLog.subarray(0, walHeaderBytes),
+    'the WAL restarted',
   );
-  const check = (files: Files, least: number): number => {
-    const left = directoryWith(t, files);
-    writerIn(t, left).close();
-    const database = inspectDatabase(left);
+  const check = (files: Files, durableIndex: number): number => {
+    const crashDirectory = directoryWith(t, files);
+    writerIn(t, crashDirectory).close();
+    const database = inspectDatabase(crashDirectory);
     const applied = appliedIn(database);
     assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
     assert.equal(database.prepare('SELECT count(*) FROM t').pluck().get(), applied - 2);
     database.close();
-    assert.ok(applied >= least, `${applied} after a cut, ${least} was durable`);
+    assert.ok(applied >= durableIndex, `${applied} after a cut, ${durableIndex} was durable`);
     return applied;
   };
   for (let cut = 0; cut < 6; cut++) {
-    const half = survivor(before.database, after.database, draw);
-    assert.equal(check({ database: half, writeAheadLog: before.writeAheadLog }, 52), 52);
-    const tail = survivor(after.writeAheadLog, reused.writeAheadLog, draw);
+    const partialCheckpoint = afterPowerCut(before.database, after.database, draw);
+    assert.equal(
+      check({ database: partialCheckpoint, writeAheadLog: before.writeAheadLog }, 52),
+      52,
+    );
+    const tail = afterPowerCut(after.writeAheadLog, reused.writeAheadLog, draw);
     check({ database: after.database, writeAheadLog: tail }, 52);
   }
 });

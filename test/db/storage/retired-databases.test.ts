@@ -10,20 +10,20 @@ import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import {
   effects,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   seedOf,
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
 
 const mib = 2 ** 20;
-const wholeValue = ['SELECT length(hex(b)), count(*) FROM t'];
+const fullScan = ['SELECT length(hex(b)), count(*) FROM t'];
 
 /** A writer with a manual clock, and 20 MB in a generation that `replace` retires. */
-const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
+const largeDatabase = (t: TestContext, overrides: Partial<FileSystem> = {}) => {
   const directory = temporaryDirectory(t);
-  const cuts: number[] = [];
+  const truncations: number[] = [];
   let nowMs = 0;
   const files: FileSystem = {
     ...effects.files,
@@ -31,21 +31,21 @@ const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
     open: (path, access) => {
       const file = effects.files.open(path, access);
       const truncate = (bytes: number): void => {
-        cuts.push(file.status().bytes - bytes);
+        truncations.push(file.status().bytes - bytes);
         file.truncate(bytes);
       };
       return { ...file, truncate };
     },
-    ...more,
+    ...overrides,
   };
   const open = () =>
     writerIn(t, directory, { files, clock: { ...effects.clock, monotonicMs: () => nowMs } });
   let writer = open();
-  executed(writer, ['CREATE TABLE t AS SELECT zeroblob(20000000) AS b']);
+  executeJson(writer, ['CREATE TABLE t AS SELECT zeroblob(20000000) AS b']);
   writer.reap();
   return {
     directory,
-    cuts,
+    truncations,
     names: () => readdirSync(generationsDirectory(directory)).sort(),
     replace: () => {
       const command = encodeMaintenance('vacuum');
@@ -57,7 +57,7 @@ const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
       writer.close();
       writer = open();
     },
-    pass: (steps: number, stepMs = 50) => {
+    advance: (steps: number, stepMs = 50) => {
       for (let step = 0; step < steps; step++) {
         nowMs += stepMs;
         writer.maintain();
@@ -66,24 +66,24 @@ const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
   };
 };
 
-const tidy = ['CURRENT', 'v2t1'];
-const retired = ['CURRENT', 'retired-00000001', 'v2t1'];
+const withoutRetired = ['CURRENT', 'v2t1'];
+const withRetired = ['CURRENT', 'retired-00000001', 'v2t1'];
 
 test('a retired file shrinks by 4 MiB per step after its last reader, across writer restarts', (t) => {
   const database = largeDatabase(t);
   const reader = openReader({ dataDirectory: database.directory, ...effects });
   database.replace();
-  database.pass(20);
-  assert.deepEqual([database.names(), database.cuts], [retired, []]);
-  assert.match(queried(reader, wholeValue), /\[\[40000000,1\]\]/);
+  database.advance(20);
+  assert.deepEqual([database.names(), database.truncations], [withRetired, []]);
+  assert.match(queryJson(reader, fullScan), /\[\[40000000,1\]\]/);
   database.restart();
   reader.close();
-  database.pass(2);
-  assert.deepEqual([database.names(), database.cuts], [tidy, [4 * mib]]);
-  database.pass(20, 0);
-  assert.equal(database.cuts.length, 1, 'not with every batch');
-  database.pass(20);
-  assert.equal(database.cuts.length, 4);
+  database.advance(2);
+  assert.deepEqual([database.names(), database.truncations], [withoutRetired, [4 * mib]]);
+  database.advance(20, 0);
+  assert.equal(database.truncations.length, 1, 'not with every batch');
+  database.advance(20);
+  assert.equal(database.truncations.length, 4);
 });
 
 test('a retired file with a long-lived reader is only unlinked', (t) => {
@@ -91,26 +91,26 @@ test('a retired file with a long-lived reader is only unlinked', (t) => {
   const reader = openReader({ dataDirectory: database.directory, ...effects });
   t.after(() => reader.close());
   database.replace();
-  database.pass(20, 10_000);
-  assert.deepEqual([database.names(), database.cuts], [tidy, []]);
-  assert.match(queried(reader, wholeValue), /\[\[40000000,1\]\]/);
+  database.advance(20, 10_000);
+  assert.deepEqual([database.names(), database.truncations], [withoutRetired, []]);
+  assert.match(queryJson(reader, fullScan), /\[\[40000000,1\]\]/);
 });
 
 test('a retired file with a hard link is not truncated', (t) => {
   const database = largeDatabase(t);
-  const kept = join(database.directory, 'kept');
-  linkSync(currentDatabaseFiles(database.directory, effects.files).database, kept);
+  const linkPath = join(database.directory, 'kept');
+  linkSync(currentDatabaseFiles(database.directory, effects.files).database, linkPath);
   database.replace();
-  database.pass(20);
-  assert.deepEqual([database.names(), database.cuts], [tidy, []]);
-  assert.ok(statSync(kept).size > 20_000_000);
+  database.advance(20);
+  assert.deepEqual([database.names(), database.truncations], [withoutRetired, []]);
+  assert.ok(statSync(linkPath).size > 20_000_000);
 });
 
 test('a retired file is removed at once if disk space is low', (t) => {
   const database = largeDatabase(t, { space: () => ({ freeBytes: 2 ** 37, totalBytes: 2 ** 40 }) });
   database.replace();
-  database.pass(1);
-  assert.deepEqual([database.names(), database.cuts], [tidy, []]);
+  database.advance(1);
+  assert.deepEqual([database.names(), database.truncations], [withoutRetired, []]);
 });
 
 test('an undeletable retired file does not stop the writer', (t) => {
@@ -121,8 +121,8 @@ test('an undeletable retired file does not stop the writer', (t) => {
     },
   });
   database.replace();
-  database.pass(20);
-  assert.deepEqual([database.names(), database.cuts], [retired, []]);
+  database.advance(20);
+  assert.deepEqual([database.names(), database.truncations], [withRetired, []]);
 });
 
 test('a missing CURRENT does not create an empty database next to the existing one', (t) => {
@@ -130,5 +130,5 @@ test('a missing CURRENT does not create an empty database next to the existing o
   database.replace();
   rmSync(join(generationsDirectory(database.directory), 'CURRENT'));
   assert.throws(() => database.restart(), /CURRENT is missing/);
-  assert.deepEqual(database.names(), retired.slice(1));
+  assert.deepEqual(database.names(), withRetired.slice(1));
 });

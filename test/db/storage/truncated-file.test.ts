@@ -5,33 +5,42 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { executed, queried, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import {
+  executeJson,
+  queryJson,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
 const value = 'x'.repeat(20_000);
 const writes = ['CREATE TABLE t(a)', ['INSERT INTO t VALUES(?)', value] as const];
-const cut = (path: string): void => truncateSync(path, statSync(path).size - 2000);
-const damaged = (message: RegExp) => ({ code: 'storage_failed', message });
+const truncate = (path: string): void => truncateSync(path, statSync(path).size - 2000);
+const corruptionError = (message: RegExp) => ({ code: 'storage_failed', message });
 
 test('a file that ends within a page is refused as damaged', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, writes);
+  executeJson(writer, writes);
   writer.close();
-  cut(currentDatabaseFiles(directory, systemFiles).database);
-  assert.throws(() => writerIn(t, directory), damaged(/ends within page \d+ \(SQLITE_CORRUPT\)/));
+  truncate(currentDatabaseFiles(directory, systemFiles).database);
+  assert.throws(
+    () => writerIn(t, directory),
+    corruptionError(/ends within page \d+ \(SQLITE_CORRUPT\)/),
+  );
 });
 
 test('a file whose partial last page is in the WAL opens without loss', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, writes);
+  executeJson(writer, writes);
   const { database, writeAheadLog } = currentDatabaseFiles(directory, systemFiles);
   copyFileSync(writeAheadLog, `${writeAheadLog}.kept`);
   writer.close();
   renameSync(`${writeAheadLog}.kept`, writeAheadLog);
-  cut(database);
+  truncate(database);
   writerIn(t, directory).reap();
-  assert.ok(queried(readerIn(t, directory), ['SELECT a FROM t']).includes(`"${value}"`));
+  assert.ok(queryJson(readerIn(t, directory), ['SELECT a FROM t']).includes(`"${value}"`));
 });
 
 test('an empty file from a snapshot or a load is refused', (t) => {
@@ -40,5 +49,5 @@ test('an empty file from a snapshot or a load is refused', (t) => {
   renameSync(join(directory, 'db', '00000001'), join(directory, 'db', 'l5t2'));
   writeFileSync(join(directory, 'db', 'CURRENT'), 'l5t2\n');
   truncateSync(join(directory, 'db', 'l5t2', 'state.sqlite'));
-  assert.throws(() => writerIn(t, directory), damaged(/it is empty/));
+  assert.throws(() => writerIn(t, directory), corruptionError(/it is empty/));
 });

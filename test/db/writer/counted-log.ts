@@ -35,12 +35,12 @@ export const appliedIn = (database: Database.Database): number =>
 export const assertEachOnce = (database: Database.Database, through: number): void => {
   assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
   assert.equal(appliedIn(database), through);
-  const found = database
+  const counts = database
     .prepare('SELECT entry, count(*) FROM counted GROUP BY entry ORDER BY entry')
     .raw()
     .all();
   const expected = Array.from({ length: through - 1 }, (_, at) => [at + 2, timesOf(at + 2)]);
-  assert.deepEqual(found, expected, 'entries and how often each was applied');
+  assert.deepEqual(counts, expected, 'entries and how often each was applied');
 };
 
 /** The outcome chain in the file. */

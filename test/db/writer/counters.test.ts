@@ -1,23 +1,23 @@
 // last_insert_rowid() and changes() are not disturbed by the writer's own statements.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { executed, queried, readerIn, temporaryDirectory, writerIn } from '../support.ts';
+import { executeJson, queryJson, readerIn, temporaryDirectory, writerIn } from '../support.ts';
 
 const tables = ['CREATE TABLE parent(id INTEGER PRIMARY KEY)', 'CREATE TABLE seen(id, count)'];
 const deferred = 'CREATE TABLE other(a REFERENCES parent DEFERRABLE INITIALLY DEFERRED)';
-const look = 'INSERT INTO seen VALUES (last_insert_rowid(), changes())';
+const recordCounters = 'INSERT INTO seen VALUES (last_insert_rowid(), changes())';
 const request = [
-  look,
+  recordCounters,
   'INSERT INTO parent VALUES (5), (-3), (7)',
   "SELECT 'exchanges'",
-  look,
-  `UPDATE parent SET id = 1 WHERE 0; ${look}`,
+  recordCounters,
+  `UPDATE parent SET id = 1 WHERE 0; ${recordCounters}`,
   'INSERT INTO parent VALUES (5)',
-  look,
+  recordCounters,
 ];
 
-const seenIn = (t: TestContext, directory: string): unknown =>
-  JSON.parse(queried(readerIn(t, directory), ['SELECT * FROM seen']))[0].values;
+const recordedCounters = (t: TestContext, directory: string): unknown =>
+  JSON.parse(queryJson(readerIn(t, directory), ['SELECT * FROM seen']))[0].values;
 
 const expected = [
   [0, 1],
@@ -30,7 +30,7 @@ for (const [name, schema] of [
   ['in a batch', tables],
   ['beside a deferred foreign key', [...tables, deferred]],
   [
-    'where a full-text index is written besides',
+    'when a trigger writes to a full-text index',
     [
       ...tables,
       'CREATE VIRTUAL TABLE f USING fts5(x)',
@@ -41,8 +41,8 @@ for (const [name, schema] of [
   test(`the counters reflect the previous statement, ${name}`, (t) => {
     const directory = temporaryDirectory(t);
     const writer = writerIn(t, directory, { foreignKeys: true });
-    executed(writer, schema);
-    executed(writer, request);
-    assert.deepEqual(seenIn(t, directory), expected);
+    executeJson(writer, schema);
+    executeJson(writer, request);
+    assert.deepEqual(recordedCounters(t, directory), expected);
   });
 }

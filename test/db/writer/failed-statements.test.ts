@@ -6,9 +6,15 @@ import { openEngine } from '#db/sqlite/connection.ts';
 import { explain } from '#db/sqlite/explain.ts';
 import { writesLast } from '#db/writer/writes-last.ts';
 import { parseText } from '#sql/statement-text.ts';
-import { executed, queried, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import {
+  executeJson,
+  queryJson,
+  readerIn,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
-const filled = (options: string): readonly string[] => [
+const tableWithRows = (options: string): readonly string[] => [
   `CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER UNIQUE, j TEXT) ${options}`,
   `INSERT INTO t VALUES (1, 10, '[1]'), (2, 15, '[broken'), (3, 20, '[]')`,
 ];
@@ -27,30 +33,30 @@ const failing = [
   'UPDATE OR FAIL t SET n = 1',
 ];
 
-const all = 'SELECT * FROM t';
+const selectAll = 'SELECT * FROM t';
 
 for (const [where, schema] of [
-  ['in a batch', filled('STRICT')],
-  ['without rowids', filled('STRICT, WITHOUT ROWID')],
-  ['beside a virtual table', [...filled('STRICT'), 'CREATE VIRTUAL TABLE f USING fts5(x)']],
+  ['in a batch', tableWithRows('STRICT')],
+  ['without rowids', tableWithRows('STRICT, WITHOUT ROWID')],
+  ['beside a virtual table', [...tableWithRows('STRICT'), 'CREATE VIRTUAL TABLE f USING fts5(x)']],
   [
     'in a transaction of its own',
-    [...filled('STRICT'), 'CREATE TABLE r(a UNIQUE ON CONFLICT ROLLBACK)'],
+    [...tableWithRows('STRICT'), 'CREATE TABLE r(a UNIQUE ON CONFLICT ROLLBACK)'],
   ],
 ] as const) {
   test(`a statement that fails midway has the same effect as in SQLite, ${where}`, (t) => {
     const directory = temporaryDirectory(t);
     const writer = writerIn(t, directory);
-    executed(writer, schema);
+    executeJson(writer, schema);
     const reader = readerIn(t, directory);
     const plain = new Database(':memory:').exec(schema.join(';'));
     t.after(() => plain.close());
     for (const text of failing) {
-      const again = ['DELETE FROM t', schema[1] ?? ''];
-      assert.throws(() => plain.exec([...again, text].join(';')), text);
-      assert.match(executed(writer, [...again, text]), /"error"/, text);
-      const [{ values }] = JSON.parse(queried(reader, [all]));
-      assert.deepEqual(values, plain.prepare(all).raw().all(), text);
+      const reset = ['DELETE FROM t', schema[1] ?? ''];
+      assert.throws(() => plain.exec([...reset, text].join(';')), text);
+      assert.match(executeJson(writer, [...reset, text]), /"error"/, text);
+      const [{ values }] = JSON.parse(queryJson(reader, [selectAll]));
+      assert.deepEqual(values, plain.prepare(selectAll).raw().all(), text);
     }
   });
 }
@@ -58,12 +64,12 @@ for (const [where, schema] of [
 test('only a single-row change that cannot fail after writing skips the savepoint', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   t.after(() => engine.close());
-  engine.execute(`${filled('STRICT').join(';')};
+  engine.execute(`${tableWithRows('STRICT').join(';')};
     CREATE TABLE v(a); CREATE TRIGGER r AFTER UPDATE ON v BEGIN UPDATE t SET n = 'x'; END`);
-  const goes = (text: string): boolean =>
+  const skipsSavepoint = (text: string): boolean =>
     writesLast(explain(engine, parseText(text).statements[0] ?? assert.fail()));
   for (const text of ['UPDATE t SET n = n + 1 WHERE id = ?', 'DELETE FROM t WHERE n = ?']) {
-    assert.ok(goes(text), text);
+    assert.ok(skipsSavepoint(text), text);
   }
   for (const text of [
     ...failing,
@@ -73,15 +79,18 @@ test('only a single-row change that cannot fail after writing skips the savepoin
     'UPDATE OR REPLACE t SET n = ? WHERE id = ?',
     'UPDATE v SET a = 1 WHERE rowid = ?',
   ]) {
-    assert.ok(!goes(text), text);
+    assert.ok(!skipsSavepoint(text), text);
   }
 });
 
 test('results do not depend on how often a statement has run', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, filled('STRICT'));
+  executeJson(writer, tableWithRows('STRICT'));
   const counting = ['UPDATE t SET j = 1', 'UPDATE t SET n = n + changes() * 100 WHERE id = 1'];
-  for (let run = 0; run < 40; run += 1) executed(writer, counting);
-  assert.match(queried(readerIn(t, directory), ['SELECT n FROM t WHERE id = 1']), /\[\[12010\]\]/);
+  for (let run = 0; run < 40; run += 1) executeJson(writer, counting);
+  assert.match(
+    queryJson(readerIn(t, directory), ['SELECT n FROM t WHERE id = 1']),
+    /\[\[12010\]\]/,
+  );
 });

@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import {
-  authorization,
+  authorizeText,
   commandEntry,
   entryTimeMs,
   execute,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -17,7 +17,7 @@ import {
 const setUp = (t: TestContext) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { foreignKeys: true });
-  executed(writer, ['CREATE TABLE t(a)', 'CREATE VIRTUAL TABLE f USING fts5(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)', 'CREATE VIRTUAL TABLE f USING fts5(a)']);
   return { writer, reader: readerIn(t, directory) };
 };
 
@@ -48,7 +48,7 @@ test('hostile writes are refused', (t) => {
     'CREATE VIRTUAL TABLE r USING rtree_i32(id, x, CONSTRAINT c)',
     'CREATE VIRTUAL TABLE r USING geopoly(a, CHECK(1))',
   ]) {
-    assert.equal(authorization(reader, text).kind, 'refused', text);
+    assert.equal(authorizeText(reader, text).kind, 'refused', text);
   }
 });
 
@@ -70,41 +70,41 @@ test('similar harmless writes are accepted', (t) => {
     "CREATE INDEX i ON t(a ->> 'x') WHERE json_extract(a, '$.y')",
     "DELETE FROM t WHERE rowid IN (SELECT rowid FROM f('x') ORDER BY rank)",
   ]) {
-    assert.equal(authorization(reader, text).kind, 'allowed', text);
+    assert.equal(authorizeText(reader, text).kind, 'allowed', text);
   }
 });
 
 test('a parameter that SQLite does not count is an error', (t) => {
-  assert.match(executed(setUp(t).writer, [[withParameter, 1n]]), /Too many parameter values/);
+  assert.match(executeJson(setUp(t).writer, [[withParameter, 1n]]), /Too many parameter values/);
 });
 
 test('an error message is bounded in length', (t) => {
   const table = `CREATE TABLE c(a CONSTRAINT ${'x'.repeat(54_000)} CHECK (a > 0))`;
   assert.match(
-    executed(setUp(t).writer, [table, 'INSERT INTO c VALUES (0)']),
+    executeJson(setUp(t).writer, [table, 'INSERT INTO c VALUES (0)']),
     /: x{900,1000}\.\.\."/,
   );
 });
 
 test('an index that fails as it is written fails its statement', (t) => {
   const { writer } = setUp(t);
-  executed(writer, ["INSERT INTO f(f, rank) VALUES ('pgsz', 65536), ('crisismerge', 2)"]);
+  executeJson(writer, ["INSERT INTO f(f, rank) VALUES ('pgsz', 65536), ('crisismerge', 2)"]);
   const insert = ['INSERT INTO f VALUES (?)', 'a '.repeat(70_000)] as const;
-  assert.match([1, 2, 3, 4].map(() => executed(writer, [insert])).join(), /error/);
-  assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES (1)']), /error/);
+  assert.match([1, 2, 3, 4].map(() => executeJson(writer, [insert])).join(), /error/);
+  assert.doesNotMatch(executeJson(writer, ['INSERT INTO t VALUES (1)']), /error/);
 });
 
 const lastRowid = 2n ** 63n - 1n;
 
 test('an indirectly exhausted counter is not mistaken for a full disk', (t) => {
   const { writer } = setUp(t);
-  executed(writer, ['CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)']);
+  executeJson(writer, ['CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)']);
   const draw = `INSERT OR IGNORE INTO n VALUES (iif(random() > 0, ${lastRowid}, 1), NULL)`;
-  executed(
+  executeJson(
     writer,
     Array.from({ length: 40 }, () => draw),
   );
-  assert.match(executed(writer, ['INSERT INTO n(u) VALUES (1)']), /rowid_space_exhausted/);
+  assert.match(executeJson(writer, ['INSERT INTO n(u) VALUES (1)']), /rowid_space_exhausted/);
 });
 
 test('a trigger fired by a foreign key action cannot store the maximum rowid', (t) => {
@@ -112,32 +112,32 @@ test('a trigger fired by a foreign key action cannot store the maximum rowid', (
     CREATE TRIGGER g AFTER UPDATE ON c BEGIN SELECT RAISE(FAIL, 'x'); END;
     INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)`;
   assert.match(
-    executed(setUp(t).writer, [schema, `UPDATE p SET id = ${lastRowid}`]),
+    executeJson(setUp(t).writer, [schema, `UPDATE p SET id = ${lastRowid}`]),
     /rowid_space_exhausted/,
   );
 });
 
 test('a plan does not depend on when a replica first prepared the statement', (t) => {
   const copy = 'INSERT INTO t SELECT c FROM s WHERE a > unixepoch() AND b > 100';
-  const [known, fresh] = [copy, `${copy} `].map((later) => {
+  const [cached, fresh] = [copy, `${copy} `].map((later) => {
     const { writer, reader } = setUp(t);
-    executed(writer, [
+    executeJson(writer, [
       'CREATE TABLE s(a, b, c); CREATE INDEX sa ON s(a); CREATE INDEX sb ON s(b)',
       `WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n LIMIT 200)
         INSERT INTO s SELECT unixepoch() + i, iif(i > 190, 400 - i, i % 120), i FROM n`,
       'ANALYZE',
     ]);
-    executed(writer, [copy]);
-    executed(writer, [later], { timeMs: entryTimeMs + 195_000 });
+    executeJson(writer, [copy]);
+    executeJson(writer, [later], { timeMs: entryTimeMs + 195_000 });
     return reader.contentHash().digest;
   });
-  assert.equal(known, fresh);
+  assert.equal(cached, fresh);
 });
 
 test('a statement too long to cache returns the current columns', (t) => {
   const insert = `INSERT INTO t(a) VALUES (1) ${' '.repeat(20_000)} RETURNING *`;
   assert.match(
-    executed(setUp(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
+    executeJson(setUp(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
     /"columns":\["a","b"\]/,
   );
 });
@@ -160,54 +160,54 @@ test('a retry of a write that failed with a long error does not report success',
   const { writer } = setUp(t);
   const send = () => execute(writer, [`INSERT INTO ${'n'.repeat(200)} VALUES (1)`], { key: 'k' });
   send();
-  const again = send();
-  assert.ok(again.kind === 'repeated' && !again.lost && again.error.includes('failed'));
+  const retry = send();
+  assert.ok(retry.kind === 'repeated' && !retry.lost && retry.error.includes('failed'));
 });
 
 test('OR IGNORE does not bypass the rowid limit of an R-tree', (t) => {
   const { writer, reader } = setUp(t);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
     'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT OR IGNORE INTO r VALUES(new.a, 1, 2); END',
   ]);
   // An ordinary table briefly has the same name and statement text as the R-tree.
   const ordinary = 'CREATE TABLE "r_rowid"(rowid INTEGER PRIMARY KEY,nodeno)';
-  executed(writer, ['DROP TABLE r', ordinary, 'SELECT json(0, 0)'], { transaction: true });
+  executeJson(writer, ['DROP TABLE r', ordinary, 'SELECT json(0, 0)'], { transaction: true });
   const last = '9223372036854775807';
   const texts = [`INSERT OR IGNORE INTO r VALUES(${last}, 1, 2)`, `INSERT INTO t VALUES(${last})`];
   for (const text of texts) {
     for (const transaction of [false, true]) {
-      assert.match(executed(writer, [text], { transaction }), /rowid_space_exhausted/);
+      assert.match(executeJson(writer, [text], { transaction }), /rowid_space_exhausted/);
     }
   }
-  assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES(7)']), /error/);
-  assert.match(queried(reader, ['SELECT id FROM r']), /\[\[7\]\]/);
+  assert.doesNotMatch(executeJson(writer, ['INSERT INTO t VALUES(7)']), /error/);
+  assert.match(queryJson(reader, ['SELECT id FROM r']), /\[\[7\]\]/);
 });
 
 test('a DROP whose cascade leaves an R-tree open fails without stopping the writer', (t) => {
   const { writer } = setUp(t);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
     'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
     `CREATE TRIGGER g AFTER DELETE ON c BEGIN
       INSERT INTO r VALUES(NULL, 1, 2); SELECT count(*) FROM r; END`,
     'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
   ]);
-  assert.equal(executed(writer, ['DROP TABLE p']), '[{"error":"database table is locked"}]');
-  assert.equal(executed(writer, ['DELETE FROM c']), '[{"rows_affected":1}]');
+  assert.equal(executeJson(writer, ['DROP TABLE p']), '[{"error":"database table is locked"}]');
+  assert.equal(executeJson(writer, ['DELETE FROM c']), '[{"rows_affected":1}]');
 });
 
 test('a cascading DROP does not bypass the rowid limit of a full-text index', (t) => {
   const { writer } = setUp(t);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
     `CREATE TRIGGER g AFTER DELETE ON c BEGIN
       INSERT OR IGNORE INTO f(rowid, a) VALUES(9223372036854775807, 'x'); END`,
     'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
   ]);
   for (const transaction of [false, true]) {
-    assert.match(executed(writer, ['DROP TABLE p'], { transaction }), /rowid_space_exhausted/);
+    assert.match(executeJson(writer, ['DROP TABLE p'], { transaction }), /rowid_space_exhausted/);
   }
-  assert.match(executed(writer, ["INSERT INTO f VALUES('y')"]), /"last_insert_id":1,/);
-  assert.match(executed(writer, ['INSERT INTO p VALUES(9223372036854775807)']), /rowid_space/);
+  assert.match(executeJson(writer, ["INSERT INTO f VALUES('y')"]), /"last_insert_id":1,/);
+  assert.match(executeJson(writer, ['INSERT INTO p VALUES(9223372036854775807)']), /rowid_space/);
 });

@@ -11,13 +11,13 @@ import {
   commandEntry,
   entryTimeMs,
   execute,
-  executed,
+  executeJson,
+  type TestStatement,
   temporaryDirectory,
-  type Written,
   writerIn,
 } from '#test/db/support.ts';
 
-const insert: readonly Written[] = [['INSERT INTO t(v) VALUES(?) RETURNING id', 'a']];
+const insert: readonly TestStatement[] = [['INSERT INTO t(v) VALUES(?) RETURNING id', 'a']];
 const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)';
 
 const setUp = (context: TestContext, ...tables: readonly string[]): Writer => {
@@ -27,7 +27,7 @@ const setUp = (context: TestContext, ...tables: readonly string[]): Writer => {
 };
 
 const rows = (writer: Writer): unknown =>
-  executed(writer, ['SELECT count(*) FROM t'], { render: 17 });
+  executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 });
 
 const textOf = (outcome: Outcome): string =>
   outcome.kind === 'repeated' && !outcome.lost
@@ -37,9 +37,9 @@ const textOf = (outcome: Outcome): string =>
       : outcome.kind;
 
 /** Sends a request twice and returns the second outcome. */
-const twice = (
+const sendTwice = (
   writer: Writer,
-  statements: readonly Written[],
+  statements: readonly TestStatement[],
   options: CommandOptions = {},
 ): string => {
   const first = execute(writer, statements, { key: 'k', ...options });
@@ -49,15 +49,15 @@ const twice = (
 
 test('a request under a known key applies nothing and gets the first outcome, rows included', (context) => {
   const writer = setUp(context);
-  const shown = '{"columns":["id"],"types":["integer"],"values":[[1]]}';
-  assert.equal(twice(writer, insert), `entry 2: ${shown}`);
+  const expected = '{"columns":["id"],"types":["integer"],"values":[[1]]}';
+  assert.equal(sendTwice(writer, insert), `entry 2: ${expected}`);
   assert.equal(rows(writer), '[{"columns":["count(*)"],"types":["integer"],"values":[[1]]}]');
 });
 
 test('a request without a key is not recorded', (context) => {
   const writer = setUp(context);
   execute(writer, ["INSERT INTO t(v) VALUES('a')"]);
-  assert.match(executed(writer, ["INSERT INTO t(v) VALUES('a')"]), /UNIQUE/);
+  assert.match(executeJson(writer, ["INSERT INTO t(v) VALUES('a')"]), /UNIQUE/);
 });
 
 test('a different request under a used key is refused', (context) => {
@@ -65,7 +65,11 @@ test('a different request under a used key is refused', (context) => {
   execute(writer, insert, { key: 'k' });
   const other = execute(writer, [['INSERT INTO t(v) VALUES(?) RETURNING id', 'b']], { key: 'k' });
   assert.equal(other.kind, 'key-reused');
-  assert.match(twice(writer, insert, { user: 'bob' }), /UNIQUE/, 'keys are scoped to their user');
+  assert.match(
+    sendTwice(writer, insert, { user: 'bob' }),
+    /UNIQUE/,
+    'keys are scoped to their user',
+  );
 });
 
 test('a retry of a failed request fails, even if it would now succeed', (context) => {
@@ -88,10 +92,13 @@ test('a COMMIT that fails is remembered as the failure of the whole request', (c
   execute(writer, ['CREATE TABLE c(p REFERENCES p(id) DEFERRABLE INITIALLY DEFERRED)']);
   const orphan = ['INSERT INTO c VALUES(9)'];
   assert.equal(
-    twice(writer, orphan, { transaction: true }),
+    sendTwice(writer, orphan, { transaction: true }),
     'entry 3: FOREIGN KEY constraint failed',
   );
-  assert.match(twice(writer, orphan, { user: 'bob' }), /entry 5: .*FOREIGN KEY constraint failed/);
+  assert.match(
+    sendTwice(writer, orphan, { user: 'bob' }),
+    /entry 5: .*FOREIGN KEY constraint failed/,
+  );
 });
 
 test('a rollback by a trigger keeps the record of its request', (context) => {
@@ -100,26 +107,29 @@ test('a rollback by a trigger keeps the record of its request', (context) => {
     "CREATE TRIGGER tr BEFORE INSERT ON t WHEN new.v = 7 BEGIN SELECT RAISE(ROLLBACK, 'seven'); END",
   );
   const seven = ['INSERT INTO t(v) VALUES(7)'];
-  assert.match(twice(writer, seven, { transaction: true }), /^entry 3: .*seven/);
-  assert.match(twice(writer, seven, { user: 'bob' }), /^entry 5: .*seven/);
+  assert.match(sendTwice(writer, seven, { transaction: true }), /^entry 3: .*seven/);
+  assert.match(sendTwice(writer, seven, { user: 'bob' }), /^entry 5: .*seven/);
 });
 
 test('the results of several changes of the schema are remembered', (context) => {
   const writer = setUp(context);
-  assert.equal(twice(writer, ['CREATE TABLE one(a)', 'CREATE TABLE two(a)']), 'entry 2: {},{}');
-  assert.match(twice(writer, ['CREATE TABLE three(a)'], { key: 'other' }), /^entry 4: \{\}$/);
+  assert.equal(sendTwice(writer, ['CREATE TABLE one(a)', 'CREATE TABLE two(a)']), 'entry 2: {},{}');
+  assert.match(sendTwice(writer, ['CREATE TABLE three(a)'], { key: 'other' }), /^entry 4: \{\}$/);
 });
 
 test('large results are not stored, but a failure is still reported', (context) => {
   const writer = setUp(context);
   const long = 'x'.repeat(300);
-  assert.equal(twice(writer, [['INSERT INTO t(v) VALUES(?) RETURNING v', long]]), 'entry 2: lost');
-  const failing: readonly Written[] = [
+  assert.equal(
+    sendTwice(writer, [['INSERT INTO t(v) VALUES(?) RETURNING v', long]]),
+    'entry 2: lost',
+  );
+  const failing: readonly TestStatement[] = [
     ['INSERT INTO t(v) VALUES(?) RETURNING v', 'y'.repeat(300)],
     ['INSERT INTO t(v) VALUES(?)', long],
   ];
-  const reported = twice(writer, failing, { key: 'failing', transaction: true });
-  assert.equal(reported, 'entry 4: the request failed when it was first sent; nothing was applied');
+  const outcome = sendTwice(writer, failing, { key: 'failing', transaction: true });
+  assert.equal(outcome, 'entry 4: the request failed when it was first sent; nothing was applied');
 });
 
 test('a command authorized for another schema is not recorded', (context) => {
@@ -136,7 +146,7 @@ test('a key expires after an hour of log time', (context) => {
   const late = { key: 'k', timeMs: entryTimeMs + idempotencyRetentionMs };
   assert.equal(execute(writer, insert, late).kind, 'repeated');
   const later = { key: 'k', timeMs: entryTimeMs + idempotencyRetentionMs + 1 };
-  assert.match(executed(writer, insert, later), /UNIQUE/, 'it was applied again');
+  assert.match(executeJson(writer, insert, later), /UNIQUE/, 'it was applied again');
   assert.match(textOf(execute(writer, insert, later)), /^entry 4: .*UNIQUE/);
 });
 
@@ -152,29 +162,29 @@ test('a key commits with its writes and survives a killed writer', (context) => 
   assert.match(String(rows(writer)), /\[\[1\]\]/);
 });
 
-interface Kept {
+interface StoredTotals {
   readonly rows: number;
   readonly bytes: number;
   readonly oldest: number;
 }
 
-const keptIn = (directory: string): Kept => {
+const storedTotalsIn = (directory: string): StoredTotals => {
   const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
   try {
-    const kept = database
+    const totals = database
       .prepare(
         'SELECT count(*) AS rows, sum(bytes) AS bytes, min(entry) AS oldest FROM _stockade_kept',
       )
-      .get() as Kept;
+      .get() as StoredTotals;
     const stored = database
       .prepare("SELECT name, value FROM _stockade_values WHERE name LIKE 'kept_%' ORDER BY name")
       .raw()
       .all();
     assert.deepEqual(stored, [
-      ['kept_bytes', kept.bytes],
-      ['kept_rows', kept.rows],
+      ['kept_bytes', totals.bytes],
+      ['kept_rows', totals.rows],
     ]);
-    return kept;
+    return totals;
   } finally {
     database.close();
   }
@@ -185,10 +195,10 @@ test('each insert evicts up to two of the oldest keys, by age or total size', (c
   let writer = writerIn(context, directory);
   execute(writer, [table]);
   for (let count = 0; count < 10; count++) execute(writer, ['SELECT 1'], { key: `k${count}` });
-  const [first] = [keptIn(directory)];
+  const first = storedTotalsIn(directory);
   assert.deepEqual([first.rows, first.oldest], [10, 2]);
   execute(writer, ['SELECT 1'], { key: 'late', timeMs: entryTimeMs + idempotencyRetentionMs + 1 });
-  assert.deepEqual([keptIn(directory).rows, keptIn(directory).oldest], [9, 4]);
+  assert.deepEqual([storedTotalsIn(directory).rows, storedTotalsIn(directory).oldest], [9, 4]);
   writer.close();
   // As if the rest were much larger.
   const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
@@ -202,5 +212,5 @@ test('each insert evicts up to two of the oldest keys, by age or total size', (c
     key: 'one-more',
     timeMs: entryTimeMs + idempotencyRetentionMs + 2,
   });
-  assert.deepEqual([keptIn(directory).rows, keptIn(directory).oldest], [9, 5]);
+  assert.deepEqual([storedTotalsIn(directory).rows, storedTotalsIn(directory).oldest], [9, 5]);
 });

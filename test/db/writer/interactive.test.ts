@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { idempotencyRetentionMs, payloadBytesMax } from '#limits.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import { entryTimeMs, interactiveOf } from '../support.ts';
-import { pets, Replicas, rebuildOwner } from './support.ts';
+import { petsSchema, Replicas, rebuildOwner } from './support.ts';
 
 const table = 'CREATE TABLE t(a UNIQUE)';
 const insert = (value: number | string): string => `INSERT INTO t VALUES (${value})`;
@@ -52,7 +52,7 @@ test('a failed atomic step is undone with its savepoint statements, and the rest
 });
 
 test('a migration turns foreign keys off after other steps, and changes the schema', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   db.begin();
   for (const text of [
     'INSERT INTO history VALUES (1)',
@@ -85,7 +85,7 @@ test('OR ROLLBACK ends the transaction, and no later step runs by itself', (t) =
 });
 
 test('a violated deferred key fails the commit, which changes nothing', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   db.begin();
   assert.equal(
     db.step(['PRAGMA defer_foreign_keys=ON', 'INSERT INTO pet VALUES (3, 9)']).failed,
@@ -119,15 +119,15 @@ test('a commit with a used idempotency key changes nothing', (t) => {
 
 test('the commit status of a transaction is available to its user for an hour', (t) => {
   const db = new Replicas(t, table);
-  const ask = (number: number, user = 'ada'): string =>
+  const statusOf = (number: number, user = 'ada'): string =>
     db.send([], { interactive: interactiveOf(number), user, schemaIndex: 0 });
   db.begin(1);
   db.finish({ timeMs: entryTimeMs });
   assert.deepEqual(
-    [ask(1), ask(1, 'eve'), ask(2), ask(2)],
+    [statusOf(1), statusOf(1, 'eve'), statusOf(2), statusOf(2)],
     ['repeated', 'conflict', 'conflict', 'conflict'],
   );
   db.begin(3);
   db.finish({ timeMs: entryTimeMs + idempotencyRetentionMs + 1 });
-  assert.deepEqual([ask(1), ask(3)], ['conflict', 'repeated']);
+  assert.deepEqual([statusOf(1), statusOf(3)], ['conflict', 'repeated']);
 });

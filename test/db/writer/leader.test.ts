@@ -10,7 +10,7 @@ import { decodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
   effects,
-  executed,
+  executeJson,
   outcomeOf,
   requestOf,
   temporaryDirectory,
@@ -36,7 +36,7 @@ test('no call but commit makes an open batch visible or durable', (t) => {
   assert.equal(contentIn(db.directory), content);
 });
 
-test('OR ROLLBACK is recorded in its entry, and the rest of the batch stands', (t) => {
+test('OR ROLLBACK is recorded in its entry, and the rest of the batch commits', (t) => {
   const db = new Replicas(t, table);
   const results = db.execute([[insert(1)], [insert(2), insert(1), insert(3)], [insert(4)]]);
   db.commit(results);
@@ -141,5 +141,5 @@ test('the uncommitted frames of a killed writer are cut off, and the committed o
   assert.ok(walBytes() > 10e6);
   const next = writerIn(t, copy);
   assert.ok(walBytes() < 1e6);
-  assert.match(executed(next, ['SELECT a FROM t'], { render: 17 }), /\[\[1\]\]/);
+  assert.match(executeJson(next, ['SELECT a FROM t'], { render: 17 }), /\[\[1\]\]/);
 });

@@ -15,7 +15,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import { writerWithEverything } from '#test/db/backup/support.ts';
-import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { effects, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 // Directories are copied here, and a database that others can read is refused.
 process.umask(0o077);
@@ -25,9 +25,9 @@ const timeMs = Date.UTC(2100, 0, 1);
 const entryOf = (
   writer: Writer,
   kind: MaintenanceKind,
-  more: Partial<{ command: Buffer }> = {},
+  overrides: Partial<{ command: Buffer }> = {},
 ) => {
-  const command = more.command ?? encodeMaintenance(kind);
+  const command = overrides.command ?? encodeMaintenance(kind);
   const data = encodeProposal({ timeMs, seed: Buffer.alloc(16), command });
   const index = writer.state.appliedIndex + 1;
   return { index, term: 1, kind: 'command', data, render: 1 } as const;
@@ -42,19 +42,21 @@ const hashOf = (directory: string) => {
   }
 };
 
-const withHoles = (t: TestContext): { readonly directory: string; readonly writer: Writer } => {
+const createFragmented = (
+  t: TestContext,
+): { readonly directory: string; readonly writer: Writer } => {
   const directory = temporaryDirectory(t);
   const writer = writerWithEverything(t, directory);
   // Without a key or an index, an in-place VACUUM would renumber these rows.
-  executed(writer, ['CREATE TABLE plain(a)']);
-  executed(writer, ['INSERT INTO plain(rowid, a) VALUES(5, 1), (90, 2), (700, 3)']);
-  executed(writer, ['CREATE TABLE gone AS SELECT zeroblob(900000) AS b']);
-  executed(writer, ['DROP TABLE gone']);
+  executeJson(writer, ['CREATE TABLE plain(a)']);
+  executeJson(writer, ['INSERT INTO plain(rowid, a) VALUES(5, 1), (90, 2), (700, 3)']);
+  executeJson(writer, ['CREATE TABLE gone AS SELECT zeroblob(900000) AS b']);
+  executeJson(writer, ['DROP TABLE gone']);
   return { directory, writer };
 };
 
 test('a vacuum shrinks the file, keeps content and rowids, and advances the position', (t) => {
-  const { directory, writer } = withHoles(t);
+  const { directory, writer } = createFragmented(t);
   const before = hashOf(directory);
   const { schemaIndex } = writer.state;
   const batch = writer.apply([entryOf(writer, 'vacuum')]);
@@ -65,7 +67,7 @@ test('a vacuum shrinks the file, keeps content and rowids, and advances the posi
   assert.equal(after.appliedIndex, before.appliedIndex + 1);
   assert.equal(writer.state.schemaIndex, schemaIndex, 'authorizations stay valid');
   assert.deepEqual(writer.maintained(), { lastMs: { vacuum: timeMs }, vacuumsSkipped: 0 });
-  executed(writer, ['INSERT INTO plain VALUES(4)']);
+  executeJson(writer, ['INSERT INTO plain VALUES(4)']);
   const reader = openReader({ dataDirectory: directory, ...effects });
   t.after(() => reader.close());
   assert.deepEqual(
@@ -78,28 +80,29 @@ test('a vacuum shrinks the file, keeps content and rowids, and advances the posi
 });
 
 test('replicas agree despite different page layouts, restarts and batches', (t) => {
-  const made = withHoles(t);
-  const other = withHoles(t);
+  const original = createFragmented(t);
+  const other = createFragmented(t);
   other.writer.close();
   const writer = writerIn(t, other.directory);
-  const chain = (each: Writer): string => Buffer.from(each.state.outcomeChain).toString('hex');
+  const chain = (replica: Writer): string =>
+    Buffer.from(replica.state.outcomeChain).toString('hex');
   const steps: readonly MaintenanceKind[] = ['vacuum', 'optimize', 'vacuum', 'vacuum', 'optimize'];
   for (const kind of steps) {
-    for (const each of [made.writer, writer]) {
-      each.apply([entryOf(each, kind)]);
-      executed(each, [
+    for (const replica of [original.writer, writer]) {
+      replica.apply([entryOf(replica, kind)]);
+      executeJson(replica, [
         'INSERT INTO plain VALUES(9)',
         "INSERT INTO a(x) VALUES('logged by a trigger')",
       ]);
     }
-    assert.equal(chain(made.writer), chain(writer), kind);
-    assert.equal(hashOf(made.directory).digest, hashOf(other.directory).digest, kind);
+    assert.equal(chain(original.writer), chain(writer), kind);
+    assert.equal(hashOf(original.directory).digest, hashOf(other.directory).digest, kind);
   }
-  made.writer.close();
-  const restarted = writerIn(t, made.directory);
+  original.writer.close();
+  const restarted = writerIn(t, original.directory);
   assert.equal(restarted.state.appliedIndex, writer.state.appliedIndex);
-  for (const each of [restarted, writer]) each.apply([entryOf(each, 'optimize')]);
-  assert.equal(hashOf(made.directory).digest, hashOf(other.directory).digest);
+  for (const replica of [restarted, writer]) replica.apply([entryOf(replica, 'optimize')]);
+  assert.equal(hashOf(original.directory).digest, hashOf(other.directory).digest);
 });
 
 /** Read from the file, as a new connection would. */
@@ -124,7 +127,7 @@ const disks: readonly (readonly [when: string, files: FileSystem])[] = [
     { ...effects.files, space: (path) => ({ ...effects.files.space(path), freeBytes: 1 }) },
   ],
   [
-    'in the midst of',
+    'during',
     {
       ...effects.files,
       rename: (from, to) => (/v\d+t1$/.test(to) ? outOfSpace() : effects.files.rename(from, to)),
@@ -134,56 +137,58 @@ const disks: readonly (readonly [when: string, files: FileSystem])[] = [
 
 for (const [when, files] of disks) {
   test(`a replica that runs out of space ${when} a vacuum keeps its file and does not diverge`, (t) => {
-    const small = withHoles(t);
-    const large = withHoles(t);
+    const small = createFragmented(t);
+    const large = createFragmented(t);
     small.writer.close();
     const full = writerIn(t, small.directory, { files });
-    const both = [full, large.writer];
+    const writers = [full, large.writer];
     // Views and triggers come before tables and indexes. A plain VACUUM would reverse that.
-    const more = ['CREATE TABLE late(a)', 'CREATE INDEX late_a ON late(a)', 'DROP VIEW seen'];
-    for (const each of both) executed(each, more);
-    const [kept, made] = both.map((each) => each.apply([entryOf(each, 'vacuum')]).replaced);
-    assert.deepEqual([kept, made], [false, true]);
+    const statements = ['CREATE TABLE late(a)', 'CREATE INDEX late_a ON late(a)', 'DROP VIEW seen'];
+    for (const replica of writers) executeJson(replica, statements);
+    const replaced = writers.map((replica) => replica.apply([entryOf(replica, 'vacuum')]).replaced);
+    assert.deepEqual(replaced, [false, true]);
     assert.deepEqual(schemaIn(small.directory), schemaIn(large.directory));
     assert.deepEqual(full.maintained(), { lastMs: { vacuum: timeMs }, vacuumsSkipped: 1 });
-    for (const each of both) {
-      executed(each, [
+    for (const replica of writers) {
+      executeJson(replica, [
         "INSERT INTO a(x) VALUES('logged by a trigger')",
         'INSERT INTO late VALUES(1)',
       ]);
-      each.apply([entryOf(each, 'optimize')]);
-      executed(each, ['CREATE TABLE last(a)', 'INSERT INTO plain VALUES(4)']);
+      replica.apply([entryOf(replica, 'optimize')]);
+      executeJson(replica, ['CREATE TABLE last(a)', 'INSERT INTO plain VALUES(4)']);
     }
     assert.deepEqual(schemaIn(small.directory), schemaIn(large.directory));
     assert.equal(hashOf(small.directory).digest, hashOf(large.directory).digest);
-    const chains = both.map((each) => Buffer.from(each.state.outcomeChain).toString('hex'));
+    const chains = writers.map((replica) =>
+      Buffer.from(replica.state.outcomeChain).toString('hex'),
+    );
     assert.equal(chains[0], chains[1]);
-    const left =
+    const leftovers =
       effects.files.status(loadingDirectory(small.directory)) === undefined
         ? []
         : readdirSync(loadingDirectory(small.directory));
-    assert.deepEqual(left, []);
+    assert.deepEqual(leftovers, []);
   });
 }
 
 /** The real file system, which simulates a crash at the given call. */
-const filesUntil = (last: number): FileSystem => {
+const crashingFiles = (last: number): FileSystem => {
   let calls = 0;
   return new Proxy(effects.files, {
     get: (target, key, receiver) => {
       const method: unknown = Reflect.get(target, key, receiver);
       if (typeof method !== 'function') return method;
-      return (...given: readonly unknown[]): unknown => {
+      return (...args: readonly unknown[]): unknown => {
         calls += 1;
         if (calls >= last) throw new Error('crash');
-        return Reflect.apply(method, target, given);
+        return Reflect.apply(method, target, args);
       };
     },
   });
 };
 
 test('a crash at any step of a vacuum recovers to the same database', (t) => {
-  const { directory, writer } = withHoles(t);
+  const { directory, writer } = createFragmented(t);
   const entry = entryOf(writer, 'vacuum');
   const optimize = { ...entryOf(writer, 'optimize'), index: entry.index + 1 };
   writer.close();
@@ -194,9 +199,9 @@ test('a crash at any step of a vacuum recovers to the same database', (t) => {
     cpSync(directory, copy, { recursive: true });
     // No crash is injected while the writer opens.
     let files: FileSystem = effects.files;
-    const through = new Proxy(effects.files, { get: (_, key) => Reflect.get(files, key) });
-    const first = writerIn(t, copy, { files: through });
-    files = filesUntil(crashes + 1);
+    const proxy = new Proxy(effects.files, { get: (_, key) => Reflect.get(files, key) });
+    const first = writerIn(t, copy, { files: proxy });
+    files = crashingFiles(crashes + 1);
     crashed = false;
     try {
       first.apply([entry]);
@@ -206,21 +211,21 @@ test('a crash at any step of a vacuum recovers to the same database', (t) => {
     }
     files = effects.files;
     first.close();
-    const again = writerIn(t, copy);
-    again.apply([entry, optimize].filter(({ index }) => index > again.state.appliedIndex));
-    const chain = Buffer.from(again.state.outcomeChain).toString('hex');
+    const reopened = writerIn(t, copy);
+    reopened.apply([entry, optimize].filter(({ index }) => index > reopened.state.appliedIndex));
+    const chain = Buffer.from(reopened.state.outcomeChain).toString('hex');
     results.add(`${chain} ${hashOf(copy).digest}`);
-    again.removeLeftovers(true);
+    reopened.removeLeftovers(true);
     assert.equal(readdirSync(join(copy, 'db')).length, 2, 'CURRENT and one generation');
-    again.close();
+    reopened.close();
   }
   assert.ok(crashes > 15, `${crashes} places to crash at`);
   assert.equal(results.size, 1);
 });
 
 test('an optimize leaves statistics', (t) => {
-  const { directory, writer } = withHoles(t);
-  executed(writer, ['CREATE INDEX plain_a ON plain(a)']);
+  const { directory, writer } = createFragmented(t);
+  executeJson(writer, ['CREATE INDEX plain_a ON plain(a)']);
   const before = hashOf(directory);
   writer.apply([entryOf(writer, 'optimize')]);
   const stats = (hash: ReturnType<typeof hashOf>) =>
@@ -229,14 +234,14 @@ test('an optimize leaves statistics', (t) => {
 });
 
 test('an optimize advances the schema index, so that readers load the statistics', (t) => {
-  const { writer } = withHoles(t);
+  const { writer } = createFragmented(t);
   writer.apply([entryOf(writer, 'optimize')]);
   assert.equal(writer.state.schemaIndex, writer.state.appliedIndex);
 });
 
 test('statistics exclude shadow tables', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE t(a)',
     'CREATE INDEX i ON t(a)',
     'INSERT INTO t VALUES(1), (2)',
@@ -244,14 +249,14 @@ test('statistics exclude shadow tables', (t) => {
     "INSERT INTO ft VALUES('x')",
   ]);
   // Shadow table contents depend on more than the indexed rows, and statistics affect plans.
-  executed(writer, ['ANALYZE']);
-  const tables = executed(writer, ['SELECT DISTINCT tbl FROM sqlite_stat1'], { render: 17 });
+  executeJson(writer, ['ANALYZE']);
+  const tables = executeJson(writer, ['SELECT DISTINCT tbl FROM sqlite_stat1'], { render: 17 });
   assert.match(tables, /\["t"\]/);
   assert.doesNotMatch(tables, /ft_/);
 });
 
 test('an unknown kind of maintenance stops the writer and changes nothing', (t) => {
-  const { directory, writer } = withHoles(t);
+  const { directory, writer } = createFragmented(t);
   const before = hashOf(directory);
   const command = Buffer.from(encodeMaintenance('vacuum'));
   command[3] = 9;
@@ -261,7 +266,7 @@ test('an unknown kind of maintenance stops the writer and changes nothing', (t) 
 });
 
 test('entries after a vacuum in the same batch are applied to the new file', (t) => {
-  const { directory, writer } = withHoles(t);
+  const { directory, writer } = createFragmented(t);
   const vacuum = entryOf(writer, 'vacuum');
   const next = { ...entryOf(writer, 'optimize'), index: vacuum.index + 1 };
   const batch = writer.apply([vacuum, next]);
@@ -274,14 +279,14 @@ test('entries after a vacuum in the same batch are applied to the new file', (t)
 test('a vacuum keeps the counters when the last AUTOINCREMENT table is gone', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE n(a INTEGER PRIMARY KEY AUTOINCREMENT)', 'DROP TABLE n']);
+  executeJson(writer, ['CREATE TABLE n(a INTEGER PRIMARY KEY AUTOINCREMENT)', 'DROP TABLE n']);
   const { digest } = hashOf(directory);
   assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
   assert.equal(hashOf(directory).digest, digest);
 });
 
 test('a vacuum preserves the quarantine mark', (t) => {
-  const { directory, writer } = withHoles(t);
+  const { directory, writer } = createFragmented(t);
   const mark = { reason: 'it differs', index: 3, sinceMs: 1 };
   writeQuarantine(directory, mark, effects);
   assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
@@ -306,11 +311,11 @@ test('a writer stops writing after a failed switch of generations', (t) => {
     space: (path) => ({ ...real.space(path), ...(isFailing ? {} : { freeBytes: 0 }) }),
   };
   const writer = writerIn(t, directory, { files });
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   isFailing = true;
   assert.throws(() => writer.apply([entryOf(writer, 'vacuum')]), { code: 'storage_failed' });
   writer.close();
   events.length = 0;
   assert.equal(writerIn(t, directory, { files }).state.appliedIndex, 2);
-  assert.ok(events.includes(join(directory, 'db')), 'the next one makes its name durable');
+  assert.ok(events.includes(join(directory, 'db')), 'the next writer syncs the directory');
 });

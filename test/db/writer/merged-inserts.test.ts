@@ -7,12 +7,12 @@ import type { Value } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
 import { type Draw, drawFrom } from '#test/db/invariance/draw.ts';
-import { executed, temporaryDirectory, type Written, writerIn } from '#test/db/support.ts';
+import { executeJson, type TestStatement, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { inspectDatabase } from './counted-log.ts';
 
 const seeds = Number(process.env['STOCKADE_MERGE_SEEDS'] ?? 1);
 
-const plain = [
+const mergeableTables = [
   't(id INTEGER PRIMARY KEY, a, b)',
   't(id, a TEXT, b REAL); CREATE INDEX i ON t(a, abs(b)) WHERE b > 0',
   't(id INTEGER PRIMARY KEY DESC, a UNIQUE, b NOT NULL)',
@@ -23,7 +23,7 @@ const plain = [
   't(id INTEGER PRIMARY KEY, a UNIQUE, b); CREATE TABLE c(x REFERENCES t(a))',
 ];
 
-const others = [
+const unmergeableTables = [
   't(id INTEGER PRIMARY KEY AUTOINCREMENT, a, b)',
   't(id, a PRIMARY KEY, b) WITHOUT ROWID',
   't(id, a UNIQUE ON CONFLICT IGNORE, b)',
@@ -49,13 +49,25 @@ const texts = [
   'INSERT OR IGNORE INTO t VALUES(?, ?, ?)',
 ];
 
-const odd = [null, 0n, -7n, 2n ** 63n - 1n, -(2n ** 63n), 3, -0, 1.5, '12', true, Buffer.of(1)];
+const edgeValues = [
+  null,
+  0n,
+  -7n,
+  2n ** 63n - 1n,
+  -(2n ** 63n),
+  3,
+  -0,
+  1.5,
+  '12',
+  true,
+  Buffer.of(1),
+];
 
 const drawBulk = (draw: Draw, text: string): readonly (readonly Value[])[] => {
   const oddPercent = draw.pick([0, 0, 1, 3]);
   const columns = [...text.matchAll(/\?/g)].map(() => draw.below(8));
   const value = (kind: number): Value => {
-    if (draw.chance(oddPercent)) return draw.pick<Value>(odd);
+    if (draw.chance(oddPercent)) return draw.pick<Value>(edgeValues);
     if (kind === 0) return null;
     return kind === 1 ? 'x'.repeat(draw.below(5000)) : BigInt(draw.below(1e6) - 1e5);
   };
@@ -64,17 +76,17 @@ const drawBulk = (draw: Draw, text: string): readonly (readonly Value[])[] => {
   );
 };
 
-const replica = (t: TestContext, table: string, seed: number, merges: boolean) => {
+const runReplica = (t: TestContext, table: string, seed: number, merges: boolean) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory, { foreignKeys: seed % 2 === 1 });
   const draw = drawFrom(seed);
-  const made = executed(writer, [`CREATE TABLE ${table}`, 'CREATE TABLE seen(a, b)']);
-  assert.equal(made, '[{},{}]');
+  const createResults = executeJson(writer, [`CREATE TABLE ${table}`, 'CREATE TABLE seen(a, b)']);
+  assert.equal(createResults, '[{},{}]');
   const results = [...texts, ...texts, ...texts].map((text) => {
     const bulk = drawBulk(draw, text).map(
-      (values, at): Written => [merges ? text : `/*${at % 2}*/${text}`, ...values],
+      (values, at): TestStatement => [merges ? text : `/*${at % 2}*/${text}`, ...values],
     );
-    const behind = draw.pick([
+    const nextStatement = draw.pick([
       'INSERT INTO seen VALUES(changes(), last_insert_rowid())',
       'DELETE FROM t WHERE a > 500000',
     ]);
@@ -82,7 +94,7 @@ const replica = (t: TestContext, table: string, seed: number, merges: boolean) =
       transaction: draw.chance(30),
       render: draw.pick([1, 1 | renderBits.associative]),
     };
-    return executed(writer, [...bulk, behind], options);
+    return executeJson(writer, [...bulk, nextStatement], options);
   });
   const database = inspectDatabase(directory);
   const pages = database.prepare('SELECT name, path, pageno, ncell, unused FROM dbstat').all();
@@ -90,35 +102,35 @@ const replica = (t: TestContext, table: string, seed: number, merges: boolean) =
   return { results, content: contentIn(directory), pages };
 };
 
-for (const [at, table] of [...plain, ...others].entries()) {
+for (const [at, table] of [...mergeableTables, ...unmergeableTables].entries()) {
   for (let seed = at + 1; seed <= seeds * 101; seed += 101) {
     test(`merged or one by one, seed ${seed}: ${table}`, (t) => {
       const { mock } = t.mock.method(Database.prototype, 'prepare');
       const hasMerged = () => mock.calls.some((call) => call.arguments[0].includes('),(?'));
-      const expected = replica(t, table, seed, false);
+      const expected = runReplica(t, table, seed, false);
       assert.equal(hasMerged(), false);
-      assert.deepEqual(replica(t, table, seed, true), expected);
-      assert.equal(hasMerged(), plain.includes(table));
+      assert.deepEqual(runReplica(t, table, seed, true), expected);
+      assert.equal(hasMerged(), mergeableTables.includes(table));
     });
   }
 }
 
 test('a row may hold literals beside its parameters', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)']);
+  executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)']);
   const { mock } = t.mock.method(Database.prototype, 'prepare');
-  executed(
+  executeJson(
     writer,
-    Array.from({ length: 20 }, (): Written => ["INSERT INTO t VALUES(NULL, ?, 'b')", 1n]),
+    Array.from({ length: 20 }, (): TestStatement => ["INSERT INTO t VALUES(NULL, ?, 'b')", 1n]),
   );
   assert.ok(mock.calls.some((call) => call.arguments[0].includes("'b'),(NULL")));
 });
 
 test('a trigger that comes later ends the merging', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  const bulk = Array.from({ length: 20 }, (): Written => ['INSERT INTO t VALUES(?)', 1n]);
-  executed(writer, ['CREATE TABLE t(a)']);
-  executed(writer, bulk);
-  executed(writer, ['CREATE TRIGGER r BEFORE INSERT ON t BEGIN SELECT RAISE(IGNORE); END']);
-  assert.equal(executed(writer, bulk), JSON.stringify(bulk.map(() => ({}))));
+  const bulk = Array.from({ length: 20 }, (): TestStatement => ['INSERT INTO t VALUES(?)', 1n]);
+  executeJson(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, bulk);
+  executeJson(writer, ['CREATE TRIGGER r BEFORE INSERT ON t BEGIN SELECT RAISE(IGNORE); END']);
+  assert.equal(executeJson(writer, bulk), JSON.stringify(bulk.map(() => ({}))));
 });

@@ -14,8 +14,8 @@ import { renderBits } from '#protocol/outcome.ts';
 import {
   commandEntry,
   execute,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
   requestOf,
   temporaryDirectory,
@@ -24,14 +24,14 @@ import {
 
 const databaseIn = (directory: string): string => join(directory, 'db', '00000001', 'state.sqlite');
 
-const coded = (code: string) => (error: unknown) =>
+const hasCode = (code: string) => (error: unknown) =>
   error instanceof CodedError && error.code === code && error.details.hint !== undefined;
 
 test('a second writer on the same directory is refused until the first one closes', (t) => {
   const directory = temporaryDirectory(t);
   const first = writerIn(t, directory);
-  assert.throws(() => writerIn(t, directory), coded('data_directory_in_use'));
-  executed(first, ['CREATE TABLE t(a)']);
+  assert.throws(() => writerIn(t, directory), hasCode('data_directory_in_use'));
+  executeJson(first, ['CREATE TABLE t(a)']);
   first.close();
   assert.equal(writerIn(t, directory).state.appliedIndex, 1);
 });
@@ -39,7 +39,7 @@ test('a second writer on the same directory is refused until the first one close
 test('all directories and files are private, including those that SQLite creates', (t) => {
   const directory = join(temporaryDirectory(t), 'data');
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   const mode = (path: string): number => statSync(join(directory, path)).mode & 0o777;
   for (const path of ['', 'db', 'db/00000001']) assert.equal(mode(path), 0o700, path);
   const state = 'db/00000001/state.sqlite';
@@ -51,7 +51,7 @@ test('all directories and files are private, including those that SQLite creates
 test('a data directory that others can enter is refused', (t) => {
   const directory = join(temporaryDirectory(t), 'data');
   mkdirSync(directory, { mode: 0o755 });
-  assert.throws(() => writerIn(t, directory), coded('file_permissions'));
+  assert.throws(() => writerIn(t, directory), hasCode('file_permissions'));
 });
 
 test('a CURRENT that names no generation and a database of another format are refused', (t) => {
@@ -61,9 +61,9 @@ test('a CURRENT that names no generation and a database of another format are re
   const database = new Database(databaseIn(directory));
   database.exec("UPDATE _stockade_values SET value = 3 WHERE name = 'format'");
   database.close();
-  assert.throws(() => writerIn(t, directory), coded('data_directory_foreign'));
+  assert.throws(() => writerIn(t, directory), hasCode('data_directory_foreign'));
   writeFileSync(join(directory, 'db', 'CURRENT'), '../elsewhere\n');
-  assert.throws(() => writerIn(t, directory), coded('data_directory_foreign'));
+  assert.throws(() => writerIn(t, directory), hasCode('data_directory_foreign'));
 });
 
 test('state reports the applied position, also after a restart', (t) => {
@@ -139,7 +139,7 @@ test('state reports the applied position, also after a restart', (t) => {
 test('an entry out of order stops the writer and changes nothing', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   for (const index of [1, 3]) {
     const entry = commandEntry(index, ['INSERT INTO t VALUES(1)'], { schemaIndex: 1 });
     assert.throws(() => writer.apply([entry]), InvariantError);
@@ -151,7 +151,7 @@ test('an entry out of order stops the writer and changes nothing', (t) => {
 test('a writer whose file was taken over stops before it writes', (t) => {
   const directory = temporaryDirectory(t);
   const orphan = writerIn(t, directory);
-  executed(orphan, ['CREATE TABLE t(a)']);
+  executeJson(orphan, ['CREATE TABLE t(a)']);
   // What a new writer does first, in its own transaction.
   const successor = new Database(databaseIn(directory));
   successor.exec("UPDATE _stockade_values SET value = value + 1 WHERE name = 'epoch'");
@@ -162,9 +162,9 @@ test('a writer whose file was taken over stops before it writes', (t) => {
 });
 
 test('a command begins with the same changes() and last_insert_rowid(), whatever came before it', (t) => {
-  const seen = (batches: readonly (readonly number[])[]): readonly string[] => {
+  const countersAfter = (batches: readonly (readonly number[])[]): readonly string[] => {
     const writer = writerIn(t, temporaryDirectory(t));
-    executed(writer, ['CREATE TABLE t(a, b)']);
+    executeJson(writer, ['CREATE TABLE t(a, b)']);
     const texts = [
       'INSERT INTO t(a) VALUES(1), (2), (3)',
       'INSERT INTO t SELECT changes(), last_insert_rowid()',
@@ -172,10 +172,10 @@ test('a command begins with the same changes() and last_insert_rowid(), whatever
     for (const batch of batches) {
       writer.apply(batch.map((at) => commandEntry(2 + at, [texts[at] ?? ''], { schemaIndex: 1 })));
     }
-    return [executed(writer, ['SELECT a, b FROM t WHERE b IS NOT NULL'], { render: 17 })];
+    return [executeJson(writer, ['SELECT a, b FROM t WHERE b IS NOT NULL'], { render: 17 })];
   };
-  assert.deepEqual(seen([[0, 1]]), seen([[0], [1]]));
-  assert.match(String(seen([[0, 1]])), /"values":\[\[1,0\]\]/);
+  assert.deepEqual(countersAfter([[0, 1]]), countersAfter([[0], [1]]));
+  assert.match(String(countersAfter([[0, 1]])), /"values":\[\[1,0\]\]/);
 });
 
 test('each start of a writer raises the epoch', (t) => {
@@ -190,9 +190,9 @@ test('each start of a writer raises the epoch', (t) => {
 
 test('without a transaction a failing statement leaves an error and the later ones run', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)']);
+  executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)']);
   assert.equal(
-    executed(writer, [
+    executeJson(writer, [
       'INSERT INTO t VALUES(1)',
       'INSERT INTO t VALUES(1)',
       'INSERT INTO t VALUES(2)',
@@ -204,51 +204,51 @@ test('without a transaction a failing statement leaves an error and the later on
 test('with a transaction a failing statement undoes earlier ones and skips later ones', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
+  executeJson(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
   for (const second of ['INSERT INTO t VALUES(1)', 'INSERT OR FAIL INTO t VALUES(7), (1)']) {
     assert.equal(
-      executed(writer, ['INSERT INTO t VALUES(5)', second, 'INSERT INTO t VALUES(6)'], {
+      executeJson(writer, ['INSERT INTO t VALUES(5)', second, 'INSERT INTO t VALUES(6)'], {
         transaction: true,
       }),
       '[{"last_insert_id":5,"rows_affected":1},{"error":"UNIQUE constraint failed: t.id"}]',
     );
   }
-  assert.match(queried(readerIn(t, directory), ['SELECT id FROM t']), /"values":\[\[1\]\]/);
+  assert.match(queryJson(readerIn(t, directory), ['SELECT id FROM t']), /"values":\[\[1\]\]/);
 });
 
 test('the schema of a transaction that failed is undone, and the schema index stays', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   const statements = ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(1)', 'nonsense'];
-  assert.match(executed(writer, statements, { transaction: true }), /^\[\{\},\{"last/);
+  assert.match(executeJson(writer, statements, { transaction: true }), /^\[\{\},\{"last/);
   assert.equal(writer.state.schemaIndex, 0);
-  assert.equal(executed(writer, ['DROP TABLE t']), '[{"error":"no such table: t"}]');
+  assert.equal(executeJson(writer, ['DROP TABLE t']), '[{"error":"no such table: t"}]');
 });
 
 test('a request authorized for another schema is neither executed nor logged', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   const stale = execute(writer, ['INSERT INTO t VALUES(1)', 'DROP TABLE t'], { schemaIndex: 0 });
   assert.deepEqual(stale, { kind: 'schema-changed', schemaIndex: 1 });
   const data = execute(writer, ['INSERT INTO t VALUES(1)'], { schemaIndex: 0 });
   assert.deepEqual(data, { kind: 'schema-changed', schemaIndex: 1 });
   assert.equal(writer.state.appliedIndex, 1);
-  assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[0\]\]/);
+  assert.match(executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[0\]\]/);
 });
 
 test('a COMMIT that fails is the result of its command, which leaves nothing behind', (t) => {
   const writer = writerIn(t, temporaryDirectory(t), { foreignKeys: true });
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE p(id INTEGER PRIMARY KEY)',
     'CREATE TABLE c(p REFERENCES p(id) DEFERRABLE INITIALLY DEFERRED)',
   ]);
   const statements = ['INSERT INTO p VALUES(1)', 'INSERT INTO c VALUES(99)'];
   assert.equal(
-    executed(writer, statements, { transaction: true }),
+    executeJson(writer, statements, { transaction: true }),
     '[] error: FOREIGN KEY constraint failed',
   );
   // Without a transaction only the statement that cannot be committed fails.
   assert.equal(
-    executed(writer, [...statements, 'INSERT INTO c VALUES(1)']),
+    executeJson(writer, [...statements, 'INSERT INTO c VALUES(1)']),
     '[{"last_insert_id":1,"rows_affected":1},{"error":"FOREIGN KEY constraint failed"},{"last_insert_id":1,"rows_affected":1}]',
   );
   assert.equal(writer.state.appliedIndex, 3);
@@ -256,7 +256,7 @@ test('a COMMIT that fails is the result of its command, which leaves nothing beh
 
 test('a statement that rolls back its transaction does not affect other requests', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE t(a)',
     "CREATE TRIGGER g BEFORE INSERT ON t WHEN new.a = 7 BEGIN SELECT RAISE(ROLLBACK, 'seven'); END",
   ]);
@@ -265,7 +265,7 @@ test('a statement that rolls back its transaction does not affect other requests
     commandEntry(at + 2, [`INSERT INTO t VALUES(${value})`], { schemaIndex, render: 0 }),
   );
   writer.apply(entries);
-  assert.match(executed(writer, ['SELECT a FROM t'], { render: 17 }), /\[\[1\],\[2\]\]/);
+  assert.match(executeJson(writer, ['SELECT a FROM t'], { render: 17 }), /\[\[1\],\[2\]\]/);
 });
 
 test('foreign keys are enforced only when the setting says so', (t) => {
@@ -274,56 +274,58 @@ test('foreign keys are enforced only when the setting says so', (t) => {
     'CREATE TABLE c(p REFERENCES p(id))',
   ];
   const off = writerIn(t, temporaryDirectory(t));
-  executed(off, statements);
-  assert.match(executed(off, ['INSERT INTO c VALUES(9)']), /rows_affected/);
+  executeJson(off, statements);
+  assert.match(executeJson(off, ['INSERT INTO c VALUES(9)']), /rows_affected/);
   const on = writerIn(t, temporaryDirectory(t), { foreignKeys: true });
-  executed(on, statements);
-  assert.match(executed(on, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
+  executeJson(on, statements);
+  assert.match(executeJson(on, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
 });
 
 test('several statements in one text run in order to the first error; the last one is the result', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   assert.equal(
-    executed(writer, ['CREATE TABLE t(a); INSERT INTO t VALUES(1); INSERT INTO t VALUES(2),(3)']),
+    executeJson(writer, [
+      'CREATE TABLE t(a); INSERT INTO t VALUES(1); INSERT INTO t VALUES(2),(3)',
+    ]),
     '[{"last_insert_id":3,"rows_affected":2}]',
   );
   assert.equal(
-    executed(writer, [
+    executeJson(writer, [
       'INSERT INTO t VALUES(4); INSERT INTO nope VALUES(1); INSERT INTO t VALUES(5)',
     ]),
     '[{"error":"no such table: nope"}]',
   );
   assert.equal(
-    executed(writer, [['INSERT INTO t VALUES(?); INSERT INTO t VALUES(?)', 10n, 11n]]),
+    executeJson(writer, [['INSERT INTO t VALUES(?); INSERT INTO t VALUES(?)', 10n, 11n]]),
     '[{"last_insert_id":6,"rows_affected":1}]',
   );
   assert.equal(
-    executed(writer, [['INSERT INTO t VALUES(?); INSERT INTO t VALUES(?)', 12n]]),
+    executeJson(writer, [['INSERT INTO t VALUES(?); INSERT INTO t VALUES(?)', 12n]]),
     '[{"error":"not enough args to execute query: want 1 got 1"}]',
   );
   assert.match(
-    executed(writer, ['SELECT a FROM t'], { render: 17 }),
+    executeJson(writer, ['SELECT a FROM t'], { render: 17 }),
     /\[\[1\],\[2\],\[3\],\[4\],\[10\],\[11\],\[12\]\]/,
   );
 });
 
 test('exceeding a result limit is an error, but the write is kept', (t) => {
   const writer = writerIn(t, temporaryDirectory(t), { rowsMax: 2 });
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   assert.match(
-    executed(writer, ['INSERT INTO t VALUES(1),(2),(3) RETURNING a']),
+    executeJson(writer, ['INSERT INTO t VALUES(1),(2),(3) RETURNING a']),
     /^\[\{"error":"result too large: more than 2 rows; select less, or raise db\.maxRows"\}\]$/,
   );
-  assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[3\]\]/);
+  assert.match(executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[3\]\]/);
   const small = writerIn(t, temporaryDirectory(t), { bytesMax: 20 });
   assert.equal(
-    executed(small, ["SELECT 'a text of more than twenty bytes'"], { render: 17 }),
+    executeJson(small, ["SELECT 'a text of more than twenty bytes'"], { render: 17 }),
     '[{"error":"result too large: more than 20 bytes; select less, or raise db.maxBytes"}]',
   );
-  // The bound is for the results of the command together.
+  // The limit applies to all results of a command together.
   const two = writerIn(t, temporaryDirectory(t), { bytesMax: 80 });
   assert.equal(
-    executed(two, ["SELECT 'ü' AS a", "SELECT 'üü' AS b"], { render: 17 }),
+    executeJson(two, ["SELECT 'ü' AS a", "SELECT 'üü' AS b"], { render: 17 }),
     '[{"columns":["a"],"types":["text"],"values":[["ü"]]},{"error":"result too large: more than 28 bytes; select less, or raise db.maxBytes"}]',
   );
 });
@@ -341,7 +343,7 @@ test('outcomes include their duration and are rendered only on request', (t) => 
 test('a copy of the files contains everything up to durableIndex', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(1)']);
+  executeJson(writer, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(1)']);
   assert.equal(writer.durableIndex(), 1);
   const copy = join(temporaryDirectory(t), 'state.sqlite');
   for (const suffix of ['', '-wal']) copyFileSync(databaseIn(directory) + suffix, copy + suffix);
@@ -353,7 +355,7 @@ test('a copy of the files contains everything up to durableIndex', (t) => {
 test('a batch that is rolled back leaves no trace, whatever it did', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
-  executed(writer, [
+  executeJson(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE ON CONFLICT ROLLBACK)',
     'INSERT INTO t(a) VALUES(1)',
   ]);
@@ -376,14 +378,14 @@ test('a batch that is rolled back leaves no trace, whatever it did', (t) => {
     }
   }
   assert.equal(
-    queried(readerIn(t, directory), [
+    queryJson(readerIn(t, directory), [
       'SELECT id, a FROM t',
       'SELECT count(*) AS n FROM sqlite_schema',
     ]),
     '[{"columns":["id","a"],"types":["integer","integer"],"values":[[1,1]]},{"columns":["n"],"types":["integer"],"values":[[2]]}]',
   );
   assert.equal(
-    executed(writer, ['INSERT INTO t(a) VALUES(2)']),
+    executeJson(writer, ['INSERT INTO t(a) VALUES(2)']),
     '[{"last_insert_id":2,"rows_affected":1}]',
   );
 });

@@ -109,7 +109,7 @@ const onPlainSqlite = (path: string, texts: readonly string[], transaction: bool
 };
 
 test('random requests in random batches do what they do on plain SQLite', (t) => {
-  let seen = '';
+  let allOutput = '';
   for (let seed = 1; seed <= seeds; seed++) {
     const draw = drawFrom(seed);
     const schema = schemaOf(draw);
@@ -119,13 +119,13 @@ test('random requests in random batches do what they do on plain SQLite', (t) =>
     for (let round = 0; round < 25; round++) {
       const transaction = draw.chance(30);
       const batch = Array.from({ length: 1 + draw.below(4) }, () => requestOf(draw, transaction));
-      const executed = replicas.execute(batch, { transaction });
-      replicas.commit(executed);
-      for (const [at, result] of executed.entries()) {
+      const batchResults = replicas.execute(batch, { transaction });
+      replicas.commit(batchResults);
+      for (const [at, result] of batchResults.entries()) {
         const outcome = outcomeOf(result);
         assert.ok(outcome.kind === 'results');
         const json = `[${Buffer.from(outcome.json).toString()}]`;
-        seen += json + outcome.error;
+        allOutput += json + outcome.error;
         const results: unknown = JSON.parse(json, (key, value: unknown) =>
           key === 'columns' || key === 'types' ? undefined : value,
         );
@@ -155,6 +155,6 @@ test('random requests in random batches do what they do on plain SQLite', (t) =>
     'no such savepoint',
     'ended inside',
   ]) {
-    assert.ok(seen.includes(kind), kind);
+    assert.ok(allOutput.includes(kind), kind);
   }
 });

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { outcomeOf, resultsText } from '../support.ts';
-import { pets, Replicas, rebuildOwner } from './support.ts';
+import { petsSchema, Replicas, rebuildOwner } from './support.ts';
 
 const [off, on] = ['PRAGMA foreign_keys=OFF', 'PRAGMA foreign_keys=ON'];
-const note = 'INSERT INTO history VALUES (1)';
-const orphan = 'INSERT INTO pet VALUES (NULL, 9)';
+const insertHistory = 'INSERT INTO history VALUES (1)';
+const insertOrphan = 'INSERT INTO pet VALUES (NULL, 9)';
 
 test('user_version is replicated, and rolled back with its transaction', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   assert.equal(
     db.send(['CREATE TABLE t(a)', 'PRAGMA user_version = 7'], { transaction: true }),
     '[{},{}]',
@@ -25,11 +25,11 @@ const migrations: Readonly<Record<string, readonly string[]>> = {
     [off, 'BEGIN', ...rebuildOwner, 'PRAGMA foreign_key_check', 'COMMIT', on].join(';'),
   ],
   'between writes to other tables': [
-    note,
+    insertHistory,
     off,
     ...rebuildOwner,
     on,
-    note,
+    insertHistory,
     'CREATE INDEX i ON pet(owner)',
   ],
   'after BEGIN': ['BEGIN', off, ...rebuildOwner, 'COMMIT'],
@@ -44,20 +44,20 @@ const migrations: Readonly<Record<string, readonly string[]>> = {
 
 for (const [name, texts] of Object.entries(migrations)) {
   test(`foreign_keys=OFF ${name} keeps the children, and ends with the request`, (t) => {
-    const db = new Replicas(t, pets);
+    const db = new Replicas(t, petsSchema);
     for (const transaction of [false, true]) {
       assert.doesNotMatch(db.send(texts, { transaction }), /error/);
       assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[2]]);
-      assert.match(db.send([orphan, 'DROP INDEX IF EXISTS i']), /FOREIGN KEY/);
+      assert.match(db.send([insertOrphan, 'DROP INDEX IF EXISTS i']), /FOREIGN KEY/);
     }
   });
 }
 
 test('writes before and after a rebuild with foreign keys off are checked as in SQLite', (t) => {
-  const schema = `${pets}; CREATE TABLE visit(pet REFERENCES pet);
+  const schema = `${petsSchema}; CREATE TABLE visit(pet REFERENCES pet);
     CREATE TRIGGER g AFTER INSERT ON history BEGIN INSERT INTO visit VALUES (new.version); END`;
   const texts = [
-    orphan,
+    insertOrphan,
     off,
     ...rebuildOwner,
     on,
@@ -70,7 +70,7 @@ test('writes before and after a rebuild with foreign keys off are checked as in 
     "UPDATE owner SET name = 'c'",
     'UPDATE owner SET id = id + 10',
     'UPDATE pet SET owner = 9',
-    note,
+    insertHistory,
     'INSERT INTO history VALUES (99)',
     'DELETE FROM pet',
     'DELETE FROM pet WHERE id = 2',
@@ -91,24 +91,24 @@ test('writes before and after a rebuild with foreign keys off are checked as in 
 });
 
 test('an atomic request and an interactive transaction can turn foreign keys on again', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   const migration = [off, ...rebuildOwner, on, 'INSERT INTO pet VALUES (3, 1)'];
-  assert.match(db.send([...migration, orphan], { transaction: true }), /FOREIGN KEY/);
+  assert.match(db.send([...migration, insertOrphan], { transaction: true }), /FOREIGN KEY/);
   db.begin();
   for (const text of migration) assert.doesNotMatch(db.step([text]).text, /error/);
-  assert.match(db.step([orphan]).text, /FOREIGN KEY/);
+  assert.match(db.step([insertOrphan]).text, /FOREIGN KEY/);
   db.finish();
   assert.deepEqual(db.rows('SELECT id FROM pet'), [[1], [2], [3]]);
 });
 
 test('mixed foreign key settings are refused whole where a check cannot replace enforcement', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   for (const texts of [
-    [note, off, ...rebuildOwner, on, "REPLACE INTO owner VALUES (1, 'b')"],
-    [note, off, ...rebuildOwner, on, 'DROP TABLE owner'],
-    [note, off, ...rebuildOwner, on, 'BEGIN; PRAGMA defer_foreign_keys=ON', orphan],
-    [note, off, orphan, on, orphan],
-    [note, 'DELETE FROM owner', off, orphan],
+    [insertHistory, off, ...rebuildOwner, on, "REPLACE INTO owner VALUES (1, 'b')"],
+    [insertHistory, off, ...rebuildOwner, on, 'DROP TABLE owner'],
+    [insertHistory, off, ...rebuildOwner, on, 'BEGIN; PRAGMA defer_foreign_keys=ON', insertOrphan],
+    [insertHistory, off, insertOrphan, on, insertOrphan],
+    [insertHistory, 'DELETE FROM owner', off, insertOrphan],
   ]) {
     assert.throws(() => db.send(texts), { code: 'statement_refused', message: /both while/ });
   }
@@ -116,24 +116,24 @@ test('mixed foreign key settings are refused whole where a check cannot replace 
 });
 
 test('a request can enforce foreign keys in a cluster that does not', (t) => {
-  const db = new Replicas(t, pets, false);
-  assert.match(db.send([note, on, orphan]), /FOREIGN KEY/);
-  assert.match(db.send([orphan], { foreignKeys: true }), /FOREIGN KEY/);
+  const db = new Replicas(t, petsSchema, false);
+  assert.match(db.send([insertHistory, on, insertOrphan]), /FOREIGN KEY/);
+  assert.match(db.send([insertOrphan], { foreignKeys: true }), /FOREIGN KEY/);
   assert.match(
-    db.send([note, 'PRAGMA foreign_keys', on, 'PRAGMA foreign_keys']),
+    db.send([insertHistory, 'PRAGMA foreign_keys', on, 'PRAGMA foreign_keys']),
     /\[\[0\]\].*\[\[1\]\]/,
   );
-  assert.doesNotMatch(db.send([orphan]), /error/);
+  assert.doesNotMatch(db.send([insertOrphan]), /error/);
 });
 
 test('nothing runs after a failure that skipped foreign_keys=OFF', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   assert.match(db.send([`SELECT json('x'); ${off}`, 'DELETE FROM owner']), /not run/);
   assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[2]]);
 });
 
 test('nothing runs after OR ROLLBACK has undone a change of the schema', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   const texts = [
     'BEGIN',
     'DROP TABLE pet',
@@ -145,7 +145,7 @@ test('nothing runs after OR ROLLBACK has undone a change of the schema', (t) => 
 });
 
 test('BEGIN, savepoints and COMMIT work in one text, whatever the savepoint is called', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   const text = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES (1); SAVEPOINT statement;
     INSERT INTO t VALUES (2); ROLLBACK TO statement; COMMIT; PRAGMA foreign_key_check;`;
   assert.doesNotMatch(db.send([text]), /error/);
@@ -154,10 +154,13 @@ test('BEGIN, savepoints and COMMIT work in one text, whatever the savepoint is c
 });
 
 test('a transaction that is left open is rolled back, and the error names the cause', (t) => {
-  const db = new Replicas(t, pets);
-  assert.match(db.send([note, 'BEGIN', note]), /\] error: the request ended inside a transaction/);
+  const db = new Replicas(t, petsSchema);
   assert.match(
-    db.send([`BEGIN; ${note}; ${orphan}; COMMIT`]),
+    db.send([insertHistory, 'BEGIN', insertHistory]),
+    /\] error: the request ended inside a transaction/,
+  );
+  assert.match(
+    db.send([`BEGIN; ${insertHistory}; ${insertOrphan}; COMMIT`]),
     /\] error: FOREIGN KEY .*ended inside/,
   );
   assert.deepEqual(db.rows('SELECT count(*) FROM history'), [[1]]);
@@ -199,7 +202,7 @@ test('the rowid limit holds in TEMP tables and after DDL was rolled back', (t) =
 });
 
 test('a pragma does not reach the next request of the batch', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   for (const name of ['recursive_triggers', 'legacy_alter_table', 'defer_foreign_keys']) {
     const results = db.execute([[`PRAGMA ${name} = ON`, `PRAGMA ${name}`], [`PRAGMA ${name}`]]);
     db.commit(results);
@@ -208,8 +211,8 @@ test('a pragma does not reach the next request of the batch', (t) => {
 });
 
 test('defer_foreign_keys lasts until the end of the transaction', (t) => {
-  const db = new Replicas(t, pets);
-  const first = `BEGIN; PRAGMA defer_foreign_keys=ON; ${orphan}; INSERT INTO owner(id) VALUES (9); COMMIT`;
+  const db = new Replicas(t, petsSchema);
+  const first = `BEGIN; PRAGMA defer_foreign_keys=ON; ${insertOrphan}; INSERT INTO owner(id) VALUES (9); COMMIT`;
   assert.equal(
     db.send([first, 'BEGIN', 'INSERT INTO pet VALUES (NULL, 8)', 'COMMIT']),
     '[{"last_insert_id":9,"rows_affected":1},{},{"error":"FOREIGN KEY constraint failed"},{}]',
@@ -217,9 +220,9 @@ test('defer_foreign_keys lasts until the end of the transaction', (t) => {
 });
 
 test('only the leader runs reads, and every replica stores their results under the key', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   const texts = [
-    note,
+    insertHistory,
     'SELECT count(*) AS n FROM sqlite_schema',
     'EXPLAIN QUERY PLAN DELETE FROM pet',
     'INSERT INTO history VALUES (changes())',
@@ -230,7 +233,7 @@ test('only the leader runs reads, and every replica stores their results under t
 });
 
 test('only DDL that changes the main schema makes other requests stale', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   for (const [text, changes] of [
     ['CREATE TEMP TABLE s AS SELECT 1 AS a; CREATE INDEX i ON s(a); DROP TABLE s', false],
     ['CREATE TABLE IF NOT EXISTS pet(a); DROP TABLE IF EXISTS absent', false],
@@ -248,7 +251,7 @@ test('only DDL that changes the main schema makes other requests stale', (t) => 
 });
 
 test('a text that commits reports the counters of its own writes', (t) => {
-  const db = new Replicas(t, pets);
+  const db = new Replicas(t, petsSchema);
   assert.equal(
     db.send([
       'BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES (1), (2); COMMIT',
@@ -261,7 +264,7 @@ test('a text that commits reports the counters of its own writes', (t) => {
 });
 
 test('replicas with different result limits store the same outcome under a key', (t) => {
-  const db = new Replicas(t, pets, true, { rowsMax: 1 });
+  const db = new Replicas(t, petsSchema, true, { rowsMax: 1 });
   assert.match(db.send(['DELETE FROM pet RETURNING id'], { key: 'k' }), /db\.maxRows/);
   assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[0]]);
 });

@@ -3,17 +3,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  authorization,
-  executed,
+  authorizeText,
+  executeJson,
   readerIn,
+  type TestStatement,
   temporaryDirectory,
-  type Written,
   writerIn,
 } from '#test/db/support.ts';
 
 test('a write to an R-tree that the statement is reading is an error of the statement', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, [
+  executeJson(writer, [
     'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
     'INSERT INTO rt VALUES(1, 1, 2), (2, 2, 3)',
     'CREATE VIRTUAL TABLE gp USING geopoly(a)',
@@ -25,17 +25,17 @@ test('a write to an R-tree that the statement is reading is an error of the stat
     'DELETE FROM rt WHERE id = 2 AND EXISTS (SELECT 1 FROM rt r WHERE r.id > rt.x0 - 5)',
     'DELETE FROM gp WHERE rowid = 1 AND EXISTS (SELECT 1 FROM gp g WHERE g.rowid > gp.rowid - 5)',
   ]) {
-    assert.equal(executed(writer, [text]), locked, text);
+    assert.equal(executeJson(writer, [text]), locked, text);
   }
   assert.equal(
-    executed(writer, ['INSERT INTO rt VALUES(3, 1, 2)']),
+    executeJson(writer, ['INSERT INTO rt VALUES(3, 1, 2)']),
     '[{"last_insert_id":3,"rows_affected":1}]',
   );
 });
 
 test('no command makes a full-text index run out of segments', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), [
+  executeJson(writerIn(t, directory), [
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
     'CREATE TABLE early(early)',
     'CREATE TABLE t(t, rank)',
@@ -52,7 +52,7 @@ test('no command makes a full-text index run out of segments', (t) => {
     'CREATE TRIGGER h AFTER INSERT ON t BEGIN INSERT INTO ft(ft, rank) VALUES(new.t, 1999); END',
     'CREATE VIRTUAL TABLE later USING fts5(a)',
   ]) {
-    assert.equal(authorization(reader, text).kind, 'refused', text);
+    assert.equal(authorizeText(reader, text).kind, 'refused', text);
   }
   for (const text of [
     "INSERT INTO ft(ft, rank) VALUES('crisismerge', 256)",
@@ -60,32 +60,35 @@ test('no command makes a full-text index run out of segments', (t) => {
     "INSERT INTO ft(ft, rowid, a) SELECT 'delete', rowid, t FROM t",
     'INSERT INTO early(early) VALUES(?)',
   ]) {
-    assert.equal(authorization(reader, text).kind, 'allowed', text);
+    assert.equal(authorizeText(reader, text).kind, 'allowed', text);
   }
 });
 
 test('a number with thousands of signs is an error and does not crash a reader', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
+  executeJson(writerIn(t, directory), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
   const text = `INSERT INTO ft(ft, rank) VALUES('merge', ${'- '.repeat(20_000)}1)`;
-  assert.equal(authorization(readerIn(t, directory), text).kind, 'error');
+  assert.equal(authorizeText(readerIn(t, directory), text).kind, 'error');
 });
 
 test('names beyond ASCII are distinguished as SQLite does', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), ['CREATE VIRTUAL TABLE "É" USING fts5(a)', 'CREATE TABLE t(a)']);
+  executeJson(writerIn(t, directory), [
+    'CREATE VIRTUAL TABLE "É" USING fts5(a)',
+    'CREATE TABLE t(a)',
+  ]);
   const reader = readerIn(t, directory);
   for (const text of [
     'INSERT INTO "É"("É", rank) VALUES(\'crisismerge\', 1999)',
     'INSERT INTO t SELECT block FROM "É_data"',
   ]) {
-    assert.equal(authorization(reader, text).kind, 'refused', text);
+    assert.equal(authorizeText(reader, text).kind, 'refused', text);
   }
 });
 
 test('a foreign key cannot reference an internal or shadow table', (t) => {
   const directory = temporaryDirectory(t);
-  executed(writerIn(t, directory), [
+  executeJson(writerIn(t, directory), [
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
     'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
     'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT)',
@@ -102,35 +105,35 @@ test('a foreign key cannot reference an internal or shadow table', (t) => {
     'CREATE TABLE c(a REFERENCES sqlite_stat1(tbl))',
     'CREATE TABLE c(a REFERENCES sqlite_sequence(name))',
   ]) {
-    assert.equal(authorization(reader, text).kind, 'refused', text);
+    assert.equal(authorizeText(reader, text).kind, 'refused', text);
   }
-  assert.equal(authorization(reader, 'CREATE TABLE c(a REFERENCES s)').kind, 'allowed');
+  assert.equal(authorizeText(reader, 'CREATE TABLE c(a REFERENCES s)').kind, 'allowed');
 });
 
 test('a long, almost numeric text is processed in linear time', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   const digits = '1'.repeat(1_000_000);
-  const statements: readonly Written[] = [
+  const statements: readonly TestStatement[] = [
     ['SELECT sin(?), exp(?)', `${digits}x`, `${' '.repeat(500_000)}${digits}.${digits}e`],
   ];
-  assert.match(executed(writer, statements, { render: 17 }), /"values":\[\[null,null\]\]/);
+  assert.match(executeJson(writer, statements, { render: 17 }), /"values":\[\[null,null\]\]/);
 });
 
 test('an index with tombstones is limited to a thousand segments until it is optimized', (t) => {
   const writer = writerIn(t, temporaryDirectory(t));
   const insert = "INSERT INTO ft VALUES ('a')";
   // The authorizer would refuse this shortcut.
-  executed(writer, [
+  executeJson(writer, [
     "CREATE VIRTUAL TABLE ft USING fts5(a, content = '', contentless_delete = 1)",
     "INSERT INTO ft(ft, rank) VALUES ('automerge', 0), ('crisismerge', 1999)",
   ]);
-  assert.doesNotMatch(executed(writer, Array(1000).fill(insert)), /error/);
+  assert.doesNotMatch(executeJson(writer, Array(1000).fill(insert)), /error/);
   for (const transaction of [false, true]) {
-    assert.match(executed(writer, [insert], { transaction }), /ft has too many segments/);
+    assert.match(executeJson(writer, [insert], { transaction }), /ft has too many segments/);
   }
   assert.doesNotMatch(
-    executed(writer, ["INSERT INTO ft(ft) VALUES ('optimize')", insert]),
+    executeJson(writer, ["INSERT INTO ft(ft) VALUES ('optimize')", insert]),
     /error/,
   );
-  assert.match(executed(writer, ["SELECT bm25(ft) FROM ft('*id')"]), /"no such cursor"/);
+  assert.match(executeJson(writer, ["SELECT bm25(ft) FROM ft('*id')"]), /"no such cursor"/);
 });

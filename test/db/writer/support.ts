@@ -5,17 +5,17 @@ import type { HeldFinish, RequestResult, StepResult, Writer } from '#db/writer/w
 import { decodeOutcome } from '#protocol/outcome.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
+  type CleanupScope,
   type CommandOptions,
-  type Ending,
   effects,
   entryTimeMs,
   outcomeOf,
   requestOf,
   resultsText,
   seedOf,
+  type TestStatement,
   temporaryDirectory,
   transactionIdOf,
-  type Written,
   writerIn,
 } from '../support.ts';
 
@@ -31,7 +31,12 @@ export class Replicas {
   readonly follower: Writer;
   readonly #followerDirectory: string;
 
-  constructor(t: Ending, schema: string, foreignKeys = true, leader: Partial<WriterOptions> = {}) {
+  constructor(
+    t: CleanupScope,
+    schema: string,
+    foreignKeys = true,
+    leader: Partial<WriterOptions> = {},
+  ) {
     this.directory = temporaryDirectory(t);
     this.#followerDirectory = temporaryDirectory(t);
     this.leader = writerIn(t, this.directory, { foreignKeys, clock, ...leader });
@@ -41,7 +46,7 @@ export class Replicas {
 
   /** Executes a batch on the leader, and leaves it open. */
   execute(
-    batch: readonly (readonly Written[])[],
+    batch: readonly (readonly TestStatement[])[],
     options: CommandOptions = {},
   ): readonly RequestResult[] {
     const { appliedIndex, schemaIndex } = this.leader.state;
@@ -70,7 +75,7 @@ export class Replicas {
   }
 
   /** Replicates one request, and returns its results as text. @throws CodedError if refused */
-  send(statements: readonly Written[], options: CommandOptions = {}): string {
+  send(statements: readonly TestStatement[], options: CommandOptions = {}): string {
     const results = this.execute([statements], options);
     this.commit(results);
     return resultsText(outcomeOf(results[0]));
@@ -93,12 +98,12 @@ export class Replicas {
     });
   }
 
-  tryStep(statements: readonly Written[], options: CommandOptions = {}): StepResult {
+  tryStep(statements: readonly TestStatement[], options: CommandOptions = {}): StepResult {
     const { schemaIndex } = this.leader.state;
     return this.leader.stepHeld(requestOf(1, statements, { schemaIndex, render, ...options }));
   }
 
-  step(statements: readonly Written[], options: CommandOptions = {}) {
+  step(statements: readonly TestStatement[], options: CommandOptions = {}) {
     const result = this.tryStep(statements, options);
     assert.ok(result.kind === 'ran', JSON.stringify(result));
     return { ...result, text: Buffer.from(result.json).toString() };
@@ -119,7 +124,7 @@ export class Replicas {
   }
 }
 
-export const pets = `CREATE TABLE owner(id INTEGER PRIMARY KEY, name TEXT);
+export const petsSchema = `CREATE TABLE owner(id INTEGER PRIMARY KEY, name TEXT);
   CREATE TABLE pet(id INTEGER PRIMARY KEY, owner INTEGER REFERENCES owner(id) ON DELETE CASCADE);
   CREATE TABLE history(version);
   INSERT INTO owner VALUES (1, 'a'); INSERT INTO pet VALUES (1, 1), (2, 1)`;

@@ -5,7 +5,7 @@ import { applySteps, stepsOf } from '#test/db/load/support.ts';
 import {
   type CommandOptions,
   commandEntry,
-  executed,
+  executeJson,
   interactiveOf,
   temporaryDirectory,
   writerIn,
@@ -16,16 +16,16 @@ const slackBytes = 16_384;
 
 const setUp = (t: TestContext) => {
   const writer = writerIn(t, temporaryDirectory(t));
-  executed(writer, ['CREATE TABLE t (a)']);
+  executeJson(writer, ['CREATE TABLE t (a)']);
   const before = writer.usedBytes();
   return { writer, grownBytes: (): number => writer.usedBytes() - before };
 };
 
 test('rows count against the quota, and the pages that they leave free do not', (t) => {
   const { writer, grownBytes } = setUp(t);
-  executed(writer, ['INSERT INTO t VALUES (zeroblob(200000))']);
+  executeJson(writer, ['INSERT INTO t VALUES (zeroblob(200000))']);
   assert.ok(Math.abs(grownBytes() - 200_000) < slackBytes, `${grownBytes()}`);
-  executed(writer, ['DELETE FROM t']);
+  executeJson(writer, ['DELETE FROM t']);
   assert.equal(grownBytes(), 0);
 });
 
@@ -35,15 +35,15 @@ test('the chunks of an unfinished load do not count against the quota', (t) => {
   assert.ok(Math.abs(grownBytes()) < slackBytes, `${grownBytes()}`);
 });
 
-const remembered: Readonly<Record<string, (index: number) => CommandOptions>> = {
+const internalRecords: Readonly<Record<string, (index: number) => CommandOptions>> = {
   'outcomes under idempotency keys': (index) => ({ key: `key-${index}` }),
-  'ended transactions': (index) => ({ interactive: { ...interactiveOf(index), steps: [] } }),
+  'finished transactions': (index) => ({ interactive: { ...interactiveOf(index), steps: [] } }),
 };
 
-for (const [what, optionsAt] of Object.entries(remembered)) {
-  test(`${what} do not count against the quota, and hide few bytes of rows`, (t) => {
+for (const [description, optionsAt] of Object.entries(internalRecords)) {
+  test(`${description} do not count against the quota, and hide few bytes of rows`, (t) => {
     const { writer, grownBytes } = setUp(t);
-    executed(writer, ['INSERT INTO t VALUES (zeroblob(1000000))']);
+    executeJson(writer, ['INSERT INTO t VALUES (zeroblob(1000000))']);
     const rowsBytes = grownBytes();
     const { appliedIndex, schemaIndex } = writer.state;
     const indexes = Array.from({ length: 500 }, (_, at) => appliedIndex + 1 + at);

@@ -40,7 +40,7 @@ const startWriter = (
 };
 
 /** A killed writer, or an orphan, may hold the directory a little longer than its pipe. */
-const untilStarted = async (
+const startWhenUnlocked = async (
   t: TestContext,
   directory: string,
   onLost?: () => void,
@@ -83,7 +83,7 @@ test('repeated kills between COMMIT and the response apply each entry exactly on
   t.after(() => database.close());
   for (let round = 0; round < kills; round++) {
     const { promise: lost, resolve: onLost } = Promise.withResolvers<void>();
-    const writer = await untilStarted(t, directory, onLost);
+    const writer = await startWhenUnlocked(t, directory, onLost);
     const { appliedIndex } = writer.started;
     assert.equal(appliedIndex, appliedIn(database));
     for (let frame = 0; frame < framesPerRound; frame++) {
@@ -97,7 +97,7 @@ test('repeated kills between COMMIT and the response apply each entry exactly on
     process.kill(writer.pid, 'SIGKILL');
     await lost;
   }
-  const last = await untilStarted(t, directory);
+  const last = await startWhenUnlocked(t, directory);
   const through = last.started.appliedIndex + 9;
   const finished = new Promise((resolve) => {
     last.apply(countedEntries(last.started.appliedIndex + 1, through), resolve);
@@ -136,28 +136,28 @@ const startNode = async (
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   t.after(() => child.kill('SIGKILL'));
-  const ended = once(child, 'exit').then(() => undefined);
-  const line = await Promise.race([once(child.stdout, 'data'), ended]);
+  const exited = once(child, 'exit').then(() => undefined);
+  const line = await Promise.race([once(child.stdout, 'data'), exited]);
   if (line === undefined) return undefined;
   const { pid, first } = JSON.parse(String(line[0])) as { pid: number; first: number };
   t.after(() => {
     try {
       process.kill(pid, 'SIGKILL');
     } catch {
-      // It has ended, as it should.
+      // It has exited, as it should.
     }
   });
   return { process: child, first };
 };
 
-test('the writer of a killed node ends by itself and leaves every entry exactly once', async (t) => {
+test('the writer of a killed node exits by itself and leaves every entry exactly once', async (t) => {
   const directory = temporaryDirectory(t);
   for (let round = 0; round < 4; round++) {
     const node = await startNode(t, directory);
     assert.ok(node !== undefined);
     node.process.kill('SIGKILL');
     // Like a restarted node, whose orphan may still be running.
-    const writer = await untilStarted(t, directory);
+    const writer = await startWhenUnlocked(t, directory);
     await writer.stop(5000);
   }
   const writer = await startWriter(t, directory);
@@ -180,7 +180,7 @@ test('a paused writer holds its lock until its node dies, and nothing is applied
   assert.equal(await startNode(t, directory), undefined);
   // The writer is never resumed, so only `killIfOrphaned` can release the lock.
   node.process.kill('SIGKILL');
-  const writer = await untilStarted(t, directory);
+  const writer = await startWhenUnlocked(t, directory);
   const { appliedIndex } = writer.started;
   const through = appliedIndex + 100;
   await new Promise((resolve) => {

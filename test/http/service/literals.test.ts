@@ -7,7 +7,7 @@ import { type RequestAuthorization, RequestAuthorizer } from '#http/service/auth
 import type { Value } from '#protocol/command.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
-import { tableOf, type Written } from '#test/db/support.ts';
+import { statementTableOf, type TestStatement } from '#test/db/support.ts';
 import { openTestApiServer, proposedTo } from '#test/http/test-api-server.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
@@ -83,9 +83,12 @@ const open = async (context: TestContext) => {
   return { post, backend, newAuthorizer: () => new RequestAuthorizer(backend, () => {}) };
 };
 
-const decide = (authorizer: RequestAuthorizer, statement: Written, tables?: TableRules) =>
+const decide = (authorizer: RequestAuthorizer, statement: TestStatement, tables?: TableRules) =>
   new Promise<RequestAuthorization>((resolve) => {
-    authorizer.authorize({ user: 'ada', requestId: 'r', tables, ...tableOf([statement]) }, resolve);
+    authorizer.authorize(
+      { user: 'ada', requestId: 'r', tables, ...statementTableOf([statement]) },
+      resolve,
+    );
   });
 
 test('a cached decision equals a fresh one for the text as it was sent', async (context) => {

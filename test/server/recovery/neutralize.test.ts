@@ -3,7 +3,13 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { logIndex, term } from '#raft/types.ts';
 import { neutralEntry } from '#server/recovery/neutralize.ts';
-import { commandEntry, execute, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import {
+  commandEntry,
+  execute,
+  executeJson,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
 const request = [1, 2, 3].map((value) => `INSERT INTO u VALUES (${value})`);
 
@@ -16,7 +22,7 @@ const retryNeutralized = (t: TestContext) => {
   const neutral = neutralEntry({ index: logIndex(2), term: term(1), kind: 'command', data });
   writer.apply([{ ...neutral, render: 0 }]);
   const outcome = execute(writer, request, options);
-  return { outcome, rows: executed(writer, ['SELECT b FROM u'], { render: 17 }) };
+  return { outcome, rows: executeJson(writer, ['SELECT b FROM u'], { render: 17 }) };
 };
 
 test('a neutralized request does not consume its idempotency key', (t) => {

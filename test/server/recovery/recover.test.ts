@@ -23,7 +23,7 @@ import { beginEpoch, planEpoch } from '#server/recovery/new-epoch.ts';
 import { parsePeersFile } from '#server/recovery/peers-file.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
-import { commandEntry, queried, readerIn } from '#test/db/support.ts';
+import { commandEntry, queryJson, readerIn } from '#test/db/support.ts';
 
 process.umask(0o077);
 
@@ -172,7 +172,7 @@ const applyAndQuery = async (t: TestContext, directories: readonly string[], que
     ),
   );
   assert.equal(new Set(chains).size, 1);
-  return directories.map((directory) => queried(readerIn(t, directory), [query]));
+  return directories.map((directory) => queryJson(readerIn(t, directory), [query]));
 };
 
 const neutralizeEntry = (directories: readonly string[], index: number): Promise<void> =>

@@ -10,10 +10,10 @@ import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import { threadIdleMs } from '#io/start-thread.ts';
 import {
-  capturing,
+  captureSettings,
   effects,
-  executed,
-  queried,
+  executeJson,
+  queryJson,
   readerIn,
   temporaryDirectory,
   writerIn,
@@ -43,7 +43,7 @@ const setUp = (t: TestContext, options: Partial<WriterOptions> = {}) => {
     nowMs += 50;
     return writer.maintain();
   };
-  executed(writer, ['CREATE TABLE t(a)']);
+  executeJson(writer, ['CREATE TABLE t(a)']);
   return {
     directory,
     paths: currentDatabaseFiles(directory, effects.files),
@@ -55,23 +55,23 @@ const setUp = (t: TestContext, options: Partial<WriterOptions> = {}) => {
 
 test('a large WAL is checkpointed concurrently with writes, and the writer finishes the rest', (t) => {
   const { directory, paths, writer, maintain, spy } = setUp(t);
-  executed(writer, [large]);
+  executeJson(writer, [large]);
   assert.equal(maintain(), false);
-  for (let row = 0; row < 50; row++) executed(writer, ['INSERT INTO t VALUES(1)']);
+  for (let row = 0; row < 50; row++) executeJson(writer, ['INSERT INTO t VALUES(1)']);
   assert.equal(writer.durableIndex(), writer.state.appliedIndex);
   spy.settle();
   assert.ok(statSync(paths.database).size > 8 * mib);
   maintain();
   assert.ok(statSync(paths.writeAheadLog).size < mib);
   assert.equal(spy.rounds, 1);
-  assert.match(queried(readerIn(t, directory), ['SELECT count(*) FROM t']), /\[\[51\]\]/);
+  assert.match(queryJson(readerIn(t, directory), ['SELECT count(*) FROM t']), /\[\[51\]\]/);
 });
 
 test('the thread is not used for a small WAL or with change capture', (t) => {
   const small = setUp(t);
-  executed(small.writer, ['INSERT INTO t VALUES(zeroblob(1500000))']);
-  const captured = setUp(t, { changes: capturing });
-  executed(captured.writer, [large]);
+  executeJson(small.writer, ['INSERT INTO t VALUES(zeroblob(1500000))']);
+  const captured = setUp(t, { changes: captureSettings });
+  executeJson(captured.writer, [large]);
   assert.deepEqual([small.maintain(), captured.maintain()], [true, true]);
   assert.deepEqual([small.spy.rounds, captured.spy.rounds], [0, 0]);
 });
@@ -82,9 +82,9 @@ test('writes that outpace the thread wait after its third round', (t) => {
   t.after(() => reader.close());
   const results = [1, 2, 3, 4].map(() => {
     // Simulates a second write during the round: the reader keeps the round from finishing the WAL.
-    executed(writer, [large]);
+    executeJson(writer, [large]);
     reader.exec('BEGIN; SELECT count(*) FROM t');
-    executed(writer, [large]);
+    executeJson(writer, [large]);
     const ranInWriter = maintain();
     spy.settle();
     reader.exec('ROLLBACK');
@@ -98,7 +98,7 @@ test('the writer never checkpoints a backlog caused by a reader itself', (t) => 
   const reader = new Database(paths.database, { readonly: true });
   t.after(() => reader.close());
   reader.exec('BEGIN; SELECT count(*) FROM t');
-  executed(writer, [large]);
+  executeJson(writer, [large]);
   for (let round = 0; round < 10; round++) {
     assert.equal(maintain(), false);
     spy.settle();
@@ -113,7 +113,7 @@ test('the writer never checkpoints a backlog caused by a reader itself', (t) => 
 
 test('a failed round stops the writer', (t) => {
   const { paths, writer, maintain, spy } = setUp(t);
-  executed(writer, [large]);
+  executeJson(writer, [large]);
   renameSync(paths.database, `${paths.database}.away`);
   maintain();
   spy.settle();
@@ -126,7 +126,7 @@ test("rounds preserve the writer's locks, and closing waits for a running round"
   // Threads of earlier tests are announced asynchronously.
   await new Promise(setImmediate);
   const { paths, writer, maintain, spy } = setUp(t);
-  executed(writer, [large]);
+  executeJson(writer, [large]);
   maintain();
   spy.settle();
   const [thread] = await once(process, 'worker');
@@ -137,7 +137,7 @@ test("rounds preserve the writer's locks, and closing waits for a running round"
     d.exec('SELECT 1 FROM t'); d.close()`;
   execFileSync(process.execPath, ['--no-warnings', '-e', script, paths.database]);
   assert.ok(statSync(paths.writeAheadLog).size > 0);
-  executed(writer, [large]);
+  executeJson(writer, [large]);
   maintain();
   writer.close();
   assert.equal(statSync(paths.writeAheadLog, { throwIfNoEntry: false }), undefined);
@@ -148,7 +148,7 @@ test('after a round the writer still waits for fast reads', (t) => {
   const { paths, writer, maintain, spy } = setUp(t);
   const reader = new Database(paths.database, { readonly: true });
   t.after(() => reader.close());
-  executed(writer, [large]);
+  executeJson(writer, [large]);
   reader.exec('BEGIN; SELECT count(*) FROM t');
   maintain();
   spy.settle();

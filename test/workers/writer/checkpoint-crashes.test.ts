@@ -9,7 +9,12 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { directoryWith, drawer, filesOf, survivor } from '#test/db/storage/power-cut-files.ts';
+import {
+  afterPowerCut,
+  createRandom,
+  directoryWith,
+  filesOf,
+} from '#test/db/storage/power-cut-files.ts';
 import { commandEntry, effects, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { chainIn, inspectDatabase } from '#test/db/writer/counted-log.ts';
 import { createBackgroundCheckpointer } from '#workers/writer/background-checkpoint.ts';
@@ -93,7 +98,7 @@ test('killing the writer during a round neither loses nor repeats entries', asyn
 });
 
 test('a power failure during or after a round loses no durable entry', (t) => {
-  const [directory, expected, draw] = [temporaryDirectory(t), createReference(t), drawer(5)];
+  const [directory, expected, draw] = [temporaryDirectory(t), createReference(t), createRandom(5)];
   let settle = (): void => undefined;
   const checkpointer: WriterOptions['checkpointer'] = (paths) => {
     const real = createBackgroundCheckpointer(paths);
@@ -126,10 +131,14 @@ test('a power failure during or after a round loses no durable entry', (t) => {
     settle();
     const written = filesOf(directory).database;
     assert.ok(!written.equals(before.database));
-    assertStarts({ ...before, database: survivor(before.database, written, draw) }, durable);
+    assertStarts({ ...before, database: afterPowerCut(before.database, written, draw) }, durable);
     // After a complete round, this write restarts the WAL and overwrites old frames.
     write(1 + draw(5));
-    const writeAheadLog = survivor(before.writeAheadLog, filesOf(directory).writeAheadLog, draw);
+    const writeAheadLog = afterPowerCut(
+      before.writeAheadLog,
+      filesOf(directory).writeAheadLog,
+      draw,
+    );
     assertStarts({ database: written, writeAheadLog }, durable);
     endRead?.();
     writer.maintain();

@@ -2,8 +2,8 @@
 // files and exits.
 
 import { gzipChunks } from '#db/backup/compression.ts';
-import { createBackup } from '#db/backup/make-backup.ts';
-import { createDump } from '#db/backup/make-dump.ts';
+import { createBackup } from '#db/backup/create-backup.ts';
+import { createDump } from '#db/backup/create-dump.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';

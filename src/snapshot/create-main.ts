@@ -1,7 +1,7 @@
 // The process that creates one snapshot and serves its chunks. It removes its files and exits when
 // the node releases it or dies.
 
-import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';

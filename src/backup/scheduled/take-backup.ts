@@ -20,7 +20,7 @@ import {
 import { newBackupPath } from '#db/backup/backup-copy.ts';
 import { type BackupState, backupStateOf, positionIn } from '#db/backup/backup-state.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
-import { type CreatedBackup, createBackup } from '#db/backup/make-backup.ts';
+import { type CreatedBackup, createBackup } from '#db/backup/create-backup.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 

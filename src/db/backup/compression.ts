@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { constants, createGunzip, createGzip } from 'node:zlib';
 import type { FileSystem } from '#io/file-system.ts';
-import type { CreatedBackup } from './make-backup.ts';
+import type { CreatedBackup } from './create-backup.ts';
 
 const gzipChunkBytes = 256 * 1024;
 

@@ -17,7 +17,7 @@ import {
   checkSqliteVersion,
   readerSettings,
 } from '#db/storage/connection-settings.ts';
-import { prepareSegmentCheck } from '#db/storage/crowded-index.ts';
+import { prepareSegmentCheck } from '#db/storage/fts-segments.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { foldCase, quoteName } from '#sql/names.ts';

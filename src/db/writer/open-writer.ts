@@ -53,7 +53,7 @@ import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
-import { createTransactionsTable, FinishedTransactions } from './ended-transactions.ts';
+import { createTransactionsTable, FinishedTransactions } from './finished-transactions.ts';
 import { createIdempotencyTable, IdempotencyStore } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';

@@ -45,7 +45,7 @@ import {
 } from '#db/sqlite/results.ts';
 import { deleteShadowStatistics } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
-import { prepareSegmentChecks } from '#db/storage/crowded-index.ts';
+import { prepareSegmentChecks } from '#db/storage/fts-segments.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';

@@ -10,7 +10,7 @@ import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machin
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Position, PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
-import { FinishedTransactions } from './ended-transactions.ts';
+import { FinishedTransactions } from './finished-transactions.ts';
 import { IdempotencyStore } from './idempotency.ts';
 import type { CommittedEntry } from './writer.ts';
 

@@ -1,8 +1,8 @@
 // Two replicas fed through the authorizer, and the checks that any allowed schema must pass.
 import assert from 'node:assert/strict';
 import { backupStateOf, verifyBackupFile } from '#db/backup/backup-state.ts';
+import { createBackup } from '#db/backup/create-backup.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
-import { createBackup } from '#db/backup/make-backup.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';

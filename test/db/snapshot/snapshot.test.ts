@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import Database from 'better-sqlite3';
-import { createSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';

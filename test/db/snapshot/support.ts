@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { IncomingSnapshot, type ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';

@@ -4,9 +4,9 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { createDump, type SqlDump } from '#db/backup/make-dump.ts';
+import { createDump, type SqlDump } from '#db/backup/create-dump.ts';
 import { CodedError } from '#errors.ts';
-import { effects, execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
+import { effects, execute, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 
 const textOf = (dump: SqlDump): string => {

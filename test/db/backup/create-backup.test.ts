@@ -7,13 +7,13 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
-import { type CreatedBackup, createBackup } from '#db/backup/make-backup.ts';
+import { type CreatedBackup, createBackup } from '#db/backup/create-backup.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { effects, execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
+import { effects, execute, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 
 const bytesOf = (backup: CreatedBackup): Buffer => {

@@ -41,6 +41,7 @@ const clauses: ReadonlyMap<string, Clause> = new Map([
 
 const supportedVerbs = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 const beforeOperand = new Set(['BETWEEN', 'AND', 'LIKE', 'GLOB', 'MATCH', 'WHEN', 'THEN', 'ELSE']);
+const nullTests = new Set(['IS', 'ISNULL', 'NOTNULL', 'NOT']);
 
 /** A statement with more values is unlikely to be repeated with the same number of them. */
 const valuesMax = 2000;
@@ -62,6 +63,8 @@ export const parameterize = (
   if (excludedText.test(text) || !text.isWellFormed()) return undefined;
   const tokens = tokensOf(text);
   if (!isPlainStatement(text, tokens)) return undefined;
+  const repeated = repeatedAcrossOr(text, tokens);
+  const affectsPlan = (key: string): boolean => indexLiterals.has(key) || repeated.has(key);
   const values: LiteralValue[] = [];
   const outer: Clause[] = [];
   let clause: Clause = 'search';
@@ -75,7 +78,7 @@ export const parameterize = (
     else if (token.kind === 'word' && clause !== 'nested') {
       clause = clauseAt(text, tokens, at, outer.length) ?? clause;
     } else if (isLiteral(token) && isReplaceable(text, tokens, at, clause)) {
-      if (clause === 'search' && indexLiterals.has(keyOf(text, token))) continue;
+      if (clause === 'search' && affectsPlan(keyOf(text, token))) continue;
       const sign = signOf(text, tokens, at);
       const value = literalValue(text, token, sign !== undefined);
       if (value === undefined) continue;
@@ -104,6 +107,25 @@ const keyOf = (text: string, { kind, start, end }: Token): string =>
     ? String(Number(text.slice(start, end).replaceAll('_', '')))
     : text.slice(start, Math.min(end, start + keyCharactersMax)).toLowerCase();
 
+/**
+ * The keys of literals that occur on both sides of an OR. SQLite turns the pagination condition
+ * `a > 5 OR (a = 5 AND id > 9)` into an index range only if it sees that the values are equal.
+ */
+const repeatedAcrossOr = (text: string, tokens: readonly Token[]): ReadonlySet<string> => {
+  const repeated = new Set<string>();
+  if (!/\bor\b/i.test(text)) return repeated;
+  const branches = new Map<string, number>();
+  let branch = 0;
+  for (const token of tokens) {
+    if (keywordOf(text, token) === 'OR') branch += 1;
+    if (!isLiteral(token)) continue;
+    const key = keyOf(text, token);
+    if ((branches.get(key) ?? branch) !== branch) repeated.add(key);
+    branches.set(key, branch);
+  }
+  return repeated;
+};
+
 const isPlainStatement = (text: string, tokens: readonly Token[]): boolean =>
   supportedVerbs.has(keywordOf(text, tokens[0])) &&
   tokens.every(({ kind }, at) =>
@@ -130,6 +152,15 @@ const precedesOperand = (text: string, token: Token | undefined): boolean =>
   token?.kind === 'comma' ||
   beforeOperand.has(keywordOf(text, token));
 
+/** SQLite reduces the optional filter `5 IS NULL OR id = 5` to a term that can use an index. */
+const isTestedForNull = (text: string, tokens: readonly Token[], at: number): boolean => {
+  let distance = 1;
+  while (tokens[at - distance]?.kind === 'open' && tokens[at + distance]?.kind === 'close') {
+    distance += 1;
+  }
+  return nullTests.has(keywordOf(text, tokens[at + distance]));
+};
+
 const isReplaceable = (
   text: string,
   tokens: readonly Token[],
@@ -140,7 +171,7 @@ const isReplaceable = (
   // The syntax error `'a'1` must not become `?1`.
   if (token === undefined || after?.kind === 'number' || clause === 'nested') return false;
   if (clause === 'verbatim') return keywordOf(text, before) === 'OFFSET';
-  if (!precedesOperand(text, before)) return false;
+  if (!precedesOperand(text, before) || isTestedForNull(text, tokens, at)) return false;
   if (!/^0*[01]$/.test(text.slice(token.start, token.end))) return true;
   // SQLite takes 0 and 1 for truth values: it expects more matches, and simplifies AND and OR.
   const isLogic = [before, after].some((next) => ['AND', 'OR'].includes(keywordOf(text, next)));

@@ -60,6 +60,14 @@ const templates = [
   'PRAGMA table_info(@)',
 ];
 
+/** Keyset pagination and optional filters, which scan the table if they have parameters. */
+const planSensitive = [
+  'SELECT * FROM job WHERE id > 30 OR (id = 30 AND n > 4) ORDER BY id LIMIT 5',
+  'SELECT * FROM job WHERE (id = 12 AND n < 4) or id < 12 ORDER BY id DESC LIMIT 5',
+  "SELECT * FROM job WHERE ('x' IS NULL OR id = 5)",
+  'DELETE FROM job WHERE ((6) ISNULL OR id = 5)',
+];
+
 const edgeCases = `0 1 2 3 7 9 007 0.0 0.5 2. .5 7.0 1e3 0x7 1_0 99999 9223372036854775807
   9223372036854775808 0x1ffffffffffffffff NULL x'' X'61' x'6' '' '2' 'a' 'b' 't' 'v' 'new' 'n%' 'now'
   '$.a' 'secret' 'pgsz' 'it''s' '?' '--' '\0' '\ud800' '_stockade_meta' 'dbstat'`.split(/[ \n]+/);
@@ -138,7 +146,8 @@ test('what is run has the rows, column names, error and plan of what was sent', 
     const values = decision.statements[0]?.positional;
     assert.deepEqual(outcomeOf(decision.texts[0] ?? '', values), outcomeOf(text));
   });
-  await fc.assert(property, { numRuns: 2000 });
+  const examples = planSensitive.map((text): [string] => [text]);
+  await fc.assert(property, { numRuns: 2000, examples });
   assert.ok(replaced > 500);
 });
 

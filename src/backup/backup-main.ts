@@ -6,7 +6,7 @@ import { createBackup } from '#db/backup/create-backup.ts';
 import { createDump } from '#db/backup/create-dump.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { failureOf, serveJob } from '#ipc/job.ts';
+import { serveJob, toJobFailure } from '#ipc/job.ts';
 import { type BackupJob, beginBackup, nextChunk } from './backup-rpc.ts';
 
 const chunkBytes = 1024 * 1024;
@@ -93,7 +93,7 @@ channel.serve(beginBackup, (request, reply) => {
       reply({ kind: 'started', bytes: opened.bytes });
     },
     (error: unknown) => {
-      reply(failureOf(error));
+      reply(toJobFailure(error));
     },
   );
 });
@@ -102,6 +102,6 @@ channel.serve(nextChunk, (_request, reply) => {
   const next = async (): Promise<Buffer | undefined> => output?.next();
   next().then(
     (bytes) => reply(bytes === undefined ? { kind: 'end' } : { kind: 'bytes', bytes }),
-    (error: unknown) => reply(failureOf(error)),
+    (error: unknown) => reply(toJobFailure(error)),
   );
 });

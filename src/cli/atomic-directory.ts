@@ -13,7 +13,7 @@ import {
   removeAll,
   systemErrorCode,
 } from '#io/file-system.ts';
-import { procText, statFieldsOf } from '#io/proc.ts';
+import { readProcFile, statFieldsOf } from '#io/proc.ts';
 import type { Random } from '#io/random.ts';
 import { writeNewFile } from '#io/write-file-atomically.ts';
 import { report } from './process-io.ts';
@@ -109,7 +109,7 @@ const suffix = /^\.(\d{1,10})-([0-9a-f]{8})-[0-9a-f]{8}\.tmp$/;
  * (by the start time of PID 1). Other hosts and containers may share the disk.
  */
 const pidScopeOf = (files: FileSystem): string => {
-  const boot = procText('/proc/sys/kernel/random/boot_id', files);
+  const boot = readProcFile('/proc/sys/kernel/random/boot_id', files);
   // Field 22 of /proc/PID/stat is the start time.
   const began = statFieldsOf(1, files)[19] ?? '';
   return createHash('sha256')

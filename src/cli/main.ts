@@ -1,6 +1,6 @@
 // The entry point of `stockade`. The program is imported after the version check, because an old
 // Node.js might fail to parse it.
-import { useCodeCache } from '#io/code-cache.ts';
+import { enableCodeCache } from '#io/code-cache.ts';
 import { exitCodes } from './exit-code.ts';
 
 const oldestNodeMajor = 24;
@@ -12,7 +12,7 @@ if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
 }
 // Without a listener, Node.js would open a debugger port that any local user can reach.
 process.on('SIGUSR1', () => undefined);
-useCodeCache();
+enableCodeCache();
 // Report failure if the event loop drains before the command finishes.
 process.exitCode = exitCodes.failed;
 void import('./program.ts').then(async ({ runProgram }) => {

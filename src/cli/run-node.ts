@@ -3,11 +3,11 @@
 import { addressText, configFrom, unknownVariables } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
-import { keepCodeCache } from '#io/code-cache.ts';
+import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { collectLessOften } from '#io/garbage-collector.ts';
-import { exitNow, forbidCoreFiles } from '#ipc/lifecycle.ts';
+import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
 import { Server } from '#server/server.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import type { CommandInput } from './command.ts';
@@ -28,7 +28,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
   });
   const variables = unknownVariables(processEnvironment());
   if (variables.length > 0) log.warn({ variables }, 'ignoring variables that are not settings');
-  if (!forbidCoreFiles()) {
+  if (!disableCoreDumps()) {
     log.warn('cannot disable core dumps: a crash may write keys to disk');
   }
   const fatal = (error: Error): void => {
@@ -69,7 +69,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
         feed: () => void notify('WATCHDOG=1'),
       }),
     );
-    keepCodeCache();
+    scheduleCodeCacheWrite();
     collectLessOften();
   });
   reload = () => void node.reload();

@@ -1,7 +1,7 @@
 // Validates the settings for discovery, bootstrap and membership.
 import { parseDurationMs } from '#duration.ts';
 import { CodedError } from '#errors.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 import { isWildcardAddress } from './own-addresses.ts';
 
 export interface DiscoveryConfig {
@@ -75,7 +75,7 @@ export const clusterConfigFrom = (
 
 const listFrom = (key: string, text: string): readonly string[] => {
   const list = text === '' ? [] : text.split(',').map((address) => address.trim());
-  const wrong = list.find((address) => hostPortFrom(address) === undefined);
+  const wrong = list.find((address) => parseHostPort(address) === undefined);
   if (wrong === undefined) return list;
   throw invalid(
     `${key} contains the invalid value ${JSON.stringify(wrong)}`,

@@ -7,14 +7,14 @@ export interface Clock {
   /** Integer Unix time in milliseconds. Jumps when the system clock is set. */
   wallMs(): number;
   /** CPU time of this thread, in fractional milliseconds. */
-  processorMs(): number;
+  cpuMs(): number;
 }
 
 /** The clocks of this machine. */
 export const systemClock: Clock = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
-  processorMs: () => {
+  cpuMs: () => {
     const { user, system } = process.threadCpuUsage();
     return (user + system) / 1000;
   },

@@ -10,24 +10,24 @@ const path = fileURLToPath(new URL('../../build/code-cache', import.meta.url));
 export const codeCacheEnvironment = { NODE_COMPILE_CACHE: path } as const;
 
 /** Enables the cache for modules loaded from now on. */
-export const useCodeCache = (): void => {
+export const enableCodeCache = (): void => {
   enableCompileCache(path);
 };
 
 /** Time by which the startup code has been compiled. */
-const compiledMs = 3000;
+const startupMs = 3000;
 
 /** The hook that tools/load-program.cjs installs for bundles. */
-const keepBundled = Symbol.for('stockade.keepCode');
+const writeBundleCacheKey = Symbol.for('stockade.keepCode');
 
 /** Flushes explicitly, because a process ended by SIGKILL would not. */
 export const writeCodeCache = (): void => {
   flushCompileCache();
-  const keep: unknown = Reflect.get(globalThis, keepBundled);
-  if (typeof keep === 'function') keep();
+  const writeBundleCache: unknown = Reflect.get(globalThis, writeBundleCacheKey);
+  if (typeof writeBundleCache === 'function') writeBundleCache();
 };
 
 /** Saves the cache once startup is over. */
-export const keepCodeCache = (): void => {
-  setTimeout(writeCodeCache, compiledMs).unref();
+export const scheduleCodeCacheWrite = (): void => {
+  setTimeout(writeCodeCache, startupMs).unref();
 };

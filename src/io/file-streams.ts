@@ -20,11 +20,11 @@ const privateMode = 0o600;
 
 /** Syncs a file or directory asynchronously. Rejects with a system error. */
 export const syncPath = async (path: string): Promise<void> => {
-  const opened = await open(path, 'r');
+  const file = await open(path, 'r');
   try {
-    await opened.sync();
+    await file.sync();
   } finally {
-    await opened.close();
+    await file.close();
   }
 };
 
@@ -70,10 +70,10 @@ export const openStream = async (
  * is missing or empty, 1 if it is unreadable.
  */
 export const firstByteOfSidecar = async (path: string, suffix: string): Promise<number> => {
-  const beside = (await realpath(path).catch(() => path)) + suffix;
-  const status = await stat(beside).catch(() => undefined);
+  const sidecarPath = (await realpath(path).catch(() => path)) + suffix;
+  const status = await stat(sidecarPath).catch(() => undefined);
   if (status?.isFile() !== true || status.size === 0) return 0;
-  const file = await open(beside, 'r').catch(() => undefined);
+  const file = await open(sidecarPath, 'r').catch(() => undefined);
   try {
     return (await file?.read(Buffer.alloc(1), 0, 1, 0))?.buffer[0] ?? 1;
   } finally {

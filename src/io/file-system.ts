@@ -97,7 +97,7 @@ export interface FileSystem {
 }
 
 /** Node's text for an errno that it has no name for. A message contains it twice. */
-const unnamed = /^(?:Unknown system error -(\d+)(?:: )?)+/;
+const unnamedErrno = /^(?:Unknown system error -(\d+)(?:: )?)+/;
 
 /**
  * Returns a system error's code, such as `ENOSPC`, or undefined for other errors. Also resolves
@@ -107,9 +107,9 @@ export const systemErrorCode = (error: unknown): string | undefined => {
   if (!(error instanceof Error && 'code' in error && typeof error.code === 'string')) {
     return undefined;
   }
-  const number = Number(unnamed.exec(error.code)?.[1]);
-  const named = Object.entries(systemConstants.errno).find(([, value]) => value === number);
-  return named?.[0] ?? error.code;
+  const number = Number(unnamedErrno.exec(error.code)?.[1]);
+  const entry = Object.entries(systemConstants.errno).find(([, value]) => value === number);
+  return entry?.[0] ?? error.code;
 };
 
 /** Whether an error means a full disk or an exceeded quota. */
@@ -119,7 +119,7 @@ export const isDiskFull = (error: unknown): boolean =>
 /** The error's message, with an unnamed errno replaced by its name. */
 export const systemErrorText = (error: Error): string => {
   const code = systemErrorCode(error);
-  return code === undefined ? error.message : error.message.replace(unnamed, code);
+  return code === undefined ? error.message : error.message.replace(unnamedErrno, code);
 };
 
 // Windows supports neither flag and cannot sync directories.
@@ -139,10 +139,10 @@ const statusFrom = (stats: Stats): FileStatus => ({
 
 const writeAll = (descriptor: number, parts: readonly Uint8Array[], position: number): void => {
   let rest = parts.filter((part) => part.length > 0);
-  let at = position;
+  let offset = position;
   while (rest.length > 0) {
-    let written = writevSync(descriptor, rest, at);
-    at += written;
+    let written = writevSync(descriptor, rest, offset);
+    offset += written;
     // A signal or a full disk can cause a short write.
     while (written > 0) {
       const first = rest[0];
@@ -165,9 +165,9 @@ const zeroPage = Buffer.alloc(4096);
  * (measured on Linux 6.18).
  */
 const zeroPages = (descriptor: number, bytes: number, position: number): void => {
-  for (let at = 0; at < bytes; at += zeroPage.length) {
-    const length = Math.min(zeroPage.length, bytes - at);
-    writeAll(descriptor, [zeroPage.subarray(0, length)], position + at);
+  for (let offset = 0; offset < bytes; offset += zeroPage.length) {
+    const length = Math.min(zeroPage.length, bytes - offset);
+    writeAll(descriptor, [zeroPage.subarray(0, length)], position + offset);
   }
 };
 
@@ -268,7 +268,7 @@ export const removeAll = (path: string, files: FileSystem): void => {
 };
 
 /** Calls `close` if `work` fails, so that a failed startup releases its resources. */
-export const closingOnFailure = async <Result>(
+export const closeOnFailure = async <Result>(
   close: () => Promise<unknown>,
   work: () => Promise<Result>,
 ): Promise<Result> => {

@@ -25,31 +25,32 @@ export const collectGarbage = (): void => collector()();
 export const collectYoung = (): void => collector()({ type: 'minor' });
 
 /** Delays the flag change until startup has loaded its modules. */
-const startedMs = 4000;
+const startupMs = 4000;
 
 /**
  * Lets the heap grow to four times its live size, V8's own maximum. Buffers count as growth, so a
  * small heap under heavy I/O otherwise had four 10 ms full collections per second.
  */
 export const collectLessOften = (): void => {
-  setTimeout(() => setFlagsFromString('--heap-growing-percent=300'), startedMs).unref();
+  setTimeout(() => setFlagsFromString('--heap-growing-percent=300'), startupMs).unref();
 };
 
 /** A process is idle if its event loop was busy for at most this share of an interval. */
 const idleUtilizationMax = 0.03;
 const idleIntervalMs = 20_000;
 /** Less growth is not worth a pause of about 40 ms. */
-const grownBytesMin = 8 * 1024 * 1024;
+const growthBytesMin = 8 * 1024 * 1024;
 
 /** Returns the memory of a burst of work to the system. V8 alone may keep it for minutes. */
 export const shrinkHeapWhenIdle = (): void => {
   const heapBytes = (): number => getHeapStatistics().total_physical_size;
   let shrunkBytes = heapBytes();
-  let since = performance.eventLoopUtilization();
+  let lastUtilization = performance.eventLoopUtilization();
   setInterval(() => {
-    const isIdle = performance.eventLoopUtilization(since).utilization <= idleUtilizationMax;
-    since = performance.eventLoopUtilization();
-    if (!isIdle || heapBytes() < shrunkBytes + grownBytesMin) return;
+    const isIdle =
+      performance.eventLoopUtilization(lastUtilization).utilization <= idleUtilizationMax;
+    lastUtilization = performance.eventLoopUtilization();
+    if (!isIdle || heapBytes() < shrunkBytes + growthBytesMin) return;
     // Only this flavor compacts the heap and releases its pages.
     collector()({ type: 'major', flavor: 'last-resort' });
     shrunkBytes = heapBytes();

@@ -5,29 +5,29 @@ import type { OpenFile } from './file-system.ts';
 
 const mib = 1024 * 1024;
 const syncEveryBytes = mib;
-const dropEveryBytes = 4 * mib;
+const truncateStepBytes = 4 * mib;
 
 /** Wraps a file to sync after every MiB. The caller must do the final sync. */
 export const withPeriodicSync = (file: OpenFile): OpenFile => {
-  let unsynced = 0;
+  let unsyncedBytes = 0;
   return {
     ...file,
     write: (parts, position) => {
       file.write(parts, position);
-      unsynced += parts.reduce((bytes, part) => bytes + part.length, 0);
-      if (unsynced < syncEveryBytes) return;
+      unsyncedBytes += parts.reduce((bytes, part) => bytes + part.length, 0);
+      if (unsyncedBytes < syncEveryBytes) return;
       file.syncData();
-      unsynced = 0;
+      unsyncedBytes = 0;
     },
   };
 };
 
 /** Shrinks an unlinked file by one step. Returns false when it should just be closed. */
-const cutShorter = (file: OpenFile): boolean => {
+const truncateStep = (file: OpenFile): boolean => {
   try {
     const { bytes } = file.status();
-    if (bytes <= dropEveryBytes) return false;
-    file.truncate(bytes - dropEveryBytes);
+    if (bytes <= truncateStepBytes) return false;
+    file.truncate(bytes - truncateStepBytes);
     return true;
   } catch {
     return false;
@@ -36,7 +36,7 @@ const cutShorter = (file: OpenFile): boolean => {
 
 /** Incrementally frees and closes an unlinked file that has no other readers. */
 export const dropFile = (file: OpenFile): void => {
-  while (cutShorter(file));
+  while (truncateStep(file));
   file.close();
 };
 
@@ -53,7 +53,7 @@ export class DroppedFiles {
 
   /** Takes ownership of a writable file that has no other readers and is about to be unlinked. */
   add(file: OpenFile): void {
-    if (file.status().bytes > dropEveryBytes) this.#files.push(file);
+    if (file.status().bytes > truncateStepBytes) this.#files.push(file);
     else file.close();
     if (this.#files.length > droppedMax) this.#files.shift()?.close();
   }
@@ -62,8 +62,8 @@ export class DroppedFiles {
   step(): boolean {
     const [file] = this.#files;
     // Do not truncate a file that still has a hard link.
-    const isGone = file?.status().links === 0;
-    if (file !== undefined && !(isGone && cutShorter(file))) this.#files.shift()?.close();
+    const isUnlinked = file?.status().links === 0;
+    if (file !== undefined && !(isUnlinked && truncateStep(file))) this.#files.shift()?.close();
     return !this.isEmpty;
   }
 

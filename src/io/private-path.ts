@@ -4,31 +4,31 @@ import type { FileStatus, FileSystem } from './file-system.ts';
 
 const groupBits = 0o070;
 const worldBits = 0o007;
-const root = 0;
+const rootUserId = 0;
 
 /**
  * Refuses a file or directory that belongs to another user, or is open to everyone or to a group
  * that this process is not in: CodedError `file_permissions`, with the command that fixes it.
  * The process's own groups are allowed because Kubernetes grants access to volumes that way.
  *
- * @param self the user id of this process
+ * @param userId the user id of this process
  */
 export const requirePrivate = (
   path: string,
   status: FileStatus,
-  self = process.geteuid?.(),
+  userId = process.geteuid?.(),
 ): void => {
-  if (self === undefined) return;
-  if (status.owner !== self && status.owner !== root) {
+  if (userId === undefined) return;
+  if (status.owner !== userId && status.owner !== rootUserId) {
     throw new CodedError(
       'file_permissions',
-      `${path} belongs to user ${status.owner}, but this runs as user ${self}.`,
+      `${path} belongs to user ${status.owner}, but this runs as user ${userId}.`,
       {
         // Files written or taken over by root would become unreadable to the node.
         hint:
-          self === root
+          userId === rootUserId
             ? 'Run the same command as that user: runuser -u NAME -- stockade ...; do not change the owner of the files.'
-            : `Run as the owner, or: chown ${self} ${path}`,
+            : `Run as the owner, or: chown ${userId} ${path}`,
       },
     );
   }
@@ -36,12 +36,12 @@ export const requirePrivate = (
   const othersBits = groupBits | worldBits;
   if ((status.mode & (isOwnGroup ? worldBits : othersBits)) !== 0) {
     const mode = status.mode.toString(8).padStart(4, '0');
-    const wanted = (status.mode & ~othersBits).toString(8).padStart(4, '0');
+    const privateMode = (status.mode & ~othersBits).toString(8).padStart(4, '0');
     throw new CodedError(
       'file_permissions',
       `${path} has mode ${mode}: other users can access it.`,
       {
-        hint: `chmod ${wanted} ${path}`,
+        hint: `chmod ${privateMode} ${path}`,
       },
     );
   }

@@ -12,7 +12,7 @@ const procBytesMax = 8192;
 const ticksPerSecond = 100;
 
 /** Reads a /proc file. Returns an empty string if it is missing. */
-export const procText = (path: string, files: FileSystem): string => {
+export const readProcFile = (path: string, files: FileSystem): string => {
   try {
     const file = files.open(path, 'read');
     try {
@@ -31,12 +31,12 @@ export const procText = (path: string, files: FileSystem): string => {
  * unavailable.
  */
 export const statFieldsOf = (pid: number, files: FileSystem): readonly string[] => {
-  const stat = procText(`/proc/${pid}/stat`, files);
+  const stat = readProcFile(`/proc/${pid}/stat`, files);
   return stat === '' ? [] : stat.slice(stat.lastIndexOf(')') + 2).split(' ');
 };
 
 /** CPU time of all threads of a process, with 10 ms resolution. Undefined if unavailable. */
-export const processorMsOf = (pid: number, files: FileSystem): number | undefined => {
+export const processCpuMs = (pid: number, files: FileSystem): number | undefined => {
   const [user, system] = statFieldsOf(pid, files).slice(11, 13).map(Number);
   if (user === undefined || system === undefined) return undefined;
   return ((user + system) * 1000) / ticksPerSecond;
@@ -44,7 +44,7 @@ export const processorMsOf = (pid: number, files: FileSystem): number | undefine
 
 /** Anonymous resident memory of a process, or 0 if unavailable. */
 export const residentBytesOf = (pid: number, files: FileSystem): number => {
-  const status = procText(`/proc/${pid}/status`, files);
+  const status = readProcFile(`/proc/${pid}/status`, files);
   const kib = /^RssAnon:\s*(\d+)/m.exec(status) ?? /^VmRSS:\s*(\d+)/m.exec(status);
   return 1024 * Number(kib?.[1] ?? 0);
 };
@@ -52,7 +52,7 @@ export const residentBytesOf = (pid: number, files: FileSystem): number => {
 /** Gives about a ninth of the normal CPU share. */
 const niceness = 10;
 
-const attempt = (work: () => void): void => {
+const ignoreErrors = (work: () => void): void => {
   try {
     work();
   } catch {
@@ -65,13 +65,13 @@ const attempt = (work: () => void): void => {
  * autogroups, relative to the session, so a session leader also lowers its autogroup.
  */
 export const lowerPriority = (): void => {
-  attempt(() => setPriority(niceness));
-  attempt(() => {
+  ignoreErrors(() => setPriority(niceness));
+  ignoreErrors(() => {
     for (const thread of systemFiles.list('/proc/self/task')) {
-      attempt(() => setPriority(Number(thread), niceness));
+      ignoreErrors(() => setPriority(Number(thread), niceness));
     }
   });
   const [, , , session] = statFieldsOf(process.pid, systemFiles);
   if (Number(session) !== process.pid) return;
-  attempt(() => writeFileSync('/proc/self/autogroup', String(niceness), { flag: 'r+' }));
+  ignoreErrors(() => writeFileSync('/proc/self/autogroup', String(niceness), { flag: 'r+' }));
 };

@@ -3,43 +3,43 @@ import { Slab } from '#slab.ts';
 
 /** Schedules callbacks. They never run synchronously. */
 export interface Timers {
-  /** Runs `step` after the delay. Returns a function that cancels it. */
-  after(delayMs: number, step: () => void): () => void;
-  /** Runs `step` after pending events have been handled. */
-  whenIdle(step: () => void): void;
+  /** Runs `callback` after the delay. Returns a function that cancels it. */
+  after(delayMs: number, callback: () => void): () => void;
+  /** Runs `callback` after pending events have been handled. */
+  whenIdle(callback: () => void): void;
 }
 
 /** The timers of this thread. */
 export const systemTimers: Timers = {
-  after: (delayMs, step) => {
-    const timer = setTimeout(step, delayMs);
+  after: (delayMs, callback) => {
+    const timer = setTimeout(callback, delayMs);
     return () => clearTimeout(timer);
   },
-  whenIdle: (step) => {
-    setImmediate(step);
+  whenIdle: (callback) => {
+    setImmediate(callback);
   },
 };
 
 /** A timeout is counted in this many intervals. A pause of any length consumes only one. */
-const parts = 10;
+const intervalCount = 10;
 
 /**
- * Calls `over` after `ms`, discounting pauses of the machine, which also stop the process being
- * waited for. Returns a function that cancels the timeout.
+ * Calls `onTimeout` after `ms`, discounting pauses of the machine, which also stop the process
+ * being waited for. Returns a function that cancels the timeout.
  */
-export const awakeTimeout = (ms: number, over: () => void): (() => void) => {
-  let left = parts;
+export const pauseTolerantTimeout = (ms: number, onTimeout: () => void): (() => void) => {
+  let intervalsLeft = intervalCount;
   const timer = setInterval(() => {
-    left -= 1;
-    if (left > 0) return;
+    intervalsLeft -= 1;
+    if (intervalsLeft > 0) return;
     clearInterval(timer);
-    over();
-  }, ms / parts);
+    onTimeout();
+  }, ms / intervalCount);
   return () => clearInterval(timer);
 };
 
 /** The resolution of deadlines. */
-const turnMs = 10;
+const resolutionMs = 10;
 
 /** A cancellable deadline. */
 export interface Deadline {
@@ -48,7 +48,7 @@ export interface Deadline {
 
 interface Slot {
   readonly at: number;
-  readonly passed: () => void;
+  readonly onExpired: () => void;
 }
 
 /** Deadlines that share one timer. A timer per request would cost more than the request. */
@@ -62,35 +62,35 @@ export class Deadlines {
     this.#now = now;
   }
 
-  /** Calls `passed` once, after `ms` or a little later, unless it is cancelled before. */
-  after(ms: number, passed: () => void): Deadline {
-    const slot = { at: this.#now() + ms, passed };
-    const place = this.#slots.put(slot);
+  /** Calls `onExpired` once, after `ms` or a little later, unless it is cancelled before. */
+  after(ms: number, onExpired: () => void): Deadline {
+    const slot = { at: this.#now() + ms, onExpired };
+    const index = this.#slots.put(slot);
     if (this.#timer === undefined) {
-      this.#timer = setInterval(() => this.#turn(), turnMs);
+      this.#timer = setInterval(() => this.#expire(), resolutionMs);
       this.#timer.unref();
     }
     return {
       cancel: () => {
-        if (this.#slots.at(place) === slot) this.#slots.take(place);
+        if (this.#slots.at(index) === slot) this.#slots.take(index);
       },
     };
   }
 
   /** Cancels all deadlines. */
   close(): void {
-    this.#slots.forEach((_slot, place) => {
-      this.#slots.take(place);
+    this.#slots.forEach((_slot, index) => {
+      this.#slots.take(index);
     });
     clearInterval(this.#timer);
   }
 
-  #turn(): void {
+  #expire(): void {
     const now = this.#now();
-    this.#slots.forEach((slot, place) => {
+    this.#slots.forEach((slot, index) => {
       if (slot.at > now) return;
-      this.#slots.take(place);
-      slot.passed();
+      this.#slots.take(index);
+      slot.onExpired();
     });
     if (this.#slots.size === 0) {
       clearInterval(this.#timer);

@@ -18,4 +18,4 @@ export const parseYaml = (text: string): unknown => {
 };
 
 /** Serializes a value for {@link parseYaml}. */
-export const yamlFrom = (value: unknown): string => dump(value);
+export const formatYaml = (value: unknown): string => dump(value);

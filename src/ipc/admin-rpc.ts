@@ -63,7 +63,7 @@ export interface AdminGrant {
 }
 
 /** The fields of a join token other than its seed. */
-export interface AdminGranted {
+export interface AdminGrantResult {
   /** By this node's clock. */
   readonly expiresMs: number;
   /** host:port of the join listener. */
@@ -94,32 +94,32 @@ export interface SignedCertificates {
   readonly clientCa: string;
 }
 
-const reply = <Value>(): ChannelCodec<AdminReply<Value>> => jsonCodec<AdminReply<Value>>();
+const replyCodec = <Value>(): ChannelCodec<AdminReply<Value>> => jsonCodec<AdminReply<Value>>();
 
 export const adminStatus: Method<undefined, AdminReply<AdminStatus>> = {
   kind: 1,
   request: emptyCodec,
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 /** Removes a member. Replies after the commit. */
 export const adminRemove: Method<{ readonly name: string }, AdminReply<null>> = {
   kind: 2,
   request: jsonCodec(),
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 /** Opens grants, with this connection as their signer until it closes. Replies after the commit. */
 export const adminGrant: Method<
   { readonly grants: readonly AdminGrant[]; readonly ttlMs: number },
-  AdminReply<AdminGranted>
-> = { kind: 3, request: jsonCodec(), reply: reply() };
+  AdminReply<AdminGrantResult>
+> = { kind: 3, request: jsonCodec(), reply: replyCodec() };
 
 /** Makes this connection the signer of open grants, after the node has restarted. */
 export const adminSignFor: Method<{ readonly names: readonly string[] }, AdminReply<null>> = {
   kind: 4,
   request: jsonCodec(),
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 /** Additions to and removals from the deny list. */
@@ -134,7 +134,7 @@ export interface AdminDeny {
 export const adminDeny: Method<AdminDeny, AdminReply<readonly DeniedRecord[]>> = {
   kind: 20,
   request: jsonCodec(),
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 /** A joining node whose certificate the operator issued offline. */
@@ -149,44 +149,44 @@ export interface AdminOfflineJoin {
 }
 
 /** The cluster state that a joining node needs. */
-export interface AdminOfflineJoined {
+export interface AdminOfflineJoinResult {
   readonly authFile: string;
   /** Encoded cluster record, base64. */
   readonly clusterRecord: string;
 }
 
 /** Adds the node as a member. Idempotent. Replies after the commit. */
-export const adminAdmitOffline: Method<AdminOfflineJoin, AdminReply<AdminOfflineJoined>> = {
+export const adminAdmitOffline: Method<AdminOfflineJoin, AdminReply<AdminOfflineJoinResult>> = {
   kind: 8,
   request: jsonCodec(),
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 /** Like {@link adminAdmitOffline}, for a node that has its certificates and configuration. */
 export const adminAdmitNode: Method<
   { readonly member: MemberRecord; readonly readReplica: boolean },
   AdminReply<null>
-> = { kind: 9, request: jsonCodec(), reply: reply() };
+> = { kind: 9, request: jsonCodec(), reply: replyCodec() };
 
 /** Node to signer. */
 export const signCertificates: Method<SignRequest, AdminReply<SignedCertificates>> = {
   kind: 5,
   request: jsonCodec(),
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 /** Promotes a read replica to voter. Replies after the commit. */
 export const adminPromote: Method<{ readonly name: string }, AdminReply<null>> = {
   kind: 6,
   request: jsonCodec(),
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 /** Transfers leadership to a voter (empty: any). Replies with the new leader. */
 export const adminTransfer: Method<
   { readonly to: string },
   AdminReply<{ readonly leader: string }>
-> = { kind: 7, request: jsonCodec(), reply: reply() };
+> = { kind: 7, request: jsonCodec(), reply: replyCodec() };
 
 /** Exists in the data directory of a node that uses replicated users. */
 export const replicatedUsersMarker = 'users.replicated';
@@ -195,7 +195,7 @@ export const replicatedUsersMarker = 'users.replicated';
 export const adminGetUsers: Method<undefined, AdminReply<{ readonly text: string } | null>> = {
   kind: 30,
   request: emptyCodec,
-  reply: reply(),
+  reply: replyCodec(),
 };
 
 export interface UsersChange {
@@ -213,5 +213,5 @@ export interface UsersChanged {
 export const adminSetUsers: Method<UsersChange, AdminReply<UsersChanged>> = {
   kind: 31,
   request: jsonCodec(),
-  reply: reply(),
+  reply: replyCodec(),
 };

@@ -75,7 +75,7 @@ export class Channel {
   readonly #pending = new Slab<(payload: Buffer | undefined) => void>();
   /** The latest call number of each slot. */
   readonly #callIds: number[] = [];
-  #calls = 0;
+  #generation = 0;
 
   constructor(stream: ByteStream, options: ChannelOptions) {
     this.#link = new Link(stream, {
@@ -101,7 +101,7 @@ export class Channel {
   }
 
   /** Whether messages are queued for the next flush. */
-  get isCollecting(): boolean {
+  get hasQueuedMessages(): boolean {
     return this.#link.pendingBytes > 0;
   }
 
@@ -144,10 +144,10 @@ export class Channel {
           : { kind: 'reply', reply: method.reply.decode(payload) },
       );
     });
-    this.#calls = (this.#calls + 1) % generationsMax;
-    const number = this.#calls * slotsMax + slot + 1;
-    this.#callIds[slot] = number;
-    this.#link.send(method.kind, number, method.request.encode(request));
+    this.#generation = (this.#generation + 1) % generationsMax;
+    const callId = this.#generation * slotsMax + slot + 1;
+    this.#callIds[slot] = callId;
+    this.#link.send(method.kind, callId, method.request.encode(request));
   }
 
   /** {@link call} as a promise. Rejects if the channel closes. */

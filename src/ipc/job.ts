@@ -26,18 +26,18 @@ export interface JobFailure {
   readonly hint: string;
 }
 
-export const failureOf = (error: unknown): JobFailure => {
-  const coded = error instanceof CodedError ? error : undefined;
+export const toJobFailure = (error: unknown): JobFailure => {
+  const codedError = error instanceof CodedError ? error : undefined;
   const isFull = isDiskFull(error) || systemErrorCode(error) === 'SQLITE_FULL';
   return {
     kind: 'failed',
-    code: coded?.code ?? (isFull ? 'disk_full' : 'storage_failed'),
+    code: codedError?.code ?? (isFull ? 'disk_full' : 'storage_failed'),
     message: error instanceof Error ? error.message : String(error),
-    hint: coded?.details.hint ?? '',
+    hint: codedError?.details.hint ?? '',
   };
 };
 
-export const errorOf = ({ code, message, hint }: JobFailure): CodedError =>
+export const jobFailureToError = ({ code, message, hint }: JobFailure): CodedError =>
   new CodedError(code, message, { hint });
 
 const isFailure = (reply: object): reply is JobFailure =>
@@ -109,7 +109,7 @@ export const startJob = (
         });
       })
       .finally(() => clearTimeout(timer));
-    if (isFailure(reply)) throw errorOf(reply);
+    if (isFailure(reply)) throw jobFailureToError(reply);
     return reply as Exclude<typeof reply, JobFailure>;
   };
   return { pid: child.pid, channel, ended: child.ended, call, release };
@@ -117,7 +117,7 @@ export const startJob = (
 
 /** In the job's process: opens the channel. When that closes, runs `cleanUp` and exits. */
 export const serveJob = (cleanUp: () => void | Promise<void>): Channel => {
-  // Most jobs end before `keepCodeCache` would fire, so each would compile its code again.
+  // Most jobs end before `scheduleCodeCacheWrite` would fire, so each would compile its code again.
   writeCodeCache();
   return new Channel(pipeToParent(), {
     frameBytesMax: resultFrameBytesMax,

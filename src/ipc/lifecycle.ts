@@ -41,7 +41,7 @@ const timeoutMs = 5000;
  * Disables core dumps, which would contain keys and passwords, for this process and its future
  * children. Returns false if that is not possible.
  */
-export const forbidCoreFiles = (): boolean => {
-  const words = [`--pid=${process.pid}`, '--core=0:0'];
-  return spawnSync(prlimit, words, { stdio: 'ignore', timeout: timeoutMs }).status === 0;
+export const disableCoreDumps = (): boolean => {
+  const args = [`--pid=${process.pid}`, '--core=0:0'];
+  return spawnSync(prlimit, args, { stdio: 'ignore', timeout: timeoutMs }).status === 0;
 };

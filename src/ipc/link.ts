@@ -17,8 +17,8 @@ export interface ByteStream {
   readonly writableLength: number;
   /** True if the stream closed, possibly before listeners were attached. */
   readonly destroyed?: boolean;
-  /** Calls `taken` asynchronously once the kernel has accepted the bytes. */
-  write(bytes: Buffer, taken?: () => void): boolean;
+  /** Calls `onWritten` asynchronously once the kernel has accepted the bytes. */
+  write(bytes: Buffer, onWritten?: () => void): boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
   on(event: 'close', listener: () => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
@@ -63,11 +63,11 @@ export class Link {
   #out = Buffer.allocUnsafeSlow(initialBytes);
   #outLength = 0;
   /** Set while a flush is scheduled. */
-  #due: NodeJS.Immediate | undefined;
+  #scheduledFlush: NodeJS.Immediate | undefined;
   #closed = false;
   /** A full-size buffer for a partially received frame, and the bytes received so far. */
-  #part: Buffer | undefined;
-  #partBytes = 0;
+  #partialFrame: Buffer | undefined;
+  #partialBytes = 0;
   /** True while the stream signals backpressure. */
   #blocked = false;
   /** The number of incomplete writes. */
@@ -112,24 +112,24 @@ export class Link {
     if (this.#closed) return;
     let length = 5;
     for (const part of parts) length += part.length;
-    let at = this.#reserve(length + 4);
+    let offset = this.#reserve(length + 4);
     const out = this.#out;
-    out.writeUInt32LE(length, at);
-    out[at + 4] = kind;
-    out.writeUInt32LE(request, at + 5);
-    at += headerBytes;
+    out.writeUInt32LE(length, offset);
+    out[offset + 4] = kind;
+    out.writeUInt32LE(request, offset + 5);
+    offset += headerBytes;
     for (const part of parts) {
-      out.set(part, at);
-      at += part.length;
+      out.set(part, offset);
+      offset += part.length;
     }
-    this.#outLength = at;
-    this.#due ??= setImmediate(this.#turnEnded, 1, 0, 0);
+    this.#outLength = offset;
+    this.#scheduledFlush ??= setImmediate(this.#onTurnEnd, 1, 0, 0);
   }
 
   /** Writes all queued frames at once. Returns whether the stream accepted everything. */
   flush(): boolean {
-    clearImmediate(this.#due);
-    this.#due = undefined;
+    clearImmediate(this.#scheduledFlush);
+    this.#scheduledFlush = undefined;
     if (this.#closed || this.#outLength === 0) return this.#stream.writableLength === 0;
     // The stream retains the buffer until it is written, so pass an exact-size copy. Allocating a
     // full-size buffer every turn would add GC pressure.
@@ -143,7 +143,7 @@ export class Link {
     }
     this.#outLength = 0;
     this.#pendingWrites += 1;
-    if (!this.#stream.write(bytes, this.#taken)) this.#blocked = true;
+    if (!this.#stream.write(bytes, this.#onWritten)) this.#blocked = true;
     return this.#stream.writableLength === 0;
   }
 
@@ -158,16 +158,16 @@ export class Link {
     this.#end(undefined);
   }
 
-  readonly #turnEnded = (turns: number, quietBefore: number, bytesBefore: number): void => {
+  readonly #onTurnEnd = (turns: number, quietBefore: number, bytesBefore: number): void => {
     const bytes = this.#outLength;
-    const quiet = bytes > bytesBefore ? 0 : quietBefore + 1;
+    const quietTurns = bytes > bytesBefore ? 0 : quietBefore + 1;
     const canGather = bytes < gatheredBytesMax && turns < gatheredTurnsMax;
-    if (this.#options.gathers === true && canGather && quiet < quietTurnsMax) {
-      this.#due = setImmediate(this.#turnEnded, turns + 1, quiet, bytes);
+    if (this.#options.gathers === true && canGather && quietTurns < quietTurnsMax) {
+      this.#scheduledFlush = setImmediate(this.#onTurnEnd, turns + 1, quietTurns, bytes);
     } else this.flush();
   };
 
-  readonly #taken = (): void => {
+  readonly #onWritten = (): void => {
     this.#pendingWrites -= 1;
     if (this.#pendingWrites > 0) return;
     const done = this.#onDrained;
@@ -178,72 +178,73 @@ export class Link {
   #end(reason: Error | undefined): void {
     if (this.#closed) return;
     this.#closed = true;
-    this.#part = undefined;
+    this.#partialFrame = undefined;
     this.#options.onClose(reason);
   }
 
   #reserve(bytes: number): number {
-    const at = this.#outLength;
-    if (at + bytes > this.#out.length) {
-      const grown = Buffer.allocUnsafeSlow(Math.max(this.#out.length * 2, at + bytes));
-      this.#out.copy(grown, 0, 0, at);
+    const offset = this.#outLength;
+    if (offset + bytes > this.#out.length) {
+      const grown = Buffer.allocUnsafeSlow(Math.max(this.#out.length * 2, offset + bytes));
+      this.#out.copy(grown, 0, 0, offset);
       this.#out = grown;
     }
-    return at;
+    return offset;
   }
 
   #receive(chunk: Buffer): void {
-    const before = this.#part;
+    const partialFrame = this.#partialFrame;
     let bytes = chunk;
     let consumed = 0;
-    if (before !== undefined) {
-      const taken = chunk.copy(before, this.#partBytes);
-      this.#partBytes += taken;
-      if (this.#partBytes < before.length) return;
-      this.#part = undefined;
-      bytes = chunk.subarray(taken);
+    if (partialFrame !== undefined) {
+      const copiedBytes = chunk.copy(partialFrame, this.#partialBytes);
+      this.#partialBytes += copiedBytes;
+      if (this.#partialBytes < partialFrame.length) return;
+      this.#partialFrame = undefined;
+      bytes = chunk.subarray(copiedBytes);
       // The length prefix is now complete, so the frame size is known.
-      if (before.length === lengthBytes) bytes = Buffer.concat([before, bytes]);
-      else consumed = this.#consume(before);
+      if (partialFrame.length === lengthBytes) bytes = Buffer.concat([partialFrame, bytes]);
+      else consumed = this.#consume(partialFrame);
       if (this.#closed) return;
     }
-    const more = this.#consume(bytes);
+    const consumedFromChunk = this.#consume(bytes);
     if (this.#closed) return;
-    if (more < bytes.length) this.#keep(bytes.subarray(more));
-    if (consumed + more > 0) this.#options.onBatchEnd?.();
+    if (consumedFromChunk < bytes.length)
+      this.#bufferPartialFrame(bytes.subarray(consumedFromChunk));
+    if (consumed + consumedFromChunk > 0) this.#options.onBatchEnd?.();
   }
 
   /** Buffers a partial frame. Its length, if present, has been validated. */
-  #keep(start: Buffer): void {
+  #bufferPartialFrame(start: Buffer): void {
     const hasLength = start.length >= lengthBytes;
     const length = hasLength ? lengthBytes + start.readUInt32LE(0) : lengthBytes;
     // Copy chunks as they arrive, to spread the cost of a large frame over several turns.
-    this.#part = Buffer.allocUnsafe(length);
-    this.#partBytes = start.copy(this.#part);
+    this.#partialFrame = Buffer.allocUnsafe(length);
+    this.#partialBytes = start.copy(this.#partialFrame);
   }
 
   /** Dispatches complete frames and returns the bytes consumed. */
   #consume(bytes: Buffer): number {
-    let at = 0;
-    while (bytes.length - at >= lengthBytes) {
-      const length = bytes.readUInt32LE(at);
+    let offset = 0;
+    while (bytes.length - offset >= lengthBytes) {
+      const length = bytes.readUInt32LE(offset);
       if (length < 5 || length > this.#options.frameBytesMax) {
         this.#stream.destroy();
         this.#end(
           new Error(`a frame of ${length} bytes is outside 5..${this.#options.frameBytesMax}`),
         );
-        return at;
+        return offset;
       }
-      const end = at + lengthBytes + length;
-      if (end > bytes.length) return at;
+      const end = offset + lengthBytes + length;
+      if (end > bytes.length) return offset;
       this.#options.onFrame({
-        kind: bytes[at + 4] ?? 0,
-        request: bytes.readUInt32LE(at + 5),
-        payload: bytes.subarray(at + headerBytes, end),
+        kind: bytes[offset + 4] ?? 0,
+        request: bytes.readUInt32LE(offset + 5),
+        payload: bytes.subarray(offset + headerBytes, end),
       });
       if (this.#closed) return end;
-      at = end;
+      offset = end;
     }
-    return at;
+    return offset;
   }
 }

@@ -1,7 +1,7 @@
 // Detects a stopped or hung child. Its pipe stays open, so it must be pinged.
 import type { Channel, Method } from './channel.ts';
 
-const checkEveryMs = 1000;
+const checkIntervalMs = 1000;
 
 /**
  * Pings once a second and calls `onSilent` once after `checksMax` checks without a response.
@@ -9,7 +9,7 @@ const checkEveryMs = 1000;
  */
 export const watchLiveness = (
   channel: Channel,
-  question: Method<undefined, undefined>,
+  ping: Method<undefined, undefined>,
   checksMax: number,
   onSilent: () => void,
 ): void => {
@@ -20,9 +20,9 @@ export const watchLiveness = (
     if (channel.closed) return;
     if (checks > checksMax) onSilent();
     else if (checks === 1) {
-      channel.call(question, undefined, () => {
+      channel.call(ping, undefined, () => {
         checks = 0;
       });
     }
-  }, checkEveryMs).unref();
+  }, checkIntervalMs).unref();
 };

@@ -9,7 +9,7 @@ import {
   isTransactionId,
   type Statement,
 } from './command.ts';
-import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
+import { checkStatementTable, readStatement, writeStatement } from './statement-codec.ts';
 import {
   checkFormat,
   formatVersion,
@@ -30,7 +30,7 @@ const writer = new WireWriter();
  *   wider than 64 bits, or a lone surrogate (replacing it with U+FFFD would alter the data)
  */
 export const encodeCommand = (command: Command): Buffer => {
-  checkTable(command);
+  checkStatementTable(command);
   const { idempotency, interactive, foreignKeys } = command;
   if (idempotency !== undefined) checkIdempotency(idempotency);
   if (interactive !== undefined) checkInteractive(interactive);
@@ -117,7 +117,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
     requestId,
   };
   checkFormat('command', format);
-  checkTable(command);
+  checkStatementTable(command);
   if (foreignKeys !== undefined) command.foreignKeys = foreignKeys;
   if (idempotency !== undefined) {
     checkIdempotency(idempotency);
@@ -154,9 +154,9 @@ const writeIdempotency = (
 
 const emptyIdempotency: Idempotency = { key: '', digest: Buffer.alloc(0), render: 0 };
 
-/** `before` is an earlier occurrence of the field: protobuf merges them. */
-const readIdempotency = (reader: WireReader, before = emptyIdempotency): Idempotency => {
-  let { key, digest, render } = before;
+/** `previous` is an earlier occurrence of the field: protobuf merges them. */
+const readIdempotency = (reader: WireReader, previous = emptyIdempotency): Idempotency => {
+  let { key, digest, render } = previous;
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();
@@ -193,11 +193,11 @@ const writeInteractive = (
 
 const emptyInteractive: Interactive = { id: '', timeMs: 0, seed: Buffer.alloc(0) };
 
-/** `before` is an earlier occurrence of the field: protobuf merges them. */
-const readInteractive = (reader: WireReader, before = emptyInteractive): Interactive => {
-  let { id, timeMs, seed } = before;
-  let commits = before.steps !== undefined;
-  const steps = [...(before.steps ?? [])];
+/** `previous` is an earlier occurrence of the field: protobuf merges them. */
+const readInteractive = (reader: WireReader, previous = emptyInteractive): Interactive => {
+  let { id, timeMs, seed } = previous;
+  let commits = previous.steps !== undefined;
+  const steps = [...(previous.steps ?? [])];
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();

@@ -4,7 +4,7 @@
 import { invariant } from '#invariant.ts';
 import { commandStatementsMax } from '#limits.ts';
 import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
-import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
+import { checkStatementTable, readStatement, writeStatement } from './statement-codec.ts';
 import {
   checkFormat,
   formatVersion,
@@ -97,7 +97,7 @@ const timeoutMsMax = 2 ** 32 - 1;
 const statusMin = 100;
 const statusMax = 599;
 /** Prevents header injection by another node. */
-const headerLine = /^[ -~]{0,500}$/;
+const headerValuePattern = /^[ -~]{0,500}$/;
 
 const writer = new WireWriter();
 
@@ -106,13 +106,13 @@ const writer = new WireWriter();
  * @throws CodedError `bad_request`, as `encodeCommand`
  */
 export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
-  checkTable(request);
+  checkStatementTable(request);
   invariant(request.render <= renderMax, 'render is one byte');
   const { timeoutMs, linearizableTimeoutMs, dbTimeoutMs, idempotencyKey } = request;
   const longestMs = Math.max(timeoutMs, linearizableTimeoutMs, dbTimeoutMs);
   invariant(longestMs <= timeoutMsMax, 'a timeout fits 32 bits');
-  const keyed = idempotencyKey !== '';
-  if (keyed) checkKey(idempotencyKey);
+  const hasKey = idempotencyKey !== '';
+  if (hasKey) checkKey(idempotencyKey);
   checkTransaction(request.transactionId);
   writer.start();
   writer.varintField(1, formatVersion);
@@ -126,7 +126,7 @@ export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
   if (request.clientAddress !== '') writer.stringField(9, request.clientAddress);
   for (const text of request.texts) writer.stringField(10, text);
   for (const statement of request.statements) writeStatement(writer, 11, statement);
-  if (keyed) writer.stringField(12, idempotencyKey);
+  if (hasKey) writer.stringField(12, idempotencyKey);
   if (linearizableTimeoutMs !== 0) writer.varintField(13, linearizableTimeoutMs);
   if (dbTimeoutMs !== 0) writer.varintField(14, dbTimeoutMs);
   if (request.transactionId !== '') writer.stringField(16, request.transactionId);
@@ -249,9 +249,9 @@ const forwardRequestFrom = (
   >,
   table: Pick<ForwardRequest, 'texts' | 'statements'>,
 ): ForwardRequest => {
-  const keyed = strings.idempotencyKey !== '';
+  const hasKey = strings.idempotencyKey !== '';
   checkFormat('forwarded request', numbers.format);
-  if (keyed) checkKey(strings.idempotencyKey);
+  if (hasKey) checkKey(strings.idempotencyKey);
   checkTransaction(strings.transactionId);
   const kind = forwardKinds[numbers.kind - 1];
   const level = levels[numbers.level - 1];
@@ -261,7 +261,7 @@ const forwardRequestFrom = (
   const longestMs = Math.max(timeoutMs, linearizableTimeoutMs, dbTimeoutMs);
   if (render > renderMax) throw malformedMessage(`render ${render}`);
   if (longestMs > timeoutMsMax) throw malformedMessage(`a timeout of ${longestMs} ms`);
-  checkTable(table);
+  checkStatementTable(table);
   const transaction = numbers.transaction !== 0;
   const timeouts = { timeoutMs, linearizableTimeoutMs, dbTimeoutMs };
   return { kind, level, render, transaction, ...timeouts, ...strings, ...table };
@@ -324,7 +324,7 @@ export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
     }
   }
   if (status < statusMin || status > statusMax) throw malformedMessage(`status ${status}`);
-  if (!headerLine.test(warning))
+  if (!headerValuePattern.test(warning))
     throw malformedMessage('a warning that is not a valid header value');
   return { status, json, error, raftIndex, servedBy, microseconds, warning };
 };

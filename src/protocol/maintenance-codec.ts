@@ -26,7 +26,7 @@ export const isMaintenance = (input: Uint8Array): boolean =>
   input[0] === tagOf(1, varint) && input[1] === maintenanceFormat;
 
 /** Undefined for a kind that this version does not know. */
-export const maintenanceFrom = (input: Uint8Array): MaintenanceKind | undefined => {
+export const decodeMaintenance = (input: Uint8Array): MaintenanceKind | undefined => {
   const reader = new WireReader(input);
   reader.tag();
   reader.varint();

@@ -132,13 +132,13 @@ const writeExecution = ({ digest, cpuMs, foreignKeys, failures, stored }: Execut
   writer.end(start);
 };
 
-/** `before` is an earlier occurrence of the field: protobuf merges them. */
-const readExecution = (reader: WireReader, before: Execution | undefined): Execution => {
-  let digest = before?.digest ?? noBytes;
-  let cpuMs = before?.cpuMs ?? 0;
-  let foreignKeys = before?.foreignKeys ?? false;
-  let stored = before?.stored;
-  const failures = [...(before?.failures ?? [])];
+/** `previous` is an earlier occurrence of the field: protobuf merges them. */
+const readExecution = (reader: WireReader, previous: Execution | undefined): Execution => {
+  let digest = previous?.digest ?? noBytes;
+  let cpuMs = previous?.cpuMs ?? 0;
+  let foreignKeys = previous?.foreignKeys ?? false;
+  let stored = previous?.stored;
+  const failures = [...(previous?.failures ?? [])];
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();
@@ -169,10 +169,10 @@ const readFailure = (reader: WireReader): RecordedFailure => {
 
 const readStoredOutcome = (
   reader: WireReader,
-  before: StoredOutcome | undefined,
+  previous: StoredOutcome | undefined,
 ): StoredOutcome => {
-  let error = before?.error ?? '';
-  let results = before?.results;
+  let error = previous?.error ?? '';
+  let results = previous?.results;
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();

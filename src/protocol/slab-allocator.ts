@@ -12,15 +12,15 @@ export type Allocate = (bytes: number) => Buffer;
 /** A slab is freed with its last buffer, so buffers should be released in allocation order. */
 export const slabAllocator = (): Allocate => {
   let slab = Buffer.alloc(0);
-  let used = 0;
+  let usedBytes = 0;
   return (bytes) => {
     if (bytes > sharedBytesMax) return Buffer.allocUnsafeSlow(bytes);
-    if (used + bytes > slab.length) {
+    if (usedBytes + bytes > slab.length) {
       slab = Buffer.allocUnsafeSlow(slabBytes);
-      used = 0;
+      usedBytes = 0;
     }
-    const given = slab.subarray(used, used + bytes);
-    used += bytes;
-    return given;
+    const buffer = slab.subarray(usedBytes, usedBytes + bytes);
+    usedBytes += bytes;
+    return buffer;
   };
 };

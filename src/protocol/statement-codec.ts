@@ -51,8 +51,8 @@ const checkPlaces = (places: readonly number[], { positional, named }: Statement
       throw malformedMessage(`a value at position ${place}`);
     last = place;
   }
-  const some = places.length > 0 && last > places.length;
-  if (!some || places.length !== positional.length || last > positional.length + named.length) {
+  const hasGap = places.length > 0 && last > places.length;
+  if (!hasGap || places.length !== positional.length || last > positional.length + named.length) {
     throw malformedMessage(
       `${places.length} places of ${positional.length} values, the last ${last}`,
     );
@@ -63,7 +63,7 @@ const checkPlaces = (places: readonly number[], { positional, named }: Statement
  * Checks the statement count, text sizes, parameter counts and text indexes.
  * @throws CodedError `bad_request`
  */
-export const checkTable = ({ texts, statements }: StatementTable): void => {
+export const checkStatementTable = ({ texts, statements }: StatementTable): void => {
   if (statements.length > commandStatementsMax) throw tooMany('statements', commandStatementsMax);
   if (texts.length > commandStatementsMax) throw tooMany('texts', commandStatementsMax);
   for (const text of texts) checkText(text);
@@ -96,9 +96,9 @@ export const writeStatement = (writer: WireWriter, field: number, statement: Sta
   writer.end(start);
 };
 
-/** `before` is an earlier occurrence of the field: protobuf merges them. */
-const readValue = (reader: WireReader, before?: Value): Value => {
-  let value = before;
+/** `previous` is an earlier occurrence of the field: protobuf merges them. */
+const readValue = (reader: WireReader, previous?: Value): Value => {
+  let value = previous;
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();

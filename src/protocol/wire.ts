@@ -23,7 +23,7 @@ export const malformedMessage = (reason: string): CodedError =>
 /** The tag of a field, as `WireReader.tag` returns it. */
 export const tagOf = (field: number, type: number): number => field * 8 + type;
 
-const pooled: Allocate = (bytes) => Buffer.allocUnsafe(bytes);
+const allocateFromPool: Allocate = (bytes) => Buffer.allocUnsafe(bytes);
 
 /**
  * Writes fields into a growing buffer. A value that cannot be encoded throws and leaves a partial
@@ -63,7 +63,7 @@ export class WireWriter {
   /**
    * Like `finish` with a final bytes field, which is copied only once, into memory from `allocate`.
    */
-  finishWith(field: number, value: Uint8Array, allocate: Allocate = pooled): Buffer {
+  finishWith(field: number, value: Uint8Array, allocate: Allocate = allocateFromPool): Buffer {
     if (value.length === 0) return this.finish();
     this.tag(field, wireType.bytes);
     this.#varint(value.length);
@@ -206,20 +206,20 @@ const smallIntegers = Array.from({ length: 1024 }, (_, value) => BigInt(value));
 /** Reads fields of one message; every method throws CodedError `bad_request` on broken input. */
 export class WireReader {
   readonly #bytes: Buffer;
-  #at: number;
+  #offset: number;
   #end: number;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = Buffer.isBuffer(bytes)
       ? bytes
       : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    this.#at = 0;
+    this.#offset = 0;
     this.#end = bytes.length;
   }
 
   /** Whether all bytes of the message, or of the embedded one that was entered, are read. */
   get done(): boolean {
-    return this.#at >= this.#end;
+    return this.#offset >= this.#end;
   }
 
   /** The next tag: `field * 8 + type`. */
@@ -231,9 +231,9 @@ export class WireReader {
 
   /** uint64 up to 2^53 - 1. */
   varint(): number {
-    const first = this.#at < this.#end ? (this.#bytes[this.#at] ?? 0x80) : 0x80;
+    const first = this.#offset < this.#end ? (this.#bytes[this.#offset] ?? 0x80) : 0x80;
     if (first < 0x80) {
-      this.#at += 1;
+      this.#offset += 1;
       return first;
     }
     let value = 0;
@@ -252,7 +252,7 @@ export class WireReader {
 
   /** sint64. */
   signed(): bigint {
-    const start = this.#at;
+    const start = this.#offset;
     let value = 0;
     let factor = 1;
     for (let count = 0; count < 7; count++) {
@@ -264,23 +264,23 @@ export class WireReader {
       }
       factor *= 0x80;
     }
-    this.#at = start;
+    this.#offset = start;
     return this.#bigSigned();
   }
 
   double(): number {
-    this.#need(8);
-    const value = this.#bytes.readDoubleLE(this.#at);
-    this.#at += 8;
+    this.#requireBytes(8);
+    const value = this.#bytes.readDoubleLE(this.#offset);
+    this.#offset += 8;
     return value;
   }
 
   /** Enters an embedded message. Pass the result to `leave`. */
   enter(): number {
     const length = this.varint();
-    this.#need(length);
+    this.#requireBytes(length);
     const outer = this.#end;
-    this.#end = this.#at + length;
+    this.#end = this.#offset + length;
     return outer;
   }
 
@@ -292,22 +292,22 @@ export class WireReader {
   /** bytes: a view into the input, valid as long as the input is. */
   bytes(): Buffer {
     const length = this.varint();
-    this.#need(length);
-    const value = this.#bytes.subarray(this.#at, this.#at + length);
-    this.#at += length;
+    this.#requireBytes(length);
+    const value = this.#bytes.subarray(this.#offset, this.#offset + length);
+    this.#offset += length;
     return value;
   }
 
   /** Reads a string and rejects invalid UTF-8. */
   string(): string {
     const length = this.varint();
-    this.#need(length);
-    const start = this.#at;
-    this.#at += length;
-    const text = this.#bytes.toString('utf8', start, this.#at);
+    this.#requireBytes(length);
+    const start = this.#offset;
+    this.#offset += length;
+    const text = this.#bytes.toString('utf8', start, this.#offset);
     if (
       text.includes('\ufffd') &&
-      !Buffer.from(text).equals(this.#bytes.subarray(start, this.#at))
+      !Buffer.from(text).equals(this.#bytes.subarray(start, this.#offset))
     ) {
       throw malformedMessage('text that is not UTF-8');
     }
@@ -325,18 +325,18 @@ export class WireReader {
         for (let count = 0; count < 10; count++) if (this.#byte() < 0x80) return;
         throw malformedMessage('a number of more than ten bytes');
       case wireType.fixed64:
-        this.#need(8);
-        this.#at += 8;
+        this.#requireBytes(8);
+        this.#offset += 8;
         return;
       case wireType.bytes: {
         const length = this.varint();
-        this.#need(length);
-        this.#at += length;
+        this.#requireBytes(length);
+        this.#offset += length;
         return;
       }
       case wireType.fixed32:
-        this.#need(4);
-        this.#at += 4;
+        this.#requireBytes(4);
+        this.#offset += 4;
         return;
       default:
         throw malformedMessage(`wire type ${tag % 8}`);
@@ -357,14 +357,14 @@ export class WireReader {
   }
 
   #byte(): number {
-    const byte = this.#at < this.#end ? this.#bytes[this.#at] : undefined;
+    const byte = this.#offset < this.#end ? this.#bytes[this.#offset] : undefined;
     if (byte === undefined) throw malformedMessage('it ends in the middle of a field');
-    this.#at += 1;
+    this.#offset += 1;
     return byte;
   }
 
-  #need(bytes: number): void {
-    if (bytes > this.#end - this.#at) throw malformedMessage('a length beyond its end');
+  #requireBytes(bytes: number): void {
+    if (bytes > this.#end - this.#offset) throw malformedMessage('a length beyond its end');
   }
 }
 

@@ -7,7 +7,7 @@ import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { recordLogExists, requireLog } from '#data-directory/lost-log.ts';
 import { withSettings } from '#db/storage/cluster-settings.ts';
 import type { Clock } from '#io/clock.ts';
-import { closingOnFailure, type FileSystem } from '#io/file-system.ts';
+import { closeOnFailure, type FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { uncommittedBytesMax } from '#limits.ts';
 import type { DurableLog, RecoveredLog } from '#log/durable-log.ts';
@@ -85,7 +85,7 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
       onFailed: options.onFailed,
     },
   );
-  return closingOnFailure(
+  return closeOnFailure(
     () => log.close(),
     async () => {
       recordLogExists(config.node.data, identity, { files, random });

@@ -1,6 +1,6 @@
 // Delays an API server's reads while the database catches up after startup (see catch-up.ts).
 
-import { awakeTimeout } from '#io/timers.ts';
+import { pauseTolerantTimeout } from '#io/timers.ts';
 import { visibleWaitMs } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -41,7 +41,7 @@ export class ReadGate {
     else if (this.#isOverdue) done(read.mayBeStale ? undefined : notCaughtUp);
     else {
       this.#waiting.push({ read, done });
-      this.#cancelTimeout ??= awakeTimeout(visibleWaitMs, () => {
+      this.#cancelTimeout ??= pauseTolerantTimeout(visibleWaitMs, () => {
         this.#isOverdue = true;
         this.#release();
       });

@@ -8,11 +8,11 @@ import { openMembership } from '#cluster/membership/membership-maintenance.ts';
 import { Introductions } from '#cluster/peers/introductions.ts';
 import { OwnKey } from '#cluster/peers/own-key.ts';
 import { PeerGate } from '#cluster/peers/peer-gate.ts';
-import { Engines } from '#cluster/peers/sqlite-versions.ts';
+import { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
 import { addressText } from '#config/config.ts';
 import { seedsFileName } from '#data-directory/identity-file.ts';
 import { readMemberList } from '#data-directory/node-files.ts';
-import { closingOnFailure } from '#io/file-system.ts';
+import { closeOnFailure } from '#io/file-system.ts';
 import { refused } from '#protocol/write-request.ts';
 import { openConsensus } from '#replication/consensus.ts';
 import { recoverInstallation } from '#snapshot/snapshots.ts';
@@ -42,7 +42,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
     },
     onFailed: onFatal,
   });
-  return closingOnFailure(
+  return closeOnFailure(
     () => consensus.log.close(),
     async () => {
       // Safe: no snapshot is being created or received yet.
@@ -62,7 +62,7 @@ export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> 
         monotonicMs: () => effects.clock.monotonicMs(),
         onAddressChanged: () => node?.setPeersLater(),
       });
-      const engines = new Engines((await pendingEngine) ?? (await supervisor.engine()));
+      const engines = new EngineFingerprints((await pendingEngine) ?? (await supervisor.engine()));
       const throttledLog = new ThrottledLog(log, () => effects.clock.monotonicMs());
       const gate = new PeerGate({
         self: identity.name,

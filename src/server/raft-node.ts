@@ -20,7 +20,7 @@ import { handlePeerCall, type PeerCallsContext, peerCalls } from '#cluster/peers
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import { healthPollIntervalMs, PeerHealth } from '#cluster/peers/peer-health.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
-import type { Engines } from '#cluster/peers/sqlite-versions.ts';
+import type { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
@@ -62,7 +62,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { Transactions } from '#transactions/transactions.ts';
-import { linkFields } from '#transport/link-fields.ts';
+import { linkLogFields } from '#transport/link-fields.ts';
 import type { ProbeTracker } from '#transport/tls-self-test.ts';
 import type {
   IncomingSnapshot,
@@ -98,7 +98,7 @@ export interface RaftNodeOptions {
 export interface ClusterComponents {
   readonly consensus: Consensus;
   readonly transport: Transport;
-  readonly engines: Engines;
+  readonly engines: EngineFingerprints;
   readonly members: Members;
   readonly membership: MembershipChanges;
   readonly membershipMaintenance: MembershipMaintenance;
@@ -338,7 +338,7 @@ export class RaftNode {
       setInterval(() => driver.tick(removal.shouldTick(this.isLeader)), consensus.tickMs),
       setInterval(() => {
         this.transport.sweep();
-        this.cluster.gate.reviewAlarms();
+        this.cluster.gate.updateAlarms();
         this.#forwardedWrites?.flush();
       }, sweepIntervalMs),
       setInterval(() => this.peerHealth.poll(), healthPollIntervalMs),
@@ -365,7 +365,7 @@ export class RaftNode {
 
   /** Handles Raft messages from one peer, in order. */
   onMessages(messages: readonly Message[]): void {
-    if (this.cluster.removal.leftBehind) return;
+    if (this.cluster.removal.excludedByRecovery) return;
     this.checker.onMessages(messages);
     this.driver.step(messages);
     this.contact.received(messages);
@@ -431,7 +431,7 @@ export class RaftNode {
 
   onLink(name: NodeName, up: boolean, reason: string): void {
     const message = up ? 'peer connected' : 'peer not connected';
-    this.options.log.info(linkFields(name, up, reason), message);
+    this.options.log.info(linkLogFields(name, up, reason), message);
     if (!up) this.raft.reportUnreachable(nodeId(name));
   }
 
@@ -444,7 +444,7 @@ export class RaftNode {
       const { transport, members } = this;
       transport.setPeers(members.addresses());
       transport.sweep();
-      this.cluster.gate.reviewAlarms();
+      this.cluster.gate.updateAlarms();
     });
   }
 

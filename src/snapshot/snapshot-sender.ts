@@ -6,7 +6,7 @@ import type { NodeName } from '#identity/names.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { SnapshotEnd, Transport } from '#transport/transport.ts';
+import type { SnapshotSendResult, Transport } from '#transport/transport.ts';
 import {
   alarmDurationMs,
   alarmFromPauseMs,
@@ -143,7 +143,7 @@ export class SnapshotSender {
     }
   }
 
-  #onTransferEnd(to: NodeName, { source }: Transfer, end: SnapshotEnd): void {
+  #onTransferEnd(to: NodeName, { source }: Transfer, end: SnapshotSendResult): void {
     this.#running.delete(to);
     if ([...this.#running.values()].every((other) => other.source !== source)) {
       source.release();

@@ -2,7 +2,7 @@
 // measured on demand.
 
 import type { FileSystem } from '#io/file-system.ts';
-import { procText } from '#io/proc.ts';
+import { readProcFile } from '#io/proc.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
@@ -75,4 +75,4 @@ export const residentSamples = (
 
 /** 0 if the process has exited or the system has no /proc. */
 export const residentBytesOf = (pid: number, files: FileSystem): number =>
-  Number(/^VmRSS:\s+(\d+) kB$/m.exec(procText(`/proc/${pid}/status`, files))?.[1] ?? 0) * kib;
+  Number(/^VmRSS:\s+(\d+) kB$/m.exec(readProcFile(`/proc/${pid}/status`, files))?.[1] ?? 0) * kib;

@@ -23,24 +23,25 @@ const ageingBelow = 1 / 3;
 const endingBelow = 1 / 10;
 const dayMs = 86_400_000;
 
-export const ageOf = (expiry: CertificateExpiry, nowMs: number): ExpiryState => {
+export const expiryStateOf = (expiry: CertificateExpiry, nowMs: number): ExpiryState => {
   const leftMs = expiry.notAfterMs - nowMs;
   if (leftMs <= 0) return 'ended';
-  const share = leftMs / (expiry.notAfterMs - expiry.notBeforeMs);
-  if (share < endingBelow) return 'ending';
-  return share < ageingBelow ? 'ageing' : 'good';
+  const remainingFraction = leftMs / (expiry.notAfterMs - expiry.notBeforeMs);
+  if (remainingFraction < endingBelow) return 'ending';
+  return remainingFraction < ageingBelow ? 'ageing' : 'good';
 };
 
 /** Days until expiry, to one decimal. Negative after expiry. */
 export const daysLeft = ({ notAfterMs }: CertificateExpiry, nowMs: number): number =>
   Math.round((10 * (notAfterMs - nowMs)) / dayMs) / 10;
 
-const iso = ({ notAfterMs }: CertificateExpiry): string => new Date(notAfterMs).toISOString();
+const formatNotAfter = ({ notAfterMs }: CertificateExpiry): string =>
+  new Date(notAfterMs).toISOString();
 
 /** Describes a certificate that needs renewal. */
-export const endText = (expiry: CertificateExpiry, nowMs: number): string =>
-  ageOf(expiry, nowMs) === 'ended'
-    ? `certificate ${expiry.name} expired on ${iso(expiry)}: renew it with stockade-certs renew`
+export const describeExpiry = (expiry: CertificateExpiry, nowMs: number): string =>
+  expiryStateOf(expiry, nowMs) === 'ended'
+    ? `certificate ${expiry.name} expired on ${formatNotAfter(expiry)}: renew it with stockade-certs renew`
     : `certificate ${expiry.name} ends in ${daysLeft(expiry, nowMs)} days`;
 
 /** Lines for `/readyz`. Only an expired certificate makes the node unready. */
@@ -49,18 +50,19 @@ export const readyLines = (
   nowMs: number,
 ): readonly string[] =>
   expiries
-    .filter((expiry) => ageOf(expiry, nowMs) !== 'good')
+    .filter((expiry) => expiryStateOf(expiry, nowMs) !== 'good')
     .map(
-      (expiry) => `[+]${endText(expiry, nowMs)}${ageOf(expiry, nowMs) === 'ended' ? '' : ' ok'}`,
+      (expiry) =>
+        `[+]${describeExpiry(expiry, nowMs)}${expiryStateOf(expiry, nowMs) === 'ended' ? '' : ' ok'}`,
     );
 
 /** The certificate section of `/status`. */
 export const expiryStatus = (expiries: readonly CertificateExpiry[], nowMs: number): unknown =>
   expiries.map((expiry) => ({
     name: expiry.name,
-    not_after: iso(expiry),
+    not_after: formatNotAfter(expiry),
     days_left: daysLeft(expiry, nowMs),
-    state: ageOf(expiry, nowMs),
+    state: expiryStateOf(expiry, nowMs),
   }));
 
 /** The certificate samples of `/metrics`. */
@@ -74,7 +76,7 @@ export const expirySamples = (
     value: Math.round((expiry.notAfterMs - nowMs) / 1000),
   }));
 
-const certificatesIn = (pem: string): readonly X509Certificate[] =>
+const parseCertificates = (pem: string): readonly X509Certificate[] =>
   certificateBlocksIn(pem).map((block) => new X509Certificate(block));
 
 /** A chain ends with its first certificate to expire (`Math.min`), a bundle with its last. */
@@ -83,15 +85,17 @@ const expiryOf = (
   certificates: readonly X509Certificate[],
   pick: (...times: number[]) => number,
 ): CertificateExpiry => {
-  const notAfterMs = pick(...certificates.map((one) => one.validToDate.getTime()));
-  const picked = certificates.find((one) => one.validToDate.getTime() === notAfterMs);
+  const notAfterMs = pick(...certificates.map((certificate) => certificate.validToDate.getTime()));
+  const picked = certificates.find(
+    (certificate) => certificate.validToDate.getTime() === notAfterMs,
+  );
   return { name, notAfterMs, notBeforeMs: picked?.validFromDate.getTime() ?? 0 };
 };
 
 /** The expiry of the peer certificate and of its CA. The material must have been validated. */
 export const peerExpiries = ({ certificate, ca }: PeerMaterial): readonly CertificateExpiry[] => {
-  const chain = certificatesIn(certificate);
-  const issuers = certificatesIn(ca).filter((authority) => chain.at(-1)?.checkIssued(authority));
+  const chain = parseCertificates(certificate);
+  const issuers = parseCertificates(ca).filter((authority) => chain.at(-1)?.checkIssued(authority));
   return [expiryOf('peer', chain, Math.min), expiryOf('peer-ca', issuers, Math.max)];
 };
 
@@ -102,8 +106,10 @@ const expiryCache = new WeakMap<HttpsMaterial, readonly CertificateExpiry[]>();
 export const httpsExpiries = (material: HttpsMaterial): readonly CertificateExpiry[] => {
   const { certificate, clientCa } = material;
   const expiries = expiryCache.get(material) ?? [
-    expiryOf('https', certificatesIn(certificate), Math.min),
-    ...(clientCa === undefined ? [] : [expiryOf('client-ca', certificatesIn(clientCa), Math.max)]),
+    expiryOf('https', parseCertificates(certificate), Math.min),
+    ...(clientCa === undefined
+      ? []
+      : [expiryOf('client-ca', parseCertificates(clientCa), Math.max)]),
   ];
   expiryCache.set(material, expiries);
   return expiries;
@@ -111,8 +117,8 @@ export const httpsExpiries = (material: HttpsMaterial): readonly CertificateExpi
 
 export const expiryCheckIntervalMs = 10_000;
 
-interface Logged {
-  readonly age: string;
+interface LoggedState {
+  readonly state: string;
   readonly atMs: number;
 }
 
@@ -124,7 +130,7 @@ export class ExpiryMonitor {
   readonly #expiries: () => readonly CertificateExpiry[];
   readonly #log: Pick<Logger, 'info' | 'warn' | 'error'>;
   readonly #wallMs: () => number;
-  readonly #logged = new Map<string, Logged>();
+  readonly #logged = new Map<string, LoggedState>();
 
   constructor(
     expiries: () => readonly CertificateExpiry[],
@@ -139,20 +145,20 @@ export class ExpiryMonitor {
   poll(): void {
     const nowMs = this.#wallMs();
     for (const expiry of this.#expiries()) {
-      const age = ageOf(expiry, nowMs);
-      const logged = this.#logged.get(expiry.name) ?? { age: 'good', atMs: 0 };
-      const due = age !== 'good' && nowMs - logged.atMs >= dayMs;
-      if (age === logged.age && !due) continue;
-      this.#logged.set(expiry.name, { age, atMs: nowMs });
-      this.#report(expiry, age, nowMs);
+      const state = expiryStateOf(expiry, nowMs);
+      const logged = this.#logged.get(expiry.name) ?? { state: 'good', atMs: 0 };
+      const isRepeatDue = state !== 'good' && nowMs - logged.atMs >= dayMs;
+      if (state === logged.state && !isRepeatDue) continue;
+      this.#logged.set(expiry.name, { state, atMs: nowMs });
+      this.#report(expiry, state, nowMs);
     }
   }
 
-  #report(expiry: CertificateExpiry, age: string, nowMs: number): void {
+  #report(expiry: CertificateExpiry, state: string, nowMs: number): void {
     const fields = { certificate: expiry.name, ends: new Date(expiry.notAfterMs).toISOString() };
-    const text = endText(expiry, nowMs);
-    if (age === 'good') this.#log.info(fields, text);
-    else if (age === 'ageing') this.#log.warn(fields, text);
+    const text = describeExpiry(expiry, nowMs);
+    if (state === 'good') this.#log.info(fields, text);
+    else if (state === 'ageing') this.#log.warn(fields, text);
     else this.#log.error(fields, text);
   }
 }

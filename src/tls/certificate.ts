@@ -56,10 +56,10 @@ export const notAfterMsOf = (certificate: X509Certificate): number =>
  * Matches basicConstraints with CA:TRUE in hexadecimal DER (RFC 5280, 4.2.1.9). Node's `ca` is
  * false if such a certificate lacks keyCertSign. That is harmless, but our CAs never issue one.
  */
-const constraintsOfAuthority = /0603551d13(?:0101ff)?04..30..0101ff/;
+const caConstraintPattern = /0603551d13(?:0101ff)?04..30..0101ff/;
 
 const hasCaConstraint = (certificate: X509Certificate): boolean =>
-  constraintsOfAuthority.test(certificate.raw.toString('hex'));
+  caConstraintPattern.test(certificate.raw.toString('hex'));
 
 /**
  * Captures the first byte of keyUsage in hexadecimal DER (RFC 5280, 4.2.1.3). OpenSSL accepts a
@@ -67,14 +67,14 @@ const hasCaConstraint = (certificate: X509Certificate): boolean =>
  */
 const keyUsageBits = /0603551d0f(?:0101ff)?040[45]030[23][0-9a-f]{2}([0-9a-f]{2})/;
 const digitalSignature = 0x80;
-const signsOthers = 0x04 | 0x02;
+const certificateOrCrlSign = 0x04 | 0x02;
 
 /** Whether the key may sign handshakes but not certificates or CRLs. */
 const mayOnlySign = (certificate: X509Certificate): boolean => {
   const [, byte] = keyUsageBits.exec(certificate.raw.toString('hex')) ?? [];
   if (byte === undefined) return true;
   const bits = Number.parseInt(byte, 16);
-  return (bits & digitalSignature) !== 0 && (bits & signsOthers) === 0;
+  return (bits & digitalSignature) !== 0 && (bits & certificateOrCrlSign) === 0;
 };
 
 /**
@@ -125,9 +125,9 @@ export const isStillTrusted = (certificate: X509Certificate, ca: string): boolea
   for (let depth = 0; depth < chainLengthMax && link !== undefined; depth++) {
     const current: X509Certificate = link;
     if (authorities.some((authority) => isIssuedBy(current, authority))) return true;
-    const above: X509Certificate | undefined = current.issuerCertificate;
-    if (above === undefined || above.fingerprint256 === current.fingerprint256) return false;
-    link = isIssuedBy(current, above) ? above : undefined;
+    const issuer: X509Certificate | undefined = current.issuerCertificate;
+    if (issuer === undefined || issuer.fingerprint256 === current.fingerprint256) return false;
+    link = isIssuedBy(current, issuer) ? issuer : undefined;
   }
   return false;
 };
@@ -136,31 +136,32 @@ export const isStillTrusted = (certificate: X509Certificate, ca: string): boolea
 const loopback = ['localhost', '127.0.0.1', '::1'];
 
 /** Bounds the cache, since a wildcard certificate matches any number of names. */
-const rememberedMax = 1000;
+const cachedHostsMax = 1000;
 
 /**
  * Returns a check for the `Host` header, as a defence against DNS rebinding. The check takes a
  * lower-case name without port or brackets.
- * @param named `http.allowHosts`
+ * @param allowHosts `http.allowHosts`
  * @param certificate returns the current HTTPS certificate as PEM
  */
 export const knownHosts = (
-  named: readonly string[],
+  allowHosts: readonly string[],
   certificate: () => string,
 ): ((host: string) => boolean) => {
-  const always = new Set([...loopback, ...named]);
-  let read: { pem: string; parsed: X509Certificate; found: Set<string> } | undefined;
+  const fixedHosts = new Set([...loopback, ...allowHosts]);
+  let cache: { pem: string; parsed: X509Certificate; matchedHosts: Set<string> } | undefined;
   return (host) => {
-    if (always.has(host)) return true;
+    if (fixedHosts.has(host)) return true;
     const pem = certificate();
-    if (read?.pem !== pem) read = { pem, parsed: new X509Certificate(pem), found: new Set() };
-    const { parsed, found } = read;
-    if (found.has(host)) return true;
+    if (cache?.pem !== pem)
+      cache = { pem, parsed: new X509Certificate(pem), matchedHosts: new Set() };
+    const { parsed, matchedHosts } = cache;
+    if (matchedHosts.has(host)) return true;
     if (!/^[\w:][\w.:-]*$/.test(host)) return false;
     if ((isIP(host) === 0 ? parsed.checkHost(host) : parsed.checkIP(host)) === undefined) {
       return false;
     }
-    if (found.size < rememberedMax) found.add(host);
+    if (matchedHosts.size < cachedHostsMax) matchedHosts.add(host);
     return true;
   };
 };

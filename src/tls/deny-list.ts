@@ -22,7 +22,7 @@ export const canonicalSerial = (serial: string): string =>
     .toUpperCase()
     .replace(/^0+(?=.)/, '');
 
-export const marksOf = (certificate: X509Certificate): CertificateId => {
+export const certificateIdOf = (certificate: X509Certificate): CertificateId => {
   const [, size = '00', rest = ''] =
     authorityKeyIdentifier.exec(certificate.raw.toString('hex')) ?? [];
   return {
@@ -43,8 +43,8 @@ export const isDeniedBy = (
     (denial.issuer === '' || denial.issuer === issuer));
 
 /** The first entry that matches the node name or the certificate. */
-export const denialOf = (
+export const findDenial = (
   denied: readonly DeniedRecord[],
-  marks: CertificateId,
+  certificateId: CertificateId,
   node?: string,
-): DeniedRecord | undefined => denied.find((denial) => isDeniedBy(denial, marks, node));
+): DeniedRecord | undefined => denied.find((denial) => isDeniedBy(denial, certificateId, node));

@@ -9,7 +9,7 @@ import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
 /** Fits in a hello, and holds about 85 changes of P-256 keys or 25 of RSA-2048 keys. */
 const historyBytesMax = helloBytesMax - 2048;
 
-const statement = (name: string, nextPin: string): Buffer =>
+const signedMessage = (name: string, nextPin: string): Buffer =>
   Buffer.from(`stockade-key-change/1 ${name} ${nextPin}`);
 
 /** EdDSA has its digest built in. */
@@ -29,7 +29,7 @@ export const withKeyChange = (
   const key = createPrivateKey(keyPem);
   const change = {
     publicKey: createPublicKey(key).export({ type: 'spki', format: 'der' }),
-    signature: sign(digestFor(key), statement(name, nextPin), key),
+    signature: sign(digestFor(key), signedMessage(name, nextPin), key),
   };
   const changes = [...decodeProto(KeyHistorySchema, history).changes, change];
   for (;;) {
@@ -52,7 +52,7 @@ export const formerKeyPins = (
     for (const { publicKey, signature } of changes.toReversed()) {
       const key = createPublicKey({ key: Buffer.from(publicKey), type: 'spki', format: 'der' });
       // A change that does not verify may lead to a key that the operator has since withdrawn.
-      if (verify(digestFor(key), statement(name, pins.at(-1) ?? keyPin), key, signature)) {
+      if (verify(digestFor(key), signedMessage(name, pins.at(-1) ?? keyPin), key, signature)) {
         pins.push(hash('sha256', publicKey, 'hex'));
       }
     }

@@ -76,17 +76,17 @@ const authoritiesMax = 500;
 const rsaBitsMin = 2048;
 const curves: readonly string[] = ['prime256v1', 'secp384r1', 'secp521r1'];
 
-const invalid = (message: string, hint: string, cause?: unknown): CodedError =>
+const certificateError = (message: string, hint: string, cause?: unknown): CodedError =>
   new CodedError('certificate_invalid', message, {
     hint,
     ...(cause === undefined ? {} : { cause }),
   });
 
-const certificatesIn = (pem: string, what: string, max: number): readonly X509Certificate[] => {
+const parseCertificates = (pem: string, label: string, max: number): readonly X509Certificate[] => {
   const blocks = certificateBlocksIn(pem);
   if (blocks.length === 0 || blocks.length > max) {
-    throw invalid(
-      `${what} holds ${blocks.length} certificates, not 1 to ${max}`,
+    throw certificateError(
+      `${label} holds ${blocks.length} certificates, not 1 to ${max}`,
       'It must be a PEM file with "-----BEGIN CERTIFICATE-----" blocks.',
     );
   }
@@ -94,33 +94,33 @@ const certificatesIn = (pem: string, what: string, max: number): readonly X509Ce
     try {
       return new X509Certificate(block);
     } catch (cause) {
-      throw invalid(`${what} cannot be read`, 'Copy the original file again.', cause);
+      throw certificateError(`${label} cannot be read`, 'Copy the original file again.', cause);
     }
   });
 };
 
-const keyIn = (pem: string, what: string): KeyObject => {
+const parsePrivateKey = (pem: string, label: string): KeyObject => {
   try {
     return createPrivateKey(pem);
   } catch (cause) {
-    throw invalid(
-      `the key of ${what} cannot be read`,
+    throw certificateError(
+      `the key of ${label} cannot be read`,
       'It must be one private key in PEM without a passphrase, readable by the server only.',
       cause,
     );
   }
 };
 
-const requireDates = (certificate: X509Certificate, what: string, nowMs: number): void => {
+const requireDates = (certificate: X509Certificate, label: string, nowMs: number): void => {
   if (nowMs > certificate.validToDate.getTime()) {
-    throw invalid(
-      `${what} expired on ${certificate.validTo}`,
+    throw certificateError(
+      `${label} expired on ${certificate.validTo}`,
       'Renew it with `stockade-certs renew` on the machine with the CA keys ("Renewing" in docs/guides/certificates.md). Renewal does not affect data or membership.',
     );
   }
   if (nowMs < certificate.validFromDate.getTime()) {
-    throw invalid(
-      `${what} is not valid before ${certificate.validFrom}`,
+    throw certificateError(
+      `${label} is not valid before ${certificate.validFrom}`,
       'Check the clock of this machine and of the machine that issued the certificate.',
     );
   }
@@ -129,18 +129,19 @@ const requireDates = (certificate: X509Certificate, what: string, nowMs: number)
 const isRoot = (certificate: X509Certificate): boolean =>
   certificate.ca && certificate.checkIssued(certificate);
 
-const requireStrength = (certificate: X509Certificate, what: string): void => {
+const requireStrength = (certificate: X509Certificate, label: string): void => {
   const { asymmetricKeyType: type, asymmetricKeyDetails: details } = certificate.publicKey;
-  const strong =
+  const hasStrongKey =
     (type === 'ec' && curves.includes(details?.namedCurve ?? '')) ||
     type === 'ed25519' ||
     type === 'ed448' ||
     ((type === 'rsa' || type === 'rsa-pss') && (details?.modulusLength ?? 0) >= rsaBitsMin);
   // Nothing relies on the signature of a root.
-  const oldHash = !isRoot(certificate) && /md5|sha1/i.test(certificate.signatureAlgorithm ?? '');
-  if (strong && !oldHash) return;
-  throw invalid(
-    `${what} has a weak key or signature (${type}, ${certificate.signatureAlgorithm})`,
+  const hasWeakHash =
+    !isRoot(certificate) && /md5|sha1/i.test(certificate.signatureAlgorithm ?? '');
+  if (hasStrongKey && !hasWeakHash) return;
+  throw certificateError(
+    `${label} has a weak key or signature (${type}, ${certificate.signatureAlgorithm})`,
     `Use Ed25519, ECDSA on P-256, P-384 or P-521, or RSA from ${rsaBitsMin} bits, signed with SHA-256 or better.`,
   );
 };
@@ -148,44 +149,49 @@ const requireStrength = (certificate: X509Certificate, what: string): void => {
 const requireChain = (
   chain: readonly X509Certificate[],
   authorities: readonly X509Certificate[],
-  what: string,
+  label: string,
 ): void => {
-  const broken = chain.findIndex((certificate, at) => {
-    const above = chain[at + 1];
-    return above !== undefined && !isIssuedBy(certificate, above);
+  const brokenLinkIndex = chain.findIndex((certificate, index) => {
+    const issuer = chain[index + 1];
+    return issuer !== undefined && !isIssuedBy(certificate, issuer);
   });
   const last = chain.at(-1);
   if (!authorities.some(isRoot)) {
-    throw invalid(
-      `the CA file for ${what} has no valid root certificate`,
+    throw certificateError(
+      `the CA file for ${label} has no valid root certificate`,
       'Add the self-signed root. An intermediate CA alone is not a trust anchor.',
     );
   }
-  if (broken === -1 && last && authorities.some((authority) => isIssuedBy(last, authority))) return;
-  throw invalid(
-    `${what} does not chain to a trusted CA`,
+  if (
+    brokenLinkIndex === -1 &&
+    last &&
+    authorities.some((authority) => isIssuedBy(last, authority))
+  )
+    return;
+  throw certificateError(
+    `${label} does not chain to a trusted CA`,
     'Use the CA file of the issuer. Put intermediate certificates after the leaf in the certificate file.',
   );
 };
 
 /** Validates syntax, key, strength and dates. Returns the chain, leaf first. */
-const checkedChain = (
+const validateChain = (
   pem: string,
   keyPem: string,
-  what: string,
+  label: string,
   nowMs: number,
 ): readonly [X509Certificate, ...X509Certificate[]] => {
-  const [leaf, ...rest] = certificatesIn(pem, what, chainLengthMax);
-  if (leaf === undefined) throw invalid(`${what} is empty`, 'Copy the file again.');
-  if (!leaf.checkPrivateKey(keyIn(keyPem, what))) {
-    throw invalid(
-      `the key does not belong to ${what}`,
+  const [leaf, ...rest] = parseCertificates(pem, label, chainLengthMax);
+  if (leaf === undefined) throw certificateError(`${label} is empty`, 'Copy the file again.');
+  if (!leaf.checkPrivateKey(parsePrivateKey(keyPem, label))) {
+    throw certificateError(
+      `the key does not belong to ${label}`,
       'Install the key that matches the certificate. If a renewal was interrupted, run it again.',
     );
   }
   for (const certificate of [leaf, ...rest]) {
-    requireDates(certificate, what, nowMs);
-    requireStrength(certificate, what);
+    requireDates(certificate, label, nowMs);
+    requireStrength(certificate, label);
   }
   return [leaf, ...rest];
 };
@@ -194,23 +200,23 @@ const checkedChain = (
  * Returns the usable CAs of a bundle, which must have at least one. The others are harmless,
  * because OpenSSL accepts no chain through an expired or weak CA.
  */
-const checkedAuthorities = (
+const validateAuthorities = (
   pem: string,
-  what: string,
+  label: string,
   nowMs: number,
 ): readonly X509Certificate[] => {
-  const authorities = certificatesIn(pem, what, authoritiesMax);
+  const authorities = parseCertificates(pem, label, authoritiesMax);
   if (authorities.some(({ ca }) => !ca)) {
-    throw invalid(
-      `${what} contains a certificate that is not a CA`,
+    throw certificateError(
+      `${label} contains a certificate that is not a CA`,
       'Configure the path of the CA certificate instead.',
     );
   }
   const errors: unknown[] = [];
   const usable = authorities.filter((authority) => {
     try {
-      requireDates(authority, what, nowMs);
-      requireStrength(authority, what);
+      requireDates(authority, label, nowMs);
+      requireStrength(authority, label);
       return true;
     } catch (error) {
       errors.push(error);
@@ -223,11 +229,11 @@ const checkedAuthorities = (
 
 /** The identity that a peer certificate (PEM) claims. @throws CodedError `certificate_invalid` */
 export const peerCertificateIdentity = (pem: string): CertificateIdentity => {
-  const [leaf] = certificatesIn(pem, 'the peer certificate', chainLengthMax);
-  invariant(leaf !== undefined, 'certificatesIn returns at least one');
+  const [leaf] = parseCertificates(pem, 'the peer certificate', chainLengthMax);
+  invariant(leaf !== undefined, 'parseCertificates returns at least one');
   const identity = certificateIdentityOf(leaf, [purpose.serverAuth, purpose.clientAuth]);
   if (identity.kind !== 'refused') return identity;
-  throw invalid(
+  throw certificateError(
     `the peer certificate is not a valid node certificate (${identity.reason})`,
     'It needs serverAuth, clientAuth and one URI, spiffe://CLUSTER/node/NAME. Use `stockade-certs node`, or see docs/guides/own-pki.md.',
   );
@@ -242,12 +248,12 @@ export const checkPeerMaterial = (
   expected: ExpectedNode,
   nowMs: number,
 ): void => {
-  const what = 'the peer certificate';
-  const chain = checkedChain(material.certificate, material.key, what, nowMs);
-  requireChain(chain, checkedAuthorities(material.ca, 'the peer CA file', nowMs), what);
+  const label = 'the peer certificate';
+  const chain = validateChain(material.certificate, material.key, label, nowMs);
+  requireChain(chain, validateAuthorities(material.ca, 'the peer CA file', nowMs), label);
   const { kind, cluster, name } = peerCertificateIdentity(material.certificate);
   if (kind === 'node' && cluster === expected.cluster && name === expected.name) return;
-  throw invalid(
+  throw certificateError(
     `the peer certificate is of ${kind} ${name} in cluster ${cluster}, this is node ${expected.name} in cluster ${expected.cluster}`,
     'Use the certificate that was made for this node.',
   );
@@ -259,17 +265,17 @@ export const checkPeerMaterial = (
  * @throws CodedError `certificate_invalid`
  */
 export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void => {
-  const what = 'the HTTPS certificate';
-  const [leaf] = checkedChain(material.certificate, material.key, what, nowMs);
+  const label = 'the HTTPS certificate';
+  const [leaf] = validateChain(material.certificate, material.key, label, nowMs);
   // Without the extension, a certificate is valid for every purpose (RFC 5280, 4.2.1.12).
   const usages: readonly string[] = leaf.keyUsage ?? [purpose.serverAuth];
   if (!usages.includes(purpose.serverAuth)) {
-    throw invalid(
+    throw certificateError(
       'the HTTPS certificate is not a server certificate',
       'Create one with `stockade-certs node`, or request one from your CA with serverAuth.',
     );
   }
   if (material.clientCa !== undefined) {
-    checkedAuthorities(material.clientCa, 'the client CA file', nowMs);
+    validateAuthorities(material.clientCa, 'the client CA file', nowMs);
   }
 };

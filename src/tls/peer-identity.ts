@@ -15,7 +15,7 @@ import {
   type Refused,
   refusedFor,
 } from './certificate.ts';
-import { type CertificateId, marksOf } from './deny-list.ts';
+import { type CertificateId, certificateIdOf } from './deny-list.ts';
 import { type introductionAlpn, joinAlpn, peerAlpn } from './tls-options.ts';
 
 export interface HandshakeDetails {
@@ -53,13 +53,14 @@ export interface AuthenticatedNode extends CertificateId {
 /** Returns the node that a certificate identifies, or the reason for rejecting it. */
 export const peerIdentityOf = (
   certificate: X509Certificate | undefined,
-  facts: HandshakeDetails,
+  handshake: HandshakeDetails,
   expected: ExpectedPeer,
 ): AuthenticatedNode | Refused => {
-  if (!facts.authorized) return refusedFor('not_authorized');
-  if (facts.sessionReused) return refusedFor('session_reused');
+  if (!handshake.authorized) return refusedFor('not_authorized');
+  if (handshake.sessionReused) return refusedFor('session_reused');
   // Node accepts clients that offer no ALPN protocol, so HTTP clients must be rejected here.
-  if (facts.alpnProtocol !== (expected.protocol ?? peerAlpn)) return refusedFor('wrong_protocol');
+  if (handshake.alpnProtocol !== (expected.protocol ?? peerAlpn))
+    return refusedFor('wrong_protocol');
   if (certificate === undefined) return refusedFor('no_certificate');
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
   if (identity.kind === 'refused') return identity;
@@ -72,7 +73,7 @@ export const peerIdentityOf = (
     kind: 'node',
     name: identity.name,
     keyPin: keyPinOf(certificate),
-    ...marksOf(certificate),
+    ...certificateIdOf(certificate),
     notAfterMs: notAfterMsOf(certificate),
     certificate,
   };
@@ -173,7 +174,7 @@ const externalIdentityOf = (
   const refusal = leafRefusal(certificate, purposes);
   if (refusal !== undefined) return refusal;
   const name = field === undefined ? '' : fieldOf(certificate, field);
-  const validity = { ...marksOf(certificate), notAfterMs: notAfterMsOf(certificate) };
+  const validity = { ...certificateIdOf(certificate), notAfterMs: notAfterMsOf(certificate) };
   return isUserName(name) ? { kind: 'user', name, ...validity } : { kind: 'unnamed', ...validity };
 };
 
@@ -184,13 +185,13 @@ const externalIdentityOf = (
  */
 export const userIdentityOf = (
   certificate: X509Certificate | undefined,
-  facts: { readonly authorized: boolean; readonly sessionReused: boolean },
+  handshake: { readonly authorized: boolean; readonly sessionReused: boolean },
   cluster: ClusterId,
   field?: UserField,
 ): ClientCertificate => {
-  if (facts.sessionReused) return refusedFor('session_reused');
+  if (handshake.sessionReused) return refusedFor('session_reused');
   if (certificate === undefined) return { kind: 'none' };
-  if (!facts.authorized) return refusedFor('not_authorized');
+  if (!handshake.authorized) return refusedFor('not_authorized');
   if (!stockadeUri.test(certificate.subjectAltName ?? '')) {
     return externalIdentityOf(certificate, field);
   }
@@ -201,7 +202,7 @@ export const userIdentityOf = (
   return {
     kind: 'user',
     name: identity.name,
-    ...marksOf(certificate),
+    ...certificateIdOf(certificate),
     notAfterMs: notAfterMsOf(certificate),
   };
 };

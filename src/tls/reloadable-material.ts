@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { CodedError } from '#errors.ts';
 import type { Logger } from '#telemetry/logger.ts';
 
-export type Reload =
+export type ReloadResult =
   | { readonly kind: 'unchanged' }
   | { readonly kind: 'reloaded' }
   /** The reload failed with `error`, and the previous material remains in use. */
@@ -19,7 +19,7 @@ export interface ReloadableMaterial<M> {
    * Reads and validates the files again.
    * @param accept an extra check on changed material; throws a CodedError to reject it
    */
-  tryReload(accept?: (loaded: M) => void): Reload;
+  tryReload(accept?: (loaded: M) => void): ReloadResult;
 }
 
 /**
@@ -58,7 +58,7 @@ export interface MaterialWatchOptions<M> {
   /** An extra check on valid material. Throws a CodedError to reject it. */
   readonly accept?: (loaded: M) => void;
   /** Called once the new material is in use. */
-  readonly onReloaded: (before: M, now: M) => void;
+  readonly onReloaded: (previous: M, now: M) => void;
 }
 
 /** Reloads changed files and logs the result. A repeated failure is logged once. */
@@ -71,15 +71,15 @@ export class MaterialWatch<M> {
   }
 
   /** Checks the files now. */
-  poll(): Reload {
+  poll(): ReloadResult {
     const { material, what, log, accept, onReloaded } = this.#options;
-    const before = material.current();
+    const previous = material.current();
     const reload = material.tryReload(accept);
     if (reload.kind === 'kept') this.#logError(reload.error);
     else this.#lastError = '';
     if (reload.kind === 'reloaded') {
       log.info({ certificate: what }, 'reloaded the changed certificate files');
-      onReloaded(before, material.current());
+      onReloaded(previous, material.current());
     }
     return reload;
   }

@@ -26,7 +26,7 @@ const ecdsaWithSha256 = der(tag.sequence, oid('2a8648ce3d040302'));
 const commonNameOid = oid('550403');
 const extendedKeyUsage = oid('551d25');
 const subjectAltName = oid('551d11');
-const bothPurposes = der(tag.sequence, oid('2b06010505070301'), oid('2b06010505070302'));
+const serverAndClientAuth = der(tag.sequence, oid('2b06010505070301'), oid('2b06010505070302'));
 
 const utcTime = (ms: number): Buffer => {
   const digits = new Date(ms).toISOString().replace(/[-:T]/g, '').slice(2, 14);
@@ -38,7 +38,7 @@ const extension = (name: Buffer, value: Buffer): Buffer =>
 
 const hourMs = 3_600_000;
 
-export interface SelfSignedClaim {
+export interface SelfSignedOptions {
   readonly identity: CertificateIdentity;
   readonly commonName: string;
   /** PKCS#8 PEM, ECDSA on P-256. */
@@ -47,9 +47,9 @@ export interface SelfSignedClaim {
 }
 
 /** The certificate, PEM, valid for an hour around `nowMs`. */
-export const selfSignedCertificate = (claim: SelfSignedClaim): string => {
-  const { identity, commonName, nowMs } = claim;
-  const privateKey = createPrivateKey(claim.key);
+export const selfSignedCertificate = (options: SelfSignedOptions): string => {
+  const { identity, commonName, nowMs } = options;
+  const privateKey = createPrivateKey(options.key);
   const name = der(
     tag.sequence,
     der(tag.set, der(tag.sequence, commonNameOid, der(tag.text, Buffer.from(commonName)))),
@@ -68,7 +68,7 @@ export const selfSignedCertificate = (claim: SelfSignedClaim): string => {
       context.extensions,
       der(
         tag.sequence,
-        extension(extendedKeyUsage, bothPurposes),
+        extension(extendedKeyUsage, serverAndClientAuth),
         extension(subjectAltName, der(tag.sequence, uri)),
       ),
     ),
@@ -95,6 +95,6 @@ export const foreignCertificate = (
 ): ForeignCertificate => {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const key = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
-  const claim = { identity, commonName: 'TLS self-test', key, nowMs };
-  return { certificate: selfSignedCertificate(claim), key };
+  const options = { identity, commonName: 'TLS self-test', key, nowMs };
+  return { certificate: selfSignedCertificate(options), key };
 };

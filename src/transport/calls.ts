@@ -4,11 +4,11 @@ import { CallSchema, ReplySchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { outstandingCallsMax } from './limits.ts';
 import type { CallReply } from './transport.ts';
-import { broken, type Decoded, decoded } from './wire-fields.ts';
+import { type Decoded, decodeError, tryDecode } from './wire-fields.ts';
 
 export type CallDone = (reply: CallReply) => void;
 
-interface Outstanding {
+interface OutstandingCall {
   readonly done: CallDone;
   readonly deadlineMs: number;
   /** The link's flush count when the call was queued. A higher count means that it was sent. */
@@ -17,7 +17,7 @@ interface Outstanding {
 
 /** The pending calls of one connection. The owner must call `expire` periodically. */
 export class OutstandingCalls {
-  readonly #calls = new Map<number, Outstanding>();
+  readonly #calls = new Map<number, OutstandingCall>();
   #lastId = 0;
 
   get size(): number {
@@ -53,9 +53,9 @@ export class OutstandingCalls {
     this.#fail(reason, flushes, () => true);
   }
 
-  #fail(reason: string, flushes: number, chosen: (call: Outstanding) => boolean): void {
+  #fail(reason: string, flushes: number, shouldFail: (call: OutstandingCall) => boolean): void {
     for (const [id, call] of this.#calls) {
-      if (!chosen(call)) continue;
+      if (!shouldFail(call)) continue;
       this.#calls.delete(id);
       call.done({ kind: 'failed', reason, sent: flushes > call.queuedAtFlush });
     }
@@ -103,20 +103,20 @@ export const encodeReply = (id: number, outcome: ReplyOutcome, payload: Uint8Arr
   encodeProto(ReplySchema, { id: BigInt(id), outcome: outcomes.indexOf(outcome), payload });
 
 const idOf = (id: bigint): number => {
-  if (id === 0n) throw broken('a call without an ID');
+  if (id === 0n) throw decodeError('a call without an ID');
   return Number(id);
 };
 
 export const decodeCall = (bytes: Buffer): Decoded<CallFrame> =>
-  decoded(() => {
+  tryDecode(() => {
     const { id, method, payload } = decodeProto(CallSchema, bytes);
     return { id: idOf(id), method: Number(method), payload: bufferOf(payload) };
   });
 
 export const decodeReply = (bytes: Buffer): Decoded<ReplyFrame> =>
-  decoded(() => {
+  tryDecode(() => {
     const reply = decodeProto(ReplySchema, bytes);
     const outcome = outcomes[reply.outcome];
-    if (outcome === undefined) throw broken(`outcome ${reply.outcome} of a call`);
+    if (outcome === undefined) throw decodeError(`outcome ${reply.outcome} of a call`);
     return { id: idOf(reply.id), outcome, payload: bufferOf(reply.payload) };
   });

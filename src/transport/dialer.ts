@@ -8,7 +8,7 @@ import { peerDialOptions } from '#tls/tls-options.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { priorityName } from './handshake-queue.ts';
 import { dialTimeoutMs, redialFirstMs, redialMaxMs } from './limits.ts';
-import { addressesOf, hostPortFrom } from './peer-address.ts';
+import { parseHostPort, resolveHost } from './peer-address.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 
 export interface DialerOptions {
@@ -27,7 +27,7 @@ export interface DialerOptions {
 export class Dialer {
   readonly #options: DialerOptions;
   #stopped = false;
-  readonly #wait = new RedialBackoff();
+  readonly #backoff = new RedialBackoff();
   #attempts = 0;
   #timer: NodeJS.Timeout | undefined;
   #socket: TLSSocket | undefined;
@@ -49,13 +49,13 @@ export class Dialer {
 
   async #dial(): Promise<void> {
     this.#timer = undefined;
-    const address = hostPortFrom(this.#options.address);
-    const addresses = address === undefined ? [] : await addressesOf(address.host);
+    const address = parseHostPort(this.#options.address);
+    const addresses = address === undefined ? [] : await resolveHost(address.host);
     if (this.#stopped) return;
     const host = addresses[this.#attempts % Math.max(addresses.length, 1)];
     this.#attempts += 1;
     if (address === undefined || host === undefined) {
-      this.#failed(`no address for ${this.#options.address}`);
+      this.#onFailure(`no address for ${this.#options.address}`);
       return;
     }
     this.#connect(host, address.port);
@@ -73,17 +73,17 @@ export class Dialer {
     });
     this.#socket = socket;
     let reason = 'the connection was closed in the handshake';
-    const overdue = (): void => {
+    const onTimeout = (): void => {
       reason = 'the handshake timed out';
       socket.destroy();
     };
-    socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, overdue));
+    socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, onTimeout));
     const onError = (error: Error): void => {
       // Prefer the code: Node's message for certificate errors advises trusting the system CAs.
       const { authorizationError } = socket;
       reason = authorizationError ? String(authorizationError) : error.message;
     };
-    const onClose = (): void => this.#failed(reason);
+    const onClose = (): void => this.#onFailure(reason);
     socket.on('error', onError);
     socket.on('close', onClose);
     socket.once('secureConnect', () => {
@@ -104,7 +104,7 @@ export class Dialer {
       const remote = `${socket.remoteAddress}:${socket.remotePort}`;
       owner.options.onRefused(remote, reason, 'certificate');
       socket.destroy();
-      this.#failed(reason);
+      this.#onFailure(reason);
       return;
     }
     this.#connection = new PeerConnection(socket, authenticated, kind, {
@@ -115,23 +115,26 @@ export class Dialer {
       },
       onClosed: (connection, reason) => {
         this.#connection = undefined;
-        const wasReady = this.#readySinceMs;
+        const readySinceMs = this.#readySinceMs;
         this.#readySinceMs = undefined;
         owner.onClosed(connection, reason);
-        if (wasReady !== undefined) {
-          this.#wait.ended(owner.options.monotonicMs() - wasReady, connection.wasSwept);
+        if (readySinceMs !== undefined) {
+          this.#backoff.connectionClosed(
+            owner.options.monotonicMs() - readySinceMs,
+            connection.wasSwept,
+          );
         }
-        this.#failed(reason);
+        this.#onFailure(reason);
       },
     });
   }
 
-  #failed(reason: string): void {
+  #onFailure(reason: string): void {
     this.#socket = undefined;
     if (this.#stopped) return;
     this.#options.onFailed(reason);
     if (this.#stopped || this.#options.once === true) return;
-    const waitMs = this.#wait.next(this.#options.owner.options.random());
+    const waitMs = this.#backoff.next(this.#options.owner.options.random());
     this.#timer = setTimeout(() => void this.#dial(), waitMs);
   }
 }
@@ -141,11 +144,11 @@ export class RedialBackoff {
   #failures = 0;
 
   /**
-   * Resets the backoff after a stable connection, or one that this node's own sweep closed (`cut`).
-   * A peer cannot trigger sweeps, so it cannot cause a tight loop.
+   * Resets the backoff after a stable connection, or one that this node's own sweep closed. A peer
+   * cannot trigger sweeps, so it cannot cause a tight loop.
    */
-  ended(readyForMs: number, cut: boolean): void {
-    if (cut || readyForMs >= redialMaxMs) this.#failures = 0;
+  connectionClosed(readyForMs: number, wasSwept: boolean): void {
+    if (wasSwept || readyForMs >= redialMaxMs) this.#failures = 0;
   }
 
   /**
@@ -156,7 +159,7 @@ export class RedialBackoff {
     const failures = this.#failures;
     this.#failures += 1;
     if (failures === 0) return 0;
-    const full = Math.min(redialFirstMs * 2 ** (failures - 1), redialMaxMs);
-    return full * (0.5 + random / 2);
+    const delayMs = Math.min(redialFirstMs * 2 ** (failures - 1), redialMaxMs);
+    return delayMs * (0.5 + random / 2);
   }
 }

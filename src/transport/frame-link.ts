@@ -1,7 +1,7 @@
 // Framing over a byte stream: [length of the rest, u32 LE][kind u8][payload]. Frames sent in one
 // turn of the event loop are batched into one write. The length of an incoming frame is checked
 // before it is buffered, against a limit that is small until the peer is admitted.
-import { aliveAfterMs } from './limits.ts';
+import { keepaliveIntervalMs } from './limits.ts';
 
 /** The subset of a socket that a link uses. */
 export interface ByteStream {
@@ -11,7 +11,7 @@ export interface ByteStream {
 }
 
 export interface FrameLinkOptions {
-  /** Cap of one frame until {@link FrameLink.raiseCap}. */
+  /** Cap of one frame until {@link FrameLink.raiseFrameLimit}. */
   readonly frameBytesMax: number;
   /** The callback may keep `payload`. Returning false stops the link permanently. */
   readonly onFrame: (kind: number, payload: Buffer) => boolean;
@@ -24,11 +24,11 @@ export interface FrameLinkOptions {
 
 const headerBytes = 5;
 
-const writeFrame = (bytes: Buffer, at: number, kind: number, payload: Uint8Array): number => {
-  bytes.writeUInt32LE(payload.length + 1, at);
-  bytes[at + 4] = kind;
-  bytes.set(payload, at + headerBytes);
-  return at + headerBytes + payload.length;
+const writeFrame = (bytes: Buffer, offset: number, kind: number, payload: Uint8Array): number => {
+  bytes.writeUInt32LE(payload.length + 1, offset);
+  bytes[offset + 4] = kind;
+  bytes.set(payload, offset + headerBytes);
+  return offset + headerBytes + payload.length;
 };
 
 /** Encodes a single frame. */
@@ -46,9 +46,9 @@ export class FrameLink {
   #queued: { readonly kind: number; readonly payload: Uint8Array }[] = [];
   #queuedBytes = 0;
   #stopped = false;
-  #rest: Buffer[] = [];
-  #restBytes = 0;
-  #needed = 4;
+  #partialChunks: Buffer[] = [];
+  #partialBytes = 0;
+  #neededBytes = 4;
   /** When the first byte of the frame that is still incomplete arrived; undefined when none is. */
   #partialSinceMs: number | undefined;
   #receivedMs: number;
@@ -89,7 +89,7 @@ export class FrameLink {
    */
   silentMs(nowMs: number): number {
     const sinceMs = Math.max(0, nowMs - this.#countedMs);
-    this.#silentMs += Math.min(sinceMs, aliveAfterMs);
+    this.#silentMs += Math.min(sinceMs, keepaliveIntervalMs);
     this.#countedMs = nowMs;
     return this.#silentMs;
   }
@@ -105,7 +105,7 @@ export class FrameLink {
   }
 
   /** Raises the frame size limit once the peer is admitted. */
-  raiseCap(frameBytesMax: number): void {
+  raiseFrameLimit(frameBytesMax: number): void {
     this.#frameBytesMax = frameBytesMax;
   }
 
@@ -122,8 +122,8 @@ export class FrameLink {
   flush(): void {
     if (this.#stopped || this.#queued.length === 0) return;
     const bytes = Buffer.allocUnsafe(this.#queuedBytes);
-    let at = 0;
-    for (const { kind, payload } of this.#queued) at = writeFrame(bytes, at, kind, payload);
+    let offset = 0;
+    for (const { kind, payload } of this.#queued) offset = writeFrame(bytes, offset, kind, payload);
     this.#queued = [];
     this.#queuedBytes = 0;
     this.#flushes += 1;
@@ -135,8 +135,8 @@ export class FrameLink {
     this.#stopped = true;
     this.#queued = [];
     this.#queuedBytes = 0;
-    this.#rest = [];
-    this.#restBytes = 0;
+    this.#partialChunks = [];
+    this.#partialBytes = 0;
     this.#partialSinceMs = undefined;
   }
 
@@ -146,45 +146,45 @@ export class FrameLink {
     this.#countedMs = this.#receivedMs;
     this.#silentMs = 0;
     let bytes = chunk;
-    if (this.#restBytes > 0) {
-      this.#rest.push(chunk);
-      this.#restBytes += chunk.length;
-      if (this.#restBytes < this.#needed) return;
-      bytes = Buffer.concat(this.#rest, this.#restBytes);
-      this.#rest = [];
-      this.#restBytes = 0;
+    if (this.#partialBytes > 0) {
+      this.#partialChunks.push(chunk);
+      this.#partialBytes += chunk.length;
+      if (this.#partialBytes < this.#neededBytes) return;
+      bytes = Buffer.concat(this.#partialChunks, this.#partialBytes);
+      this.#partialChunks = [];
+      this.#partialBytes = 0;
     }
     this.#partialSinceMs = undefined;
     const consumed = this.#consume(bytes);
     if (consumed > 0) this.#options.onChunkEnd();
     if (this.#stopped || consumed === bytes.length) return;
-    this.#rest = [bytes.subarray(consumed)];
-    this.#restBytes = bytes.length - consumed;
+    this.#partialChunks = [bytes.subarray(consumed)];
+    this.#partialBytes = bytes.length - consumed;
     this.#partialSinceMs = this.#receivedMs;
   }
 
   /** Delivers the complete frames and returns the number of bytes consumed. */
   #consume(bytes: Buffer): number {
-    let at = 0;
-    this.#needed = 4;
-    while (bytes.length - at >= 4) {
-      const length = bytes.readUInt32LE(at);
+    let offset = 0;
+    this.#neededBytes = 4;
+    while (bytes.length - offset >= 4) {
+      const length = bytes.readUInt32LE(offset);
       if (length < 1 || length > this.#frameBytesMax) {
         this.#options.onBroken(`a frame of ${length} bytes is outside 1..${this.#frameBytesMax}`);
-        return at;
+        return offset;
       }
-      const end = at + 4 + length;
+      const end = offset + 4 + length;
       if (end > bytes.length) {
-        this.#needed = end - at;
-        return at;
+        this.#neededBytes = end - offset;
+        return offset;
       }
-      const kind = bytes[at + 4] ?? 0;
-      if (!this.#options.onFrame(kind, bytes.subarray(at + headerBytes, end))) {
+      const kind = bytes[offset + 4] ?? 0;
+      if (!this.#options.onFrame(kind, bytes.subarray(offset + headerBytes, end))) {
         this.stop();
         return end;
       }
-      at = end;
+      offset = end;
     }
-    return at;
+    return offset;
   }
 }

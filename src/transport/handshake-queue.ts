@@ -7,7 +7,7 @@
 // an eavesdropper who copies it only competes in that lane.
 import { hash } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { awakeTimeout } from '#io/timers.ts';
+import { pauseTolerantTimeout } from '#io/timers.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
 
 /** With Node's default of 511, the kernel would drop expected clients during a flood. */
@@ -108,9 +108,9 @@ interface Lane {
 
 export class HandshakeQueue {
   readonly #options: HandshakeQueueOptions;
-  readonly #silent = this.#pool(silentConnectionsMax);
-  readonly #priority = this.#lane();
-  readonly #ordinary = this.#lane();
+  readonly #silent = this.#createPool(silentConnectionsMax);
+  readonly #priority = this.#createLane();
+  readonly #ordinary = this.#createLane();
 
   constructor(options: HandshakeQueueOptions) {
     this.#options = options;
@@ -119,7 +119,7 @@ export class HandshakeQueue {
   /** Takes a new TCP connection. */
   accept(socket: Socket): void {
     socket.on('error', () => undefined);
-    const cancelTimeout = awakeTimeout(handshakeTimeoutMs, () => {
+    const cancelTimeout = pauseTolerantTimeout(handshakeTimeoutMs, () => {
       this.#options.onDropped(socket, 'TLS handshake timeout', 'handshake');
       socket.destroy();
     });
@@ -169,9 +169,10 @@ export class HandshakeQueue {
    * expected client would wait in the kernel's queue, so the ordinary lane then slows down.
    */
   #beginInterval(lane: Lane): void {
-    const since = performance.eventLoopUtilization();
+    const startUtilization = performance.eventLoopUtilization();
     setTimeout(() => {
-      const isBusy = performance.eventLoopUtilization(since).utilization > busyUtilization;
+      const isBusy =
+        performance.eventLoopUtilization(startUtilization).utilization > busyUtilization;
       const mustYield =
         isBusy && lane === this.#ordinary && lane.waiting.size > handshakesPerInterval;
       lane.budget = mustYield ? 1 : handshakesPerInterval;
@@ -180,16 +181,16 @@ export class HandshakeQueue {
     }, intervalMs).unref();
   }
 
-  #lane(): Lane {
+  #createLane(): Lane {
     return {
-      waiting: this.#pool(waitingHandshakesMax),
-      authenticating: this.#pool(authenticatingMax),
+      waiting: this.#createPool(waitingHandshakesMax),
+      authenticating: this.#createPool(authenticatingMax),
       started: 0,
       budget: handshakesPerInterval,
     };
   }
 
-  #pool(sizeMax: number): SocketPool {
+  #createPool(sizeMax: number): SocketPool {
     return new SocketPool(sizeMax, (socket) => {
       this.#options.onDropped(socket, 'too many unauthenticated connections', 'limit');
       socket.destroy();

@@ -15,11 +15,11 @@ import type { ConnectionKind } from './frame-kind.ts';
 import { addressBytesMax, engineBytesMax, reasonBytesMax } from './limits.ts';
 import type { Admission, PeerIdentity } from './transport.ts';
 import {
-  broken,
   type Decoded,
-  decoded,
-  nodeNameOf,
-  printableText,
+  decodeError,
+  decodeNodeName,
+  requirePrintableText,
+  tryDecode,
   WireFields,
 } from './wire-fields.ts';
 
@@ -57,29 +57,31 @@ export const encodeHello = (hello: Hello): Buffer =>
   });
 
 const idOf = (bytes: Uint8Array): string => {
-  if (bytes.length !== idBytes) throw broken(`an id of ${bytes.length} bytes, not ${idBytes}`);
+  if (bytes.length !== idBytes) throw decodeError(`an id of ${bytes.length} bytes, not ${idBytes}`);
   return bufferOf(bytes).toString('hex');
 };
 
 /** Reads the version first, because another version may give the fields other types. */
 export const decodeHello = (payload: Buffer): Decoded<Hello> =>
-  decoded(() => {
+  tryDecode(() => {
     const version = new WireFields(payload, { 1: 'varint' }, 1).varint(1);
     if (version !== protocolVersion) {
-      throw broken(`it speaks version ${version} of the protocol, this node ${protocolVersion}`);
+      throw decodeError(
+        `it speaks version ${version} of the protocol, this node ${protocolVersion}`,
+      );
     }
     const hello = decodeProto(HelloSchema, payload);
     const connection = connectionKinds[hello.connection - 1];
-    if (connection === undefined) throw broken(`connection kind ${hello.connection}`);
+    if (connection === undefined) throw decodeError(`connection kind ${hello.connection}`);
     return {
       version,
       cluster: clusterIdFrom(idOf(hello.cluster)),
-      name: nodeNameOf(Buffer.from(hello.name)),
+      name: decodeNodeName(Buffer.from(hello.name)),
       storeId: storeIdFrom(idOf(hello.storeId)),
       boot: idOf(hello.boot),
       connection,
-      engine: printableText(hello.engine, engineBytesMax),
-      address: printableText(hello.address, addressBytesMax),
+      engine: requirePrintableText(hello.engine, engineBytesMax),
+      address: requirePrintableText(hello.address, addressBytesMax),
       ...(hello.keyHistory.length === 0 ? {} : { keyHistory: hello.keyHistory }),
     };
   });
@@ -91,7 +93,7 @@ export const encodeRefusal = (reason: string): Buffer =>
   });
 
 export const decodeRefusal = (payload: Buffer): Decoded<string> =>
-  decoded(() => printableText(decodeProto(RefusalSchema, payload).reason, reasonBytesMax));
+  tryDecode(() => requirePrintableText(decodeProto(RefusalSchema, payload).reason, reasonBytesMax));
 
 export interface HelloContext {
   readonly cluster: ClusterId;
@@ -119,13 +121,13 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
   }
   const history = Buffer.from(hello.keyHistory ?? []);
   // Verified on demand: normally the key itself is on record.
-  let former: readonly string[] | undefined;
+  let formerPins: readonly string[] | undefined;
   const peer: PeerIdentity = {
     name: authenticated.name,
     keyPin: authenticated.keyPin,
     isSuccessorOf: (pin) => {
-      former ??= formerKeyPins(history, authenticated.name, authenticated.keyPin);
-      return former.includes(pin);
+      formerPins ??= formerKeyPins(history, authenticated.name, authenticated.keyPin);
+      return formerPins.includes(pin);
     },
     serial: authenticated.serial,
     issuer: authenticated.issuer,

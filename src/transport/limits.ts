@@ -18,9 +18,9 @@ export const heartbeatFrameBytesMax = 1 * kib;
 /** The resolution of connection timeouts. */
 export const timeoutCheckIntervalMs = 250;
 /** A keepalive is sent after this much time without other output. */
-export const aliveAfterMs = 1000;
+export const keepaliveIntervalMs = 1000;
 /** A connection is closed after five missed keepalives. TCP takes minutes to detect a partition. */
-export const silenceMaxMs = 5000;
+export const peerIdleTimeoutMs = 5000;
 /** A frame must be complete within this time: the largest one at 2 Mbit/s. */
 export const frameTimeoutMs = 60_000;
 

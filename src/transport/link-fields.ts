@@ -3,18 +3,18 @@
 const hints = [
   {
     // OpenSSL reports these on a node that was offline during a CA rotation.
-    of: /^(?:SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_)/,
+    pattern: /^(?:SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_)/,
     hint: 'The peer certificate was issued by a CA that is not in peer.ca. If the CA was replaced meanwhile: "A node that was away" in docs/guides/certificates.md.',
   },
   {
     // A normal restart does not cause this, because the previous process has exited.
-    of: /replaced by another process of this node/,
+    pattern: /replaced by another process of this node/,
     hint: "Another process runs with this node's name, key and disk: a copy of its directory. Stop the copy: running both can lose acknowledged writes.",
   },
 ] as const;
 
 /** The fields to log when a peer connects or disconnects. */
-export const linkFields = (peer: string, up: boolean, reason: string): object => {
-  const known = up ? undefined : hints.find(({ of }) => of.test(reason));
-  return { peer, up, reason, ...(known === undefined ? {} : { hint: known.hint }) };
+export const linkLogFields = (peer: string, up: boolean, reason: string): object => {
+  const match = up ? undefined : hints.find(({ pattern }) => pattern.test(reason));
+  return { peer, up, reason, ...(match === undefined ? {} : { hint: match.hint }) };
 };

@@ -19,11 +19,11 @@ import {
 import { messageFrameKind } from './frame-kind.ts';
 import { appendEntriesMax, membersMax } from './limits.ts';
 import {
-  broken,
   type Decoded,
-  decoded,
+  decodeError,
+  decodeNodeName,
   type FieldType,
-  nodeNameOf,
+  tryDecode,
   WireFields,
 } from './wire-fields.ts';
 
@@ -33,19 +33,19 @@ const empty = Buffer.alloc(0);
 
 const writer = new WireWriter();
 
-const number = (field: number, value: number): void => {
+const writeNumber = (field: number, value: number): void => {
   if (value !== 0) writer.varintField(field, value);
 };
 
-const flag = (field: number, value: boolean): void => {
+const writeFlag = (field: number, value: boolean): void => {
   if (value) writer.varintField(field, 1);
 };
 
 const encodeEntries = (entries: readonly Entry[]): void => {
   for (const entry of entries) {
     const start = writer.begin(7);
-    number(1, entry.term);
-    number(2, entryKinds.indexOf(entry.kind));
+    writeNumber(1, entry.term);
+    writeNumber(2, entryKinds.indexOf(entry.kind));
     if (entry.data.length > 0) writer.bytesField(3, entry.data);
     writer.end(start);
   }
@@ -57,59 +57,59 @@ const encodeMembership = (field: number, membership: Membership): void => {
   for (const name of membership.votersOutgoing) writer.stringField(2, name);
   for (const name of membership.learners) writer.stringField(3, name);
   for (const name of membership.learnersNext) writer.stringField(4, name);
-  flag(5, membership.autoLeave);
+  writeFlag(5, membership.autoLeave);
   writer.end(start);
 };
 
 const encodeAppendReply = (message: AppendReply): void => {
-  flag(4, message.accepted);
+  writeFlag(4, message.accepted);
   if (message.accepted) {
-    number(5, message.matchIndex);
+    writeNumber(5, message.matchIndex);
     return;
   }
-  number(6, message.rejectedIndex);
-  number(7, message.hintIndex);
-  number(8, message.hintTerm);
-  number(9, message.lastIndex);
+  writeNumber(6, message.rejectedIndex);
+  writeNumber(7, message.hintIndex);
+  writeNumber(8, message.hintTerm);
+  writeNumber(9, message.lastIndex);
 };
 
 /** The payload of the frame of kind `messageFrameKind[message.kind]`. */
 export const encodeMessage = (message: Message): Buffer => {
   writer.stringField(1, message.from);
   writer.stringField(2, message.to);
-  number(3, message.term);
+  writeNumber(3, message.term);
   switch (message.kind) {
     case 'append':
-      number(4, message.prevIndex);
-      number(5, message.prevTerm);
-      number(6, message.commitIndex);
+      writeNumber(4, message.prevIndex);
+      writeNumber(5, message.prevTerm);
+      writeNumber(6, message.commitIndex);
       encodeEntries(message.entries);
       break;
     case 'append-reply':
       encodeAppendReply(message);
       break;
     case 'vote-request':
-      flag(4, message.preVote);
-      flag(5, message.transfer);
-      number(6, message.lastIndex);
-      number(7, message.lastTerm);
+      writeFlag(4, message.preVote);
+      writeFlag(5, message.transfer);
+      writeNumber(6, message.lastIndex);
+      writeNumber(7, message.lastTerm);
       break;
     case 'vote-reply':
-      flag(4, message.preVote);
-      flag(5, message.granted);
+      writeFlag(4, message.preVote);
+      writeFlag(5, message.granted);
       break;
     case 'heartbeat':
-      number(4, message.commitIndex);
-      number(5, message.readContext);
-      number(6, message.leaderCommitIndex ?? 0);
+      writeNumber(4, message.commitIndex);
+      writeNumber(5, message.readContext);
+      writeNumber(6, message.leaderCommitIndex ?? 0);
       break;
     case 'heartbeat-reply':
-      number(4, message.readContext);
+      writeNumber(4, message.readContext);
       if (message.note !== undefined) writer.bytesField(5, message.note);
       break;
     case 'snapshot':
-      number(4, message.index);
-      number(5, message.indexTerm);
+      writeNumber(4, message.index);
+      writeNumber(5, message.indexTerm);
       encodeMembership(6, message.membership);
       break;
     case 'timeout-now':
@@ -120,7 +120,7 @@ export const encodeMessage = (message: Message): Buffer => {
   return writer.finish();
 };
 
-const types = (
+const fieldTypes = (
   varints: readonly number[],
   rest: Readonly<Record<number, FieldType>> = {},
 ): Readonly<Record<number, FieldType>> => ({
@@ -131,14 +131,14 @@ const types = (
   ...rest,
 });
 
-const appendTypes = types([4, 5, 6], { 7: 'repeated' });
-const appendReplyTypes = types([4, 5, 6, 7, 8, 9]);
-const voteRequestTypes = types([4, 5, 6, 7]);
-const voteReplyTypes = types([4, 5]);
-const heartbeatTypes = types([4, 5, 6]);
-const heartbeatReplyTypes = types([4], { 5: 'bytes' });
-const snapshotTypes = types([4, 5], { 6: 'bytes' });
-const timeoutNowTypes = types([]);
+const appendTypes = fieldTypes([4, 5, 6], { 7: 'repeated' });
+const appendReplyTypes = fieldTypes([4, 5, 6, 7, 8, 9]);
+const voteRequestTypes = fieldTypes([4, 5, 6, 7]);
+const voteReplyTypes = fieldTypes([4, 5]);
+const heartbeatTypes = fieldTypes([4, 5, 6]);
+const heartbeatReplyTypes = fieldTypes([4], { 5: 'bytes' });
+const snapshotTypes = fieldTypes([4, 5], { 6: 'bytes' });
+const timeoutNowTypes = fieldTypes([]);
 const membershipTypes: Readonly<Record<number, FieldType>> = {
   1: 'repeated',
   2: 'repeated',
@@ -162,7 +162,7 @@ const envelopeOf = (fields: WireFields): Envelope => ({
 /** For messages from a leader or candidate, whose term cannot be 0. */
 const envelopeWithTerm = (fields: WireFields): Envelope => {
   const envelope = envelopeOf(fields);
-  if (envelope.term === 0) throw broken('term 0 has no leader and no election');
+  if (envelope.term === 0) throw decodeError('term 0 has no leader and no election');
   return envelope;
 };
 
@@ -170,30 +170,33 @@ const indexOf = (fields: WireFields, field: number): LogIndex => logIndex(fields
 const termOf = (fields: WireFields, field: number): Term => term(fields.varint(field));
 
 /** Index 0, and only index 0, has term 0. */
-const requirePosition = (index: number, itsTerm: number, latest: number): void => {
-  if ((index === 0) !== (itsTerm === 0)) throw broken(`index ${index} with term ${itsTerm}`);
-  if (itsTerm > latest) throw broken(`a log of term ${itsTerm} in a message of term ${latest}`);
+const requirePosition = (index: number, entryTerm: number, latestTerm: number): void => {
+  if ((index === 0) !== (entryTerm === 0))
+    throw decodeError(`index ${index} with term ${entryTerm}`);
+  if (entryTerm > latestTerm)
+    throw decodeError(`a log of term ${entryTerm} in a message of term ${latestTerm}`);
 };
 
 /** Avoids {@link WireFields} for speed: one append can contain thousands of entries. */
 const decodeEntry = (bytes: Buffer, index: number): Entry => {
   const reader = new WireReader(bytes);
-  let itsTerm = 0;
+  let entryTerm = 0;
   let kindNumber = 0;
   let data: Buffer | undefined;
   let previousTag = 0;
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag <= previousTag) throw broken('fields of an entry that are not in order or come twice');
+    if (tag <= previousTag)
+      throw decodeError('fields of an entry that are not in order or come twice');
     previousTag = tag;
-    if (tag === 8 + wireType.varint) itsTerm = reader.varint();
+    if (tag === 8 + wireType.varint) entryTerm = reader.varint();
     else if (tag === 16 + wireType.varint) kindNumber = reader.varint();
     else if (tag === 24 + wireType.bytes) data = reader.bytes();
-    else throw broken(`an entry with tag ${tag}`);
+    else throw decodeError(`an entry with tag ${tag}`);
   }
   const kind = entryKinds[kindNumber];
-  if (kind === undefined) throw broken(`entry kind ${kindNumber}`);
-  return { index: logIndex(index), term: term(itsTerm), kind, data: data ?? empty };
+  if (kind === undefined) throw decodeError(`entry kind ${kindNumber}`);
+  return { index: logIndex(index), term: term(entryTerm), kind, data: data ?? empty };
 };
 
 const decodeAppend = (payload: Buffer): Append => {
@@ -204,15 +207,16 @@ const decodeAppend = (payload: Buffer): Append => {
   requirePosition(prevIndex, prevTerm, envelope.term);
   const parts = fields.repeated(7);
   if (!Number.isSafeInteger(prevIndex + parts.length))
-    throw broken('entries beyond index 2^53 - 1');
-  let latest: number = Math.max(prevTerm, 1);
+    throw decodeError('entries beyond index 2^53 - 1');
+  let latestTerm: number = Math.max(prevTerm, 1);
   const entries = parts.map((bytes, at) => {
     const entry = decodeEntry(bytes, prevIndex + 1 + at);
-    if (entry.term < latest) throw broken(`term ${entry.term} after term ${latest}`);
-    latest = entry.term;
+    if (entry.term < latestTerm) throw decodeError(`term ${entry.term} after term ${latestTerm}`);
+    latestTerm = entry.term;
     return entry;
   });
-  if (latest > envelope.term) throw broken(`an entry of term ${latest} in term ${envelope.term}`);
+  if (latestTerm > envelope.term)
+    throw decodeError(`an entry of term ${latestTerm} in term ${envelope.term}`);
   const commitIndex = indexOf(fields, 6);
   return { kind: 'append', ...envelope, prevIndex, prevTerm, entries, commitIndex };
 };
@@ -256,9 +260,9 @@ const decodeVoteRequest = (payload: Buffer): Message => {
 };
 
 const namesOf = (parts: readonly Buffer[]): readonly NodeId[] => {
-  const names = parts.map((bytes) => nodeId(nodeNameOf(bytes)));
+  const names = parts.map((bytes) => nodeId(decodeNodeName(bytes)));
   if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
-    throw broken('names that are not sorted or come twice');
+    throw decodeError('names that are not sorted or come twice');
   }
   return names;
 };
@@ -266,7 +270,7 @@ const namesOf = (parts: readonly Buffer[]): readonly NodeId[] => {
 const decodeMembership = (bytes: Buffer): Membership => {
   const fields = new WireFields(bytes, membershipTypes, membersMax);
   const voters = namesOf(fields.repeated(1));
-  if (voters.length === 0) throw broken('a membership without voters');
+  if (voters.length === 0) throw decodeError('a membership without voters');
   return {
     voters,
     votersOutgoing: namesOf(fields.repeated(2)),
@@ -281,7 +285,7 @@ const decodeSnapshot = (payload: Buffer): Snapshot => {
   const envelope = envelopeWithTerm(fields);
   const index = indexOf(fields, 4);
   const indexTerm = termOf(fields, 5);
-  if (index === 0) throw broken('an empty snapshot');
+  if (index === 0) throw decodeError('an empty snapshot');
   requirePosition(index, indexTerm, envelope.term);
   const membership = decodeMembership(fields.bytes(6));
   return { kind: 'snapshot', ...envelope, index, indexTerm, membership };
@@ -335,10 +339,10 @@ const decodeByKind = (frameKind: number, payload: Buffer): Message => {
         ...envelopeWithTerm(new WireFields(payload, timeoutNowTypes, 1)),
       };
     default:
-      throw broken(`frame kind ${frameKind}`);
+      throw decodeError(`frame kind ${frameKind}`);
   }
 };
 
 /** Decodes a frame. Malformed input is returned as a result, not thrown. */
 export const decodeMessage = (frameKind: number, payload: Buffer): Decoded<Message> =>
-  decoded(() => decodeByKind(frameKind, payload));
+  tryDecode(() => decodeByKind(frameKind, payload));

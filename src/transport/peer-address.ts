@@ -13,7 +13,7 @@ export interface HostPort {
 const pattern = /^(?:\[([0-9a-fA-F:.]+)\]|([A-Za-z0-9._-]{1,253})):([0-9]{1,5})$/;
 
 /** `host:port` or `[v6]:port`; undefined for anything else. */
-export const hostPortFrom = (text: string): HostPort | undefined => {
+export const parseHostPort = (text: string): HostPort | undefined => {
   const [, bracketed, plain, digits] = pattern.exec(text) ?? [];
   const host = bracketed ?? plain;
   const port = Number(digits);
@@ -33,7 +33,7 @@ const lookUp = (host: string): Promise<readonly string[]> =>
     .finally(() => pendingLookups.delete(host));
 
 /** Every address of a host; empty when there is none. Never rejects. */
-export const addressesOf = async (host: string): Promise<readonly string[]> => {
+export const resolveHost = async (host: string): Promise<readonly string[]> => {
   if (isIP(host) !== 0) return [host];
   const lookup = pendingLookups.get(host) ?? lookUp(host);
   pendingLookups.set(host, lookup);

@@ -32,7 +32,6 @@ import {
   protocolVersion,
 } from './hello.ts';
 import {
-  aliveAfterMs,
   bulkUnsentBytesMax,
   closeGraceMs,
   expiryGraceMs,
@@ -40,19 +39,20 @@ import {
   heartbeatFrameBytesMax,
   heartbeatUnsentBytesMax,
   helloTimeoutMs,
+  keepaliveIntervalMs,
   outstandingCallsMax,
-  silenceMaxMs,
+  peerIdleTimeoutMs,
   snapshotFrameBytesMax,
 } from './limits.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
 import type { CallResponse, PeerIdentity, PeerKey, TransportOptions } from './transport.ts';
 
 /** Handles the frames of a snapshot connection. */
-export interface SnapshotFrames {
+export interface SnapshotFrameHandler {
   /** Returns a description of the protocol violation, if any. */
   onFrame(kind: number, payload: Buffer): string | undefined;
   /** Polled periodically. Returns a reason if the transfer has timed out. */
-  overdue(nowMs: number): string | undefined;
+  checkTimeout(nowMs: number): string | undefined;
   /** Called once when the connection closes. */
   onClosed(reason: string): void;
 }
@@ -81,7 +81,7 @@ const plainFrames = new Map<number, FrameName>(
   ]),
 );
 
-const frameBytesMaxOf: Readonly<Record<ConnectionKind, number>> = {
+const frameBytesMaxByKind: Readonly<Record<ConnectionKind, number>> = {
   heartbeat: heartbeatFrameBytesMax,
   bulk: frameBytesMax,
   snapshot: snapshotFrameBytesMax,
@@ -100,12 +100,12 @@ export class PeerConnection {
   #kind: ConnectionKind | undefined;
   #boot = '';
   #closed = false;
-  #arrived: Message[] = [];
+  #receivedMessages: Message[] = [];
   /** The CA file against which the peer was last verified. */
   #trustedBy = '';
   /** The frame handler of a snapshot connection. */
-  #snapshot: SnapshotFrames | undefined;
-  #repliesOwed = 0;
+  #snapshot: SnapshotFrameHandler | undefined;
+  #pendingReplies = 0;
   #swept = false;
 
   constructor(
@@ -127,7 +127,7 @@ export class PeerConnection {
       frameBytesMax: helloBytesMax,
       onFrame: (kind, payload) => this.#onFrame(kind, payload),
       onChunkEnd: () => this.#deliver(),
-      onBroken: (reason) => this.#violation(reason),
+      onBroken: (reason) => this.#closeForViolation(reason),
       monotonicMs: owner.options.monotonicMs,
     });
     socket.on('error', (error) => this.close(error.message));
@@ -165,10 +165,13 @@ export class PeerConnection {
 
   /** Queues a message, or drops it if the send buffer is full. */
   send(message: Message): void {
-    const bound = this.kind === 'bulk' ? bulkUnsentBytesMax : heartbeatUnsentBytesMax;
-    if (this.#closed || this.#link.unsentBytes > bound) return;
+    const unsentBytesMax = this.kind === 'bulk' ? bulkUnsentBytesMax : heartbeatUnsentBytesMax;
+    if (this.#closed || this.#link.unsentBytes > unsentBytesMax) return;
     const payload = encodeMessage(message);
-    invariant(payload.length + kindBytes <= this.#cap(), 'a Raft message fits into a frame');
+    invariant(
+      payload.length + kindBytes <= this.#frameBytesMax(),
+      'a Raft message fits into a frame',
+    );
     this.#link.send(messageFrameKind[message.kind], payload);
   }
 
@@ -189,7 +192,7 @@ export class PeerConnection {
   }
 
   /** Sets the frame handler of a snapshot connection. */
-  setSnapshotHandler(snapshot: SnapshotFrames): void {
+  setSnapshotHandler(snapshot: SnapshotFrameHandler): void {
     invariant(
       this.kind === 'snapshot' && this.#snapshot === undefined,
       'a connection carries one snapshot',
@@ -199,7 +202,7 @@ export class PeerConnection {
 
   /** Queues a snapshot frame. The caller must respect the receiver's window. */
   sendSnapshotFrame(kind: number, payload: Uint8Array): void {
-    invariant(payload.length + kindBytes <= this.#cap(), 'a frame of a snapshot fits');
+    invariant(payload.length + kindBytes <= this.#frameBytesMax(), 'a frame of a snapshot fits');
     this.#link.send(kind, payload);
   }
 
@@ -211,14 +214,14 @@ export class PeerConnection {
     if (peer === undefined) return;
     const { admit, wallMs } = this.#owner.options;
     const admission = admit(peer);
-    if (admission.kind === 'refused') this.#sweepOut(admission.reason);
-    else if (wallMs() > peer.notAfterMs + expiryGraceMs) this.#sweepOut('certificate_expired');
+    if (admission.kind === 'refused') this.#closeBySweep(admission.reason);
+    else if (wallMs() > peer.notAfterMs + expiryGraceMs) this.#closeBySweep('certificate_expired');
     else if (!this.#isTrusted()) {
-      this.#sweepOut('the CA of this certificate is no longer trusted');
+      this.#closeBySweep('the CA of this certificate is no longer trusted');
     }
   }
 
-  #sweepOut(reason: string): void {
+  #closeBySweep(reason: string): void {
     this.#swept = true;
     this.refuse(reason);
   }
@@ -227,9 +230,10 @@ export class PeerConnection {
   #isTrusted(): boolean {
     const { ca } = this.#owner.options.material();
     if (ca === this.#trustedBy) return true;
-    const original = certificateBlocksIn(this.authenticated.verifiedBy ?? '');
-    const keepsAll = original.length > 0 && original.every((block) => ca.includes(block));
-    if (!keepsAll && !isStillTrusted(this.authenticated.certificate, ca)) return false;
+    const originalCas = certificateBlocksIn(this.authenticated.verifiedBy ?? '');
+    const hasAllOriginalCas =
+      originalCas.length > 0 && originalCas.every((block) => ca.includes(block));
+    if (!hasAllOriginalCas && !isStillTrusted(this.authenticated.certificate, ca)) return false;
     this.#trustedBy = ca;
     return true;
   }
@@ -238,20 +242,20 @@ export class PeerConnection {
   checkTimeouts(nowMs: number): void {
     const link = this.#link;
     if (this.#peer === undefined) {
-      if (nowMs - this.#openedMs >= helloTimeoutMs) this.#violation('no hello in time');
+      if (nowMs - this.#openedMs >= helloTimeoutMs) this.#closeForViolation('no hello in time');
       return;
     }
-    if (link.silentMs(nowMs) >= silenceMaxMs) {
-      this.close(`nothing arrived for ${silenceMaxMs} ms`);
+    if (link.silentMs(nowMs) >= peerIdleTimeoutMs) {
+      this.close(`nothing arrived for ${peerIdleTimeoutMs} ms`);
       return;
     }
     if (link.partialSinceMs !== undefined && nowMs - link.partialSinceMs >= frameTimeoutMs) {
-      this.#violation('timed out reading a frame');
+      this.#closeForViolation('timed out reading a frame');
       return;
     }
-    const overdue = this.#snapshot?.overdue(nowMs);
-    if (overdue !== undefined) this.refuse(overdue);
-    if (nowMs - link.sentMs >= aliveAfterMs) link.send(frameKind.alive, empty);
+    const timeoutReason = this.#snapshot?.checkTimeout(nowMs);
+    if (timeoutReason !== undefined) this.refuse(timeoutReason);
+    if (nowMs - link.sentMs >= keepaliveIntervalMs) link.send(frameKind.alive, empty);
   }
 
   /** Ends calls that are past their deadline. */
@@ -287,8 +291,8 @@ export class PeerConnection {
     this.#owner.onClosed(this, reason);
   }
 
-  #cap(): number {
-    return frameBytesMaxOf[this.kind];
+  #frameBytesMax(): number {
+    return frameBytesMaxByKind[this.kind];
   }
 
   #sendHello(connection: ConnectionKind): void {
@@ -332,7 +336,7 @@ export class PeerConnection {
 
   #onHello(kind: number, payload: Buffer): void {
     if (kind !== frameKind.hello) {
-      this.#violation(`frame kind ${kind} before the hello`);
+      this.#closeForViolation(`frame kind ${kind} before the hello`);
       return;
     }
     const hello = decodeHello(payload);
@@ -350,7 +354,7 @@ export class PeerConnection {
     this.#kind = result.connection;
     this.#peer = result.peer;
     this.#boot = hello.value.boot;
-    this.#link.raiseCap(this.#cap());
+    this.#link.raiseFrameLimit(this.#frameBytesMax());
     if (dialedFor === undefined) this.#sendHello(result.connection);
     this.#owner.onReady(this, result.peer);
   }
@@ -363,7 +367,7 @@ export class PeerConnection {
     }
     if (this.#snapshot !== undefined && kind !== frameKind.alive) {
       const reason = this.#snapshot.onFrame(kind, payload);
-      if (reason !== undefined) this.#violation(reason);
+      if (reason !== undefined) this.#closeForViolation(reason);
       return;
     }
     switch (kind) {
@@ -383,45 +387,47 @@ export class PeerConnection {
   #onMessage(kind: number, payload: Buffer, peer: PeerIdentity): void {
     const message = decodeMessage(kind, payload);
     if (message.kind === 'broken') {
-      this.#violation(message.reason);
+      this.#closeForViolation(message.reason);
       return;
     }
     const { from, to, kind: messageKind } = message.value;
     if (String(from) !== peer.name || String(to) !== this.#owner.options.self) {
       this.refuse('identity_mismatch');
     } else if (connectionOf[messageKind] !== this.kind) {
-      this.#violation(`${messageKind} on a connection for ${this.kind}`);
+      this.#closeForViolation(`${messageKind} on a connection for ${this.kind}`);
     } else if (this.#owner.options.policy.allowsMessage(peer, messageKind, message.value.term)) {
-      this.#arrived.push(message.value);
+      this.#receivedMessages.push(message.value);
     }
   }
 
   /** Delivers the messages of one chunk as a batch. */
   #deliver(): void {
-    if (this.#arrived.length === 0 || this.#closed) return;
-    const messages = this.#arrived;
-    this.#arrived = [];
+    if (this.#receivedMessages.length === 0 || this.#closed) return;
+    const messages = this.#receivedMessages;
+    this.#receivedMessages = [];
     this.#owner.options.onMessages(this.authenticated.name, messages);
   }
 
   #onCall(payload: Buffer, peer: PeerIdentity): void {
     const call = decodeCall(payload);
     if (call.kind === 'broken' || this.kind !== 'bulk') {
-      this.#violation(call.kind === 'broken' ? call.reason : 'a call on a heartbeat connection');
+      this.#closeForViolation(
+        call.kind === 'broken' ? call.reason : 'a call on a heartbeat connection',
+      );
       return;
     }
     const { id, method, payload: request } = call.value;
     const { policy } = this.#owner.options;
-    if (this.#repliesOwed >= outstandingCallsMax || !policy.allowsCall(peer, method)) {
+    if (this.#pendingReplies >= outstandingCallsMax || !policy.allowsCall(peer, method)) {
       this.#reply(id, 'declined');
       return;
     }
-    this.#repliesOwed += 1;
+    this.#pendingReplies += 1;
     let replied = false;
     this.#owner.options.onCall(peer.name, method, request, (response) => {
       invariant(!replied, 'a call is replied to once');
       replied = true;
-      this.#repliesOwed -= 1;
+      this.#pendingReplies -= 1;
       this.#reply(id, response);
     });
   }
@@ -432,20 +438,20 @@ export class PeerConnection {
       this.close('the peer is not reading its replies');
       return;
     }
-    const sent = response.length > frameBytesMax - 1024 ? 'lost' : response;
+    const result = response.length > frameBytesMax - 1024 ? 'lost' : response;
     const frame =
-      typeof sent === 'string' ? encodeReply(id, sent, empty) : encodeReply(id, 'ok', sent);
+      typeof result === 'string' ? encodeReply(id, result, empty) : encodeReply(id, 'ok', result);
     this.#link.send(frameKind.reply, frame);
   }
 
   #onReply(payload: Buffer): void {
     const reply = decodeReply(payload);
-    if (reply.kind === 'broken') this.#violation(reply.reason);
+    if (reply.kind === 'broken') this.#closeForViolation(reply.reason);
     else this.calls.settle(reply.value);
   }
 
   /** Reports a protocol violation and closes. */
-  #violation(reason: string): void {
+  #closeForViolation(reason: string): void {
     if (this.#closed) return;
     this.#owner.options.onRefused(this.remoteAddress, reason, 'handshake');
     this.close(reason);

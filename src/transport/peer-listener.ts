@@ -20,11 +20,11 @@ export interface PeerListenerOptions {
   readonly port: number;
   readonly cluster: ClusterId;
   readonly material: () => PeerMaterial;
-  /** Call `identified` once the peer is known to be a member. Until then it may be evicted. */
+  /** Call `markAsMember` once the peer is known to be a member. Until then it may be evicted. */
   readonly onAuthenticated: (
     socket: TLSSocket,
     authenticated: AuthenticatedNode,
-    identified: () => void,
+    markAsMember: () => void,
   ) => void;
   /** Receives a connection for an introduction. It remains subject to eviction. */
   readonly onIntroduction: (socket: TLSSocket, authenticated: AuthenticatedNode) => void;
@@ -52,7 +52,7 @@ const endpointOf = ({ remoteAddress, remotePort }: Socket): string =>
 /** Opens the port. @throws CodedError `address_in_use`, `config_invalid`, `certificate_invalid` */
 export const openPeerListener = async (options: PeerListenerOptions): Promise<PeerListener> => {
   let material = options.material();
-  const secure = createSecureServer(peerServerOptions(material));
+  const tlsServer = createSecureServer(peerServerOptions(material));
   const priorityNames = [priorityName(options.storeId)];
   const handshakeCas = new WeakMap<Socket, string>();
   const queue = new HandshakeQueue({
@@ -60,19 +60,19 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
     onDropped: (socket, reason, cause) => options.onRefused(endpointOf(socket), reason, cause),
     startHandshake: (socket) => {
       const current = options.material();
-      if (current !== material) secure.setSecureContext(peerServerOptions(current));
+      if (current !== material) tlsServer.setSecureContext(peerServerOptions(current));
       material = current;
       handshakeCas.set(socket, current.ca);
-      secure.emit('connection', socket);
+      tlsServer.emit('connection', socket);
     },
   });
   const server = createServer((socket) => queue.accept(socket));
-  const secured = new WeakSet<TLSSocket>();
+  const completedHandshakes = new WeakSet<TLSSocket>();
   // Node reports a failed or timed-out handshake but does not close the socket.
-  secure.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
+  tlsServer.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
     const endpoint = endpointOf(tcpSocketOf(socket));
     const refuse = (): void => {
-      if (secured.has(socket)) return;
+      if (completedHandshakes.has(socket)) return;
       // For a rejected certificate the error is only "socket hang up".
       const { authorizationError } = socket;
       const cause = authorizationError ? 'certificate' : 'handshake';
@@ -82,11 +82,11 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
     if (error.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') setTimeout(refuse, handshakeGraceMs).unref();
     else refuse();
   });
-  secure.on('secureConnection', (socket) => {
-    secured.add(socket);
+  tlsServer.on('secureConnection', (socket) => {
+    completedHandshakes.add(socket);
     const tcpSocket = tcpSocketOf(socket);
-    const meets = socket.alpnProtocol === introductionAlpn;
-    const protocol = meets ? introductionAlpn : peerAlpn;
+    const isIntroduction = socket.alpnProtocol === introductionAlpn;
+    const protocol = isIntroduction ? introductionAlpn : peerAlpn;
     const authenticated = identifyPeer(socket, {
       cluster: options.cluster,
       name: undefined,
@@ -99,7 +99,7 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
       return;
     }
     const verifiedBy = handshakeCas.get(tcpSocket) ?? '';
-    if (meets) options.onIntroduction(socket, authenticated);
+    if (isIntroduction) options.onIntroduction(socket, authenticated);
     else
       options.onAuthenticated(socket, { ...authenticated, verifiedBy }, () =>
         queue.release(tcpSocket),

@@ -19,7 +19,7 @@ import {
 } from './limits.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 import { openPeerListener, type PeerListener } from './peer-listener.ts';
-import { SnapshotReceiving, SnapshotSending } from './snapshot-transfer.ts';
+import { IncomingTransfer, OutgoingTransfer } from './snapshot-transfer.ts';
 import type { OutgoingSnapshot, Transport, TransportOptions } from './transport.ts';
 
 /**
@@ -28,10 +28,10 @@ import type { OutgoingSnapshot, Transport, TransportOptions } from './transport.
  */
 export const openTransport = async (options: TransportOptions): Promise<Transport> => {
   const { engine, advertise } = options;
-  const plain = /^[\x20-\x7e]*$/.test(engine + advertise);
-  const short = engine.length <= engineBytesMax && advertise.length <= addressBytesMax;
-  invariant(plain && short, 'the engine and address in a hello are short printable ASCII');
-  const transport = new OpenTransport(options);
+  const isPrintable = /^[\x20-\x7e]*$/.test(engine + advertise);
+  const isShort = engine.length <= engineBytesMax && advertise.length <= addressBytesMax;
+  invariant(isPrintable && isShort, 'the engine and address in a hello are short printable ASCII');
+  const transport = new PeerTransport(options);
   await transport.listen();
   return transport;
 };
@@ -47,18 +47,18 @@ const hangUp = (socket: TLSSocket): void => {
  * Runs a periodic check after pending socket reads, with a timestamp from before them. Otherwise a
  * process that was paused would mistake unread data for an idle peer.
  */
-const afterReading = (
-  everyMs: number,
+const setIntervalAfterReads = (
+  intervalMs: number,
   monotonicMs: () => number,
   check: (nowMs: number) => void,
-): NodeJS.Timeout => setInterval(() => setImmediate(check, monotonicMs()), everyMs);
+): NodeJS.Timeout => setInterval(() => setImmediate(check, monotonicMs()), intervalMs);
 
 interface DialedPeer {
   readonly address: string;
   readonly dialers: readonly Dialer[];
 }
 
-class OpenTransport implements Transport {
+class PeerTransport implements Transport {
   readonly #options: TransportOptions;
   readonly #owner: ConnectionOwner;
   /** All connections that completed the TLS handshake. */
@@ -69,11 +69,11 @@ class OpenTransport implements Transport {
   readonly #reported = new Map<NodeName, { readonly up: boolean; readonly reasons: Set<string> }>();
   readonly #timeoutTimer: NodeJS.Timeout;
   /** The dialers of outgoing snapshots. */
-  readonly #outgoing = new Set<Dialer>();
+  readonly #snapshotDialers = new Set<Dialer>();
   /** Connections on which a peer offers or sends a snapshot. */
-  readonly #incoming = new Map<NodeName, PeerConnection>();
+  readonly #incomingSnapshots = new Map<NodeName, PeerConnection>();
   /** Runs only while calls are pending. */
-  #callDeadlines: NodeJS.Timeout | undefined;
+  #callDeadlineTimer: NodeJS.Timeout | undefined;
   #listener: PeerListener | undefined;
   #closed = false;
 
@@ -86,9 +86,13 @@ class OpenTransport implements Transport {
       onReady: (connection) => this.#onReady(connection),
       onClosed: (connection, reason) => this.#onClosed(connection, reason),
     };
-    this.#timeoutTimer = afterReading(timeoutCheckIntervalMs, options.monotonicMs, (nowMs) => {
-      for (const connection of this.#connections) connection.checkTimeouts(nowMs);
-    });
+    this.#timeoutTimer = setIntervalAfterReads(
+      timeoutCheckIntervalMs,
+      options.monotonicMs,
+      (nowMs) => {
+        for (const connection of this.#connections) connection.checkTimeouts(nowMs);
+      },
+    );
   }
 
   get port(): number {
@@ -106,9 +110,9 @@ class OpenTransport implements Transport {
         material,
         onRefused,
         storeId,
-        onAuthenticated: (socket, authenticated, identified) => {
+        onAuthenticated: (socket, authenticated, markAsMember) => {
           const onReady = (connection: PeerConnection): void => {
-            if (policy.isMember(connection.key)) identified();
+            if (policy.isMember(connection.key)) markAsMember();
             this.#onReady(connection);
           };
           const owner = { ...this.#owner, onReady };
@@ -170,22 +174,24 @@ class OpenTransport implements Transport {
       setImmediate(() => done({ kind: 'failed', reason: refusal, sent: false }));
       return;
     }
-    this.#callDeadlines ??= afterReading(callDeadlineIntervalMs, monotonicMs, (nowMs) =>
-      this.#expireCalls(nowMs),
+    this.#callDeadlineTimer ??= setIntervalAfterReads(
+      callDeadlineIntervalMs,
+      monotonicMs,
+      (nowMs) => this.#expireCalls(nowMs),
     );
   }
 
   sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void {
     const address = this.#dialed.get(to)?.address;
-    const sending = new SnapshotSending(snapshot, this.#options.monotonicMs());
+    const transfer = new OutgoingTransfer(snapshot, this.#options.monotonicMs());
     if (address === undefined || this.#closed) {
-      setImmediate(() => sending.fail('there is no address to dial'));
+      setImmediate(() => transfer.fail('there is no address to dial'));
       return () => undefined;
     }
-    const onReady = (connection: PeerConnection): void => sending.start(connection);
+    const onReady = (connection: PeerConnection): void => transfer.start(connection);
     const end = (reason: string): void => {
-      this.#outgoing.delete(dialer);
-      sending.fail(reason);
+      this.#snapshotDialers.delete(dialer);
+      transfer.fail(reason);
     };
     const dialer = new Dialer({
       name: to,
@@ -195,7 +201,7 @@ class OpenTransport implements Transport {
       once: true,
       onFailed: (reason) => setImmediate(() => end(reason)),
     });
-    this.#outgoing.add(dialer);
+    this.#snapshotDialers.add(dialer);
     return () => {
       dialer.stop('the snapshot transfer was cancelled');
       end('the snapshot transfer was cancelled');
@@ -207,7 +213,7 @@ class OpenTransport implements Transport {
   }
 
   certificatesOf(name: NodeName): readonly CertificateId[] {
-    return this.#links.get(name)?.shown ?? [];
+    return this.#links.get(name)?.certificates ?? [];
   }
 
   silentMs(name: NodeName): number {
@@ -227,9 +233,9 @@ class OpenTransport implements Transport {
     for (const { dialers } of this.#dialed.values()) {
       for (const dialer of dialers) dialer.stop('this node is stopping');
     }
-    for (const dialer of this.#outgoing) dialer.stop('this node is stopping');
+    for (const dialer of this.#snapshotDialers) dialer.stop('this node is stopping');
     for (const connection of [...this.#connections]) connection.close('this node is stopping');
-    clearInterval(this.#callDeadlines);
+    clearInterval(this.#callDeadlineTimer);
     await this.#listener?.close();
   }
 
@@ -240,14 +246,14 @@ class OpenTransport implements Transport {
   }
 
   #expireCalls(nowMs: number): void {
-    let waiting = 0;
+    let pendingCalls = 0;
     for (const connection of [...this.#connections]) {
       connection.expireCalls(nowMs);
-      waiting += connection.calls.size;
+      pendingCalls += connection.calls.size;
     }
-    if (waiting > 0) return;
-    clearInterval(this.#callDeadlines);
-    this.#callDeadlines = undefined;
+    if (pendingCalls > 0) return;
+    clearInterval(this.#callDeadlineTimer);
+    this.#callDeadlineTimer = undefined;
   }
 
   #onReady(connection: PeerConnection): void {
@@ -257,7 +263,7 @@ class OpenTransport implements Transport {
     }
     const { name } = connection.authenticated;
     if (connection.kind === 'snapshot') {
-      this.#takeSnapshot(connection, name);
+      this.#receiveSnapshot(connection, name);
       return;
     }
     let links = this.#links.get(name);
@@ -269,19 +275,19 @@ class OpenTransport implements Transport {
     this.#report(name, connected);
   }
 
-  #takeSnapshot(connection: PeerConnection, name: NodeName): void {
-    if (this.#incoming.has(name)) {
+  #receiveSnapshot(connection: PeerConnection, name: NodeName): void {
+    if (this.#incomingSnapshots.has(name)) {
       connection.decline('another snapshot of this node is in progress');
       return;
     }
-    this.#incoming.set(name, connection);
-    new SnapshotReceiving(connection, this.#options);
+    this.#incomingSnapshots.set(name, connection);
+    new IncomingTransfer(connection, this.#options);
   }
 
   #onClosed(connection: PeerConnection, reason: string): void {
     this.#connections.delete(connection);
     const { name } = connection.authenticated;
-    if (this.#incoming.get(name) === connection) this.#incoming.delete(name);
+    if (this.#incomingSnapshots.get(name) === connection) this.#incomingSnapshots.delete(name);
     const links = this.#links.get(name);
     // The connection was never ready, or has been replaced.
     if (links === undefined || !links.remove(connection)) return;
@@ -329,7 +335,7 @@ class PeerLinks {
   }
 
   /** The certificates presented on these connections. */
-  get shown(): readonly CertificateId[] {
+  get certificates(): readonly CertificateId[] {
     return [...this.#ready.values()].map(({ authenticated }) => authenticated);
   }
 

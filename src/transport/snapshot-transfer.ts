@@ -11,16 +11,16 @@ import {
   snapshotOfferTimeoutMs,
   snapshotWindowBytes,
 } from './limits.ts';
-import type { PeerConnection, SnapshotFrames } from './peer-connection.ts';
+import type { PeerConnection, SnapshotFrameHandler } from './peer-connection.ts';
 import type {
   IncomingSnapshot,
   OutgoingSnapshot,
   SnapshotAnnouncement,
-  SnapshotEnd,
+  SnapshotSendResult,
   SnapshotSink,
   TransportOptions,
 } from './transport.ts';
-import { broken, type Decoded, decoded } from './wire-fields.ts';
+import { type Decoded, decodeError, tryDecode } from './wire-fields.ts';
 
 /** The time allowed since the offer, extended for verification once all bytes have arrived. */
 export const snapshotDeadlineMs = (
@@ -32,19 +32,19 @@ export const snapshotDeadlineMs = (
   (receivedBytes >= bytes ? snapshotCheckMs : 0);
 
 /** The sending side. It reads one chunk at a time. */
-export class SnapshotSending implements SnapshotFrames {
+export class OutgoingTransfer implements SnapshotFrameHandler {
   readonly #snapshot: OutgoingSnapshot;
-  readonly #sinceMs: number;
+  readonly #startMs: number;
   #connection: PeerConnection | undefined;
   #accepted = false;
-  #sent = 0;
-  #received = 0;
+  #sentBytes = 0;
+  #acknowledgedBytes = 0;
   #pumping = false;
-  #ended = false;
+  #isFinished = false;
 
   constructor(snapshot: OutgoingSnapshot, nowMs: number) {
     this.#snapshot = snapshot;
-    this.#sinceMs = nowMs;
+    this.#startMs = nowMs;
   }
 
   /** Sends the offer on a ready connection. */
@@ -61,21 +61,23 @@ export class SnapshotSending implements SnapshotFrames {
     if (progress.kind === 'broken') return progress.reason;
     const { received, complete } = progress.value;
     if (complete) {
-      this.#end({ kind: 'complete' });
+      this.#finish({ kind: 'complete' });
       this.#connection?.close('the snapshot transfer is complete');
       return undefined;
     }
-    if (received > this.#sent || received < this.#received) return 'progress out of order';
+    if (received > this.#sentBytes || received < this.#acknowledgedBytes)
+      return 'progress out of order';
     this.#accepted = true;
-    this.#received = received;
+    this.#acknowledgedBytes = received;
     void this.#pump();
     return undefined;
   }
 
-  overdue(nowMs: number): string | undefined {
-    const late =
-      nowMs - this.#sinceMs >= snapshotDeadlineMs(this.#snapshot.announcement, this.#received);
-    return late ? 'the snapshot takes too long' : undefined;
+  checkTimeout(nowMs: number): string | undefined {
+    const isLate =
+      nowMs - this.#startMs >=
+      snapshotDeadlineMs(this.#snapshot.announcement, this.#acknowledgedBytes);
+    return isLate ? 'the snapshot takes too long' : undefined;
   }
 
   onClosed(reason: string): void {
@@ -84,46 +86,46 @@ export class SnapshotSending implements SnapshotFrames {
 
   /** Reports failure unless the transfer has already ended. */
   fail(reason: string): void {
-    this.#end({ kind: 'failed', reason });
+    this.#finish({ kind: 'failed', reason });
   }
 
   async #pump(): Promise<void> {
     if (this.#pumping || !this.#accepted) return;
     this.#pumping = true;
     const { bytes } = this.#snapshot.announcement;
-    while (!this.#ended && this.#sent < bytes) {
-      const wanted = Math.min(snapshotChunkBytes, bytes - this.#sent);
-      if (this.#sent + wanted - this.#received > snapshotWindowBytes) break;
-      const chunk = await this.#snapshot.read(this.#sent, wanted).catch(() => undefined);
-      if (this.#ended) return;
-      if (chunk?.length !== wanted) {
+    while (!this.#isFinished && this.#sentBytes < bytes) {
+      const chunkBytes = Math.min(snapshotChunkBytes, bytes - this.#sentBytes);
+      if (this.#sentBytes + chunkBytes - this.#acknowledgedBytes > snapshotWindowBytes) break;
+      const chunk = await this.#snapshot.read(this.#sentBytes, chunkBytes).catch(() => undefined);
+      if (this.#isFinished) return;
+      if (chunk?.length !== chunkBytes) {
         this.#connection?.close('the snapshot can no longer be read');
         return;
       }
-      this.#sent += wanted;
+      this.#sentBytes += chunkBytes;
       this.#connection?.sendSnapshotFrame(frameKind.snapshotChunk, chunk);
     }
     this.#pumping = false;
   }
 
-  #end(end: SnapshotEnd): void {
-    if (this.#ended) return;
-    this.#ended = true;
-    this.#snapshot.onEnd(end);
+  #finish(result: SnapshotSendResult): void {
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    this.#snapshot.onEnd(result);
   }
 }
 
 /** The receiving side. It passes chunks on without interpreting them. */
-export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
+export class IncomingTransfer implements SnapshotFrameHandler, IncomingSnapshot {
   readonly #connection: PeerConnection;
   readonly #options: Pick<TransportOptions, 'onSnapshot' | 'policy' | 'monotonicMs'>;
-  #sinceMs: number;
+  #startMs: number;
   #snapshot: SnapshotAnnouncement | undefined;
   #sink: SnapshotSink | undefined;
-  #arrived = 0;
-  #acknowledged = 0;
+  #receivedBytes = 0;
+  #writtenBytes = 0;
   /** Kept because `accept` may be called after the connection has closed. */
-  #closedFor: string | undefined;
+  #closeReason: string | undefined;
 
   constructor(
     connection: PeerConnection,
@@ -131,7 +133,7 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   ) {
     this.#connection = connection;
     this.#options = options;
-    this.#sinceMs = options.monotonicMs();
+    this.#startMs = options.monotonicMs();
     connection.setSnapshotHandler(this);
   }
 
@@ -141,37 +143,37 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
     return `frame kind ${kind} on the connection of a snapshot`;
   }
 
-  overdue(nowMs: number): string | undefined {
-    const waited = nowMs - this.#sinceMs;
+  checkTimeout(nowMs: number): string | undefined {
+    const elapsedMs = nowMs - this.#startMs;
     if (this.#snapshot === undefined) {
-      return waited >= snapshotOfferTimeoutMs
+      return elapsedMs >= snapshotOfferTimeoutMs
         ? 'timed out waiting for a snapshot offer'
         : undefined;
     }
-    return waited >= snapshotDeadlineMs(this.#snapshot, this.#arrived)
+    return elapsedMs >= snapshotDeadlineMs(this.#snapshot, this.#receivedBytes)
       ? 'the snapshot takes too long'
       : undefined;
   }
 
   onClosed(reason: string): void {
-    this.#closedFor = reason;
+    this.#closeReason = reason;
     this.#sink?.onClosed(reason);
   }
 
   accept(sink: SnapshotSink): void {
     this.#sink = sink;
-    if (this.#closedFor === undefined) this.#report(false);
-    else sink.onClosed(this.#closedFor);
+    if (this.#closeReason === undefined) this.#sendProgress(false);
+    else sink.onClosed(this.#closeReason);
   }
 
   acknowledge(bytes: number): void {
-    this.#acknowledged += bytes;
-    this.#report(false);
+    this.#writtenBytes += bytes;
+    this.#sendProgress(false);
   }
 
   complete(): void {
-    this.#acknowledged = this.#snapshot?.bytes ?? 0;
-    this.#report(true);
+    this.#writtenBytes = this.#snapshot?.bytes ?? 0;
+    this.#sendProgress(true);
     this.#connection.close('the snapshot transfer is complete');
   }
 
@@ -189,7 +191,7 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
       return undefined;
     }
     this.#snapshot = offer.value;
-    this.#sinceMs = this.#options.monotonicMs();
+    this.#startMs = this.#options.monotonicMs();
     this.#options.onSnapshot(key.name, offer.value, this);
     return undefined;
   }
@@ -200,16 +202,16 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
     if (payload.length === 0 || payload.length > snapshotChunkBytes) {
       return `${payload.length} bytes of a snapshot at once`;
     }
-    this.#arrived += payload.length;
-    if (this.#arrived > this.#snapshot.bytes) return 'a snapshot longer than announced';
-    if (this.#arrived - this.#acknowledged > snapshotWindowBytes)
+    this.#receivedBytes += payload.length;
+    if (this.#receivedBytes > this.#snapshot.bytes) return 'a snapshot longer than announced';
+    if (this.#receivedBytes - this.#writtenBytes > snapshotWindowBytes)
       return 'the snapshot window was exceeded';
     this.#sink.onChunk(payload);
     return undefined;
   }
 
-  #report(complete: boolean): void {
-    const progress = encodeSnapshotProgress({ received: this.#acknowledged, complete });
+  #sendProgress(complete: boolean): void {
+    const progress = encodeSnapshotProgress({ received: this.#writtenBytes, complete });
     this.#connection.sendSnapshotFrame(frameKind.snapshotProgress, progress);
   }
 }
@@ -235,10 +237,10 @@ export const encodeSnapshotOffer = (snapshot: SnapshotAnnouncement): Buffer =>
   });
 
 export const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnouncement> =>
-  decoded(() => {
+  tryDecode(() => {
     const offer = decodeProto(SnapshotOfferSchema, payload);
     const digest = bufferOf(offer.digest);
-    if (digest.length !== digestBytes) throw broken(`a digest of ${digest.length} bytes`);
+    if (digest.length !== digestBytes) throw decodeError(`a digest of ${digest.length} bytes`);
     const snapshot: SnapshotAnnouncement = {
       formatVersion: offer.formatVersion,
       senderTerm: Number(offer.senderTerm),
@@ -249,8 +251,8 @@ export const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnounceme
       digest: digest.toString('hex'),
     };
     const { index, term, bytes, rawBytes, senderTerm } = snapshot;
-    if ([index, term, bytes, rawBytes].includes(0)) throw broken('an empty snapshot');
-    if (term > senderTerm) throw broken('a snapshot of a later term than its sender');
+    if ([index, term, bytes, rawBytes].includes(0)) throw decodeError('an empty snapshot');
+    if (term > senderTerm) throw decodeError('a snapshot of a later term than its sender');
     return snapshot;
   });
 
@@ -258,7 +260,7 @@ export const encodeSnapshotProgress = ({ received, complete }: SnapshotProgress)
   encodeProto(SnapshotProgressSchema, { received: BigInt(received), complete });
 
 export const decodeSnapshotProgress = (payload: Buffer): Decoded<SnapshotProgress> =>
-  decoded(() => {
+  tryDecode(() => {
     const { received, complete } = decodeProto(SnapshotProgressSchema, payload);
     return { received: Number(received), complete };
   });

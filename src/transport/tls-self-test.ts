@@ -14,7 +14,7 @@ import { encodeHello, protocolVersion } from './hello.ts';
 export type Probe = 'plain-tcp' | 'no-certificate' | 'foreign-certificate' | 'tls-1.2';
 
 /** The result of a probe. Only 'refused' passes. */
-export interface Probed {
+export interface ProbeResult {
   readonly probe: Probe;
   readonly outcome: 'refused' | 'accepted' | 'unreachable';
 }
@@ -61,42 +61,42 @@ const isAlert = (bytes: Buffer): boolean => bytes[0] === 21;
 /** The state at a timeout: connected without a response, or not connected. */
 type Undecided = 'open' | 'silent';
 
-const outcomeOf = (
+const waitForOutcome = (
   socket: Socket,
-  connected: 'connect' | 'secureConnect',
+  connectEvent: 'connect' | 'secureConnect',
   hello: Buffer,
   { timeoutMs, probes }: { readonly timeoutMs: number; readonly probes: ProbeTracker },
-): Promise<Probed['outcome'] | Undecided> =>
+): Promise<ProbeResult['outcome'] | Undecided> =>
   new Promise((resolve) => {
-    let reached = false;
-    const end = (outcome: Probed['outcome'] | Undecided): void => {
+    let hasConnected = false;
+    const end = (outcome: ProbeResult['outcome'] | Undecided): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(outcome);
     };
-    const timer = setTimeout(() => end(reached ? 'open' : 'silent'), timeoutMs);
+    const timer = setTimeout(() => end(hasConnected ? 'open' : 'silent'), timeoutMs);
     socket.once('connect', () => {
-      reached = true;
+      hasConnected = true;
       probes.register(`${socket.localAddress}:${socket.localPort}`);
     });
-    socket.once(connected, () => socket.write(hello));
+    socket.once(connectEvent, () => socket.write(hello));
     socket.on('data', (bytes) => {
-      if (connected === 'secureConnect' || !isAlert(bytes)) end('accepted');
+      if (connectEvent === 'secureConnect' || !isAlert(bytes)) end('accepted');
     });
     socket.on('error', () => undefined);
-    socket.once('close', () => end(reached ? 'refused' : 'unreachable'));
+    socket.once('close', () => end(hasConnected ? 'refused' : 'unreachable'));
   });
 
 /** Repeats a probe until its result is conclusive. */
 const runProbe = async (
-  connected: 'connect' | 'secureConnect',
+  connectEvent: 'connect' | 'secureConnect',
   options: SelfTestOptions,
   dial: () => Socket,
-): Promise<Probed['outcome']> => {
+): Promise<ProbeResult['outcome']> => {
   const hello = helloOf(options);
   const { probes, refusalTimeoutMs: timeoutMs = refusalTimeoutDefaultMs } = options;
   for (let tries = 1; ; tries++) {
-    const outcome = await outcomeOf(dial(), connected, hello, { timeoutMs, probes });
+    const outcome = await waitForOutcome(dial(), connectEvent, hello, { timeoutMs, probes });
     if (outcome !== 'open' && outcome !== 'silent') return outcome;
     if (tries === triesMax) return outcome === 'open' ? 'accepted' : 'unreachable';
   }
@@ -106,15 +106,18 @@ const runProbe = async (
 const suites12 = 'ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256';
 
 /** Runs all probes in parallel. The node must not start unless each result is 'refused'. */
-export const runTlsSelfTest = async (options: SelfTestOptions): Promise<readonly Probed[]> => {
+export const runTlsSelfTest = async (options: SelfTestOptions): Promise<readonly ProbeResult[]> => {
   const { host, port, cluster, self, material, nowMs } = options;
-  const ours = { ...peerDialOptions(material), host, port };
-  const { cert: _certificate, key: _key, ...anonymous } = ours;
+  const validOptions = { ...peerDialOptions(material), host, port };
+  const { cert: _certificate, key: _key, ...anonymous } = validOptions;
   const foreign = foreignCertificate({ kind: 'node', cluster, name: self }, nowMs);
   const tlsProbes: readonly (readonly [Probe, ConnectionOptions])[] = [
     ['no-certificate', anonymous],
-    ['foreign-certificate', { ...ours, cert: foreign.certificate, key: foreign.key }],
-    ['tls-1.2', { ...ours, minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2', ciphers: suites12 }],
+    ['foreign-certificate', { ...validOptions, cert: foreign.certificate, key: foreign.key }],
+    [
+      'tls-1.2',
+      { ...validOptions, minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2', ciphers: suites12 },
+    ],
   ];
   const plain = runProbe('connect', options, () => connectPlain({ host, port }));
   return Promise.all([
@@ -134,24 +137,24 @@ const reportTimeoutMs = 1000;
  * is identified by its source address and port, and matches only one rejection.
  */
 export class ProbeTracker {
-  readonly #open = new Set<string>();
+  readonly #pendingSources = new Set<string>();
   #onReported: (() => void) | undefined;
 
   /** Registers a probe's source address:port. */
   register(from: string): void {
-    this.#open.add(from);
+    this.#pendingSources.add(from);
   }
 
   /** Whether a rejection belongs to a probe. True once per probe. */
   isRefusalOf(from: string): boolean {
-    const isOwn = this.#open.delete(from);
-    if (isOwn && this.#open.size === 0) this.#onReported?.();
+    const isOwn = this.#pendingSources.delete(from);
+    if (isOwn && this.#pendingSources.size === 0) this.#onReported?.();
     return isOwn;
   }
 
   /** Waits briefly for outstanding rejections, then forgets all probes. */
   async drain(): Promise<void> {
-    if (this.#open.size > 0) {
+    if (this.#pendingSources.size > 0) {
       await new Promise<void>((resolve) => {
         const timer = setTimeout(resolve, reportTimeoutMs);
         this.#onReported = () => {
@@ -161,6 +164,6 @@ export class ProbeTracker {
       });
     }
     this.#onReported = undefined;
-    this.#open.clear();
+    this.#pendingSources.clear();
   }
 }

@@ -72,7 +72,7 @@ export interface SnapshotAnnouncement {
 }
 
 /** How sending a snapshot ended. */
-export type SnapshotEnd =
+export type SnapshotSendResult =
   | { readonly kind: 'complete' }
   | { readonly kind: 'failed'; readonly reason: string };
 
@@ -81,7 +81,7 @@ export interface OutgoingSnapshot {
   /** Reads exactly this range into a buffer that will not be reused. */
   readonly read: (position: number, bytes: number) => Promise<Uint8Array>;
   /** Called once, never before `sendSnapshot` returned. */
-  readonly onEnd: (end: SnapshotEnd) => void;
+  readonly onEnd: (end: SnapshotSendResult) => void;
 }
 
 /** Receives the content of an accepted snapshot. */

@@ -7,8 +7,8 @@ import { WireReader, wireType } from '#protocol/wire.ts';
 
 export type FieldType = 'varint' | 'bytes' | 'repeated';
 
-/** The error for malformed input, caught by {@link decoded}. */
-export const broken = (reason: string): CodedError => new CodedError('bad_request', reason);
+/** The error for malformed input, caught by {@link tryDecode}. */
+export const decodeError = (reason: string): CodedError => new CodedError('bad_request', reason);
 
 /** A decoded value, or why there is none. */
 export type Decoded<T> =
@@ -16,7 +16,7 @@ export type Decoded<T> =
   | { readonly kind: 'broken'; readonly reason: string };
 
 /** Runs a decoder and converts `bad_request` errors to a result. Other errors propagate. */
-export const decoded = <T>(decode: () => T): Decoded<T> => {
+export const tryDecode = <T>(decode: () => T): Decoded<T> => {
   try {
     return { kind: 'ok', value: decode() };
   } catch (error) {
@@ -52,16 +52,16 @@ export class WireFields {
         continue;
       }
       if (tag % 8 !== (type === 'varint' ? wireType.varint : wireType.bytes)) {
-        throw broken(`field ${field} has wire type ${tag % 8}`);
+        throw decodeError(`field ${field} has wire type ${tag % 8}`);
       }
       if (type === 'varint') {
-        if (this.#varints.has(field)) throw broken(`field ${field} comes twice`);
+        if (this.#varints.has(field)) throw decodeError(`field ${field} comes twice`);
         this.#varints.set(field, reader.varint());
         continue;
       }
       const values = this.#bytes.get(field) ?? [];
       if (values.length >= (type === 'repeated' ? repeatedMax : 1)) {
-        throw broken(`field ${field} comes too often`);
+        throw decodeError(`field ${field} comes too often`);
       }
       values.push(reader.bytes());
       this.#bytes.set(field, values);
@@ -76,7 +76,7 @@ export class WireFields {
   /** A flag; false when absent. */
   flag(field: number): boolean {
     const value = this.varint(field);
-    if (value > 1) throw broken(`field ${field} is not a boolean`);
+    if (value > 1) throw decodeError(`field ${field} is not a boolean`);
     return value === 1;
   }
 
@@ -92,19 +92,19 @@ export class WireFields {
 
   /** A required node name. */
   nodeName(field: number): NodeName {
-    return nodeNameOf(this.bytes(field));
+    return decodeNodeName(this.bytes(field));
   }
 }
 
 /** A node's name from its bytes. */
-export const nodeNameOf = (bytes: Buffer): NodeName => {
+export const decodeNodeName = (bytes: Buffer): NodeName => {
   const text = bytes.toString('latin1');
-  if (!isNodeName(text)) throw broken('a node name is missing or malformed');
+  if (!isNodeName(text)) throw decodeError('a node name is missing or malformed');
   return text;
 };
 
 /** @throws CodedError `bad_request` unless the text is short printable ASCII */
-export const printableText = (text: string, lengthMax: number): string => {
+export const requirePrintableText = (text: string, lengthMax: number): string => {
   if (text.length <= lengthMax && /^[\x20-\x7e]*$/.test(text)) return text;
-  throw broken(`a field is not printable text of at most ${lengthMax} characters`);
+  throw decodeError(`a field is not printable text of at most ${lengthMax} characters`);
 };

@@ -10,13 +10,13 @@ const mib = 2 ** 20;
 
 test('a large file is synced after each MiB and freed in steps', (t) => {
   const file = systemFiles.create(join(temporaryDirectory(t), 'large'));
-  const [syncs, cuts] = [t.mock.method(file, 'syncData'), t.mock.method(file, 'truncate')];
+  const [syncs, truncations] = [t.mock.method(file, 'syncData'), t.mock.method(file, 'truncate')];
   const large = withPeriodicSync(file);
   for (let at = 0; at < 10 * mib; at += mib / 2) large.write([Buffer.alloc(mib / 2)], at);
   assert.equal(syncs.mock.callCount(), 10);
   dropFile(large);
   assert.deepEqual(
-    cuts.mock.calls.map((call) => call.arguments[0]),
+    truncations.mock.calls.map((call) => call.arguments[0]),
     [6 * mib, 2 * mib],
   );
   assert.throws(() => file.status(), { code: 'EBADF' });
@@ -24,9 +24,9 @@ test('a large file is synced after each MiB and freed in steps', (t) => {
 
 test('a file that cannot be truncated is still closed', (t) => {
   const path = join(temporaryDirectory(t), 'large');
-  const made = systemFiles.create(path);
-  made.truncate(10 * mib);
-  made.close();
+  const writable = systemFiles.create(path);
+  writable.truncate(10 * mib);
+  writable.close();
   const file = systemFiles.open(path, 'read');
   dropFile(file);
   assert.throws(() => file.status(), { code: 'EBADF' });

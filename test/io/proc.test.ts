@@ -14,7 +14,7 @@ lowerPriority();
 const threads = readdirSync('/proc/self/task').map((id) => getPriority(Number(id)));
 process.stdout.write(JSON.stringify([Math.min(...threads) >= 10, group() !== before]));`;
 
-const seenBy = async (detached: boolean): Promise<unknown> => {
+const runChild = async (detached: boolean): Promise<unknown> => {
   const child = spawn(process.execPath, ['--input-type=module', '-e', program], { detached });
   return JSON.parse(await text(child.stdout));
 };
@@ -26,6 +26,6 @@ const skip = mayRun ? false : 'needs autogroups of Linux, and root';
 test('priority is lowered for all threads, and for the autogroup of a session leader', {
   skip,
 }, async () => {
-  assert.deepEqual(await seenBy(true), [true, true]);
-  assert.deepEqual(await seenBy(false), [true, false]);
+  assert.deepEqual(await runChild(true), [true, true]);
+  assert.deepEqual(await runChild(false), [true, false]);
 });

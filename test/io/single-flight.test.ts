@@ -7,9 +7,9 @@ import { singleFlight } from '#io/single-flight.ts';
 test('callers that arrive during a call share the next one, even after a failure', async () => {
   const pending: PromiseWithResolvers<string>[] = [];
   const run = singleFlight(() => {
-    const question = Promise.withResolvers<string>();
-    pending.push(question);
-    return question.promise;
+    const call = Promise.withResolvers<string>();
+    pending.push(call);
+    return call.promise;
   });
   const first = run();
   await turn();

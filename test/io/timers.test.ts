@@ -1,15 +1,15 @@
 // Timeouts discount time during which this process was paused.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { awakeTimeout } from '#io/timers.ts';
+import { pauseTolerantTimeout } from '#io/timers.ts';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test('a pause longer than the timeout does not make it expire early', async () => {
-  let isOver = false;
-  const over = new Promise<void>((resolve) => {
-    awakeTimeout(200, () => {
-      isOver = true;
+  let hasExpired = false;
+  const expiry = new Promise<void>((resolve) => {
+    pauseTolerantTimeout(200, () => {
+      hasExpired = true;
       resolve();
     });
   });
@@ -18,14 +18,14 @@ test('a pause longer than the timeout does not make it expire early', async () =
   // Timers that are due, then sockets.
   await turn();
   await turn();
-  assert.equal(isOver, false);
-  await over;
+  assert.equal(hasExpired, false);
+  await expiry;
 });
 
 test('a cancelled timeout never fires', async () => {
-  const cancel = awakeTimeout(20, () => assert.fail('it was cancelled'));
+  const cancel = pauseTolerantTimeout(20, () => assert.fail('it was cancelled'));
   cancel();
   await new Promise<void>((resolve) => {
-    awakeTimeout(60, resolve);
+    pauseTolerantTimeout(60, resolve);
   });
 });

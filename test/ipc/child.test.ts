@@ -50,8 +50,8 @@ test("a child's code cache is next to the program, regardless of the working dir
   const text = `${pipe}const { getCompileCacheDir } = await import('node:module');
 pipe.write(String(getCompileCacheDir()));`;
   const child = start(t, text);
-  const beside = fileURLToPath(new URL('../../build/code-cache/', import.meta.url));
-  assert.ok((await firstChunk(child.stream)).startsWith(beside));
+  const cacheDirectory = fileURLToPath(new URL('../../build/code-cache/', import.meta.url));
+  assert.ok((await firstChunk(child.stream)).startsWith(cacheDirectory));
 });
 
 test('SIGUSR1 opens no debugger in a child', async (t) => {
@@ -91,13 +91,8 @@ test('running out of descriptors is reported as an exited child', () => {
     child.kill();
     await new Promise((resolve) => child.stream.on('close', resolve));
     await child.ended;`;
-  const words = [process.execPath, '--input-type=module', '-e', program];
-  const { status, stderr } = spawnSync('/bin/sh', [
-    '-c',
-    'ulimit -n 64; exec "$@"',
-    'sh',
-    ...words,
-  ]);
+  const args = [process.execPath, '--input-type=module', '-e', program];
+  const { status, stderr } = spawnSync('/bin/sh', ['-c', 'ulimit -n 64; exec "$@"', 'sh', ...args]);
   assert.equal(status, 0, String(stderr));
 });
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 
-const ending = (how: string) => {
+const runUntilExit = (exitStatement: string) => {
   const program = `import { exitNow } from '${import.meta.resolve('#ipc/lifecycle.ts')}';
     import { pipeToParent } from '${import.meta.resolve('#ipc/child.ts')}';
     pipeToParent();
@@ -12,7 +12,7 @@ const ending = (how: string) => {
       // The other thread fills the heap meanwhile.
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
     });
-    setImmediate(() => { ${how} });`;
+    setImmediate(() => { ${exitStatement} });`;
   const stress = ['--stress-concurrent-allocation', '--max-old-space-size=64'];
   return spawnSync(process.execPath, [...stress, '--input-type=module', '-e', program], {
     encoding: 'utf8',
@@ -23,12 +23,12 @@ const ending = (how: string) => {
 };
 
 test('a process exits with its code after running exit listeners', () => {
-  const { status, stdout, stderr } = ending('exitNow(3)');
+  const { status, stdout, stderr } = runUntilExit('exitNow(3)');
   assert.deepEqual([status, stdout, stderr], [3, 'heard', '']);
 });
 
 test('a child reports an uncaught error and exits', () => {
-  const { status, stderr } = ending("throw new Error('out of order')");
+  const { status, stderr } = runUntilExit("throw new Error('out of order')");
   assert.equal(status, 1);
   assert.match(stderr, /Error: out of order\n +at /);
 });

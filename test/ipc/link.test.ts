@@ -102,7 +102,7 @@ test('a frame that arrives byte by byte is reassembled', async (t) => {
 test('large and small frames are reassembled across any chunk boundary', async () => {
   const sizes = [0, 1, 70_000, 3, 0, 200];
   const texts = sizes.map((size, at) => String(at).repeat(size));
-  const whole = Buffer.concat(
+  const encoded = Buffer.concat(
     texts.map((text, at) => {
       const header = Buffer.alloc(9);
       header.writeUInt32LE(text.length + 5);
@@ -111,7 +111,7 @@ test('large and small frames are reassembled across any chunk boundary', async (
       return Buffer.concat([header, Buffer.from(text)]);
     }),
   );
-  for (const step of [1, 2, 3, 4, 5, 7, 11, 4096, 65_536, whole.length]) {
+  for (const step of [1, 2, 3, 4, 5, 7, 11, 4096, 65_536, encoded.length]) {
     const stream = Object.assign(new EventEmitter(), {
       writableLength: 0,
       write: () => true,
@@ -131,8 +131,8 @@ test('large and small frames are reassembled across any chunk boundary', async (
       },
       onClose: () => undefined,
     });
-    for (let at = 0; at < whole.length; at += step) {
-      stream.emit('data', whole.subarray(at, at + step));
+    for (let at = 0; at < encoded.length; at += step) {
+      stream.emit('data', encoded.subarray(at, at + step));
     }
     assert.deepEqual(
       frames,
@@ -164,8 +164,12 @@ const double: Method<{ n: number }, { n: number }> = {
   request: jsonCodec(),
   reply: jsonCodec(),
 };
-const never: Method<Uint8Array, Uint8Array> = { kind: 2, request: bytesCodec, reply: bytesCodec };
-const news: ChannelEvent<string> = { kind: 3, value: jsonCodec() };
+const neverReplies: Method<Uint8Array, Uint8Array> = {
+  kind: 2,
+  request: bytesCodec,
+  reply: bytesCodec,
+};
+const textEvent: ChannelEvent<string> = { kind: 3, value: jsonCodec() };
 
 const channelPair = async (t: TestContext): Promise<[Channel, Channel, Socket]> => {
   const [left, right] = await socketPair(t);
@@ -187,28 +191,28 @@ test('replies reach their callers in any order', async (t) => {
 
 test('events are delivered without a reply', async (t) => {
   const [left, right] = await channelPair(t);
-  const delivered = new Promise<string>((resolve) => right.on(news, resolve));
-  left.notify(news, 'leader changed');
+  const delivered = new Promise<string>((resolve) => right.on(textEvent, resolve));
+  left.notify(textEvent, 'leader changed');
   assert.equal(await delivered, 'leader changed');
 });
 
 test('a call completes once, as gone, if the other side dies', async (t) => {
   const [caller, server, socket] = await channelPair(t);
-  const arrived = new Promise<void>((resolve) => server.serve(never, () => resolve()));
-  const ended: string[] = [];
+  const arrived = new Promise<void>((resolve) => server.serve(neverReplies, () => resolve()));
+  const results: string[] = [];
   const gone = new Promise<void>((resolve) => {
-    caller.call(never, Buffer.from('x'), ({ kind }) => {
-      ended.push(kind);
+    caller.call(neverReplies, Buffer.from('x'), ({ kind }) => {
+      results.push(kind);
       resolve();
     });
   });
   await arrived;
   socket.destroy();
   await gone;
-  assert.deepEqual(ended, ['gone']);
+  assert.deepEqual(results, ['gone']);
   assert.equal(caller.closed, true);
-  caller.call(never, Buffer.from('y'), ({ kind }) => ended.push(kind));
-  assert.deepEqual(ended, ['gone', 'gone']);
+  caller.call(neverReplies, Buffer.from('y'), ({ kind }) => results.push(kind));
+  assert.deepEqual(results, ['gone', 'gone']);
 });
 
 test('a gathering link flushes when idle, when full or after 32 turns', async () => {

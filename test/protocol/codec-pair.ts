@@ -38,7 +38,7 @@ export interface CodecPair {
   readGenerated(bytes: Uint8Array): unknown;
 }
 
-interface Parts<Desc extends DescMessage, Shape> {
+interface CodecPairOptions<Desc extends DescMessage, Shape> {
   readonly schema: Desc;
   readonly values: fc.Arbitrary<Shape>;
   readonly encode: (value: Shape) => Buffer;
@@ -47,7 +47,9 @@ interface Parts<Desc extends DescMessage, Shape> {
   readonly fromMessage: (message: MessageShape<Desc>) => unknown;
 }
 
-export const pairOf = <Desc extends DescMessage, Shape>(parts: Parts<Desc, Shape>): CodecPair => ({
+export const pairOf = <Desc extends DescMessage, Shape>(
+  parts: CodecPairOptions<Desc, Shape>,
+): CodecPair => ({
   name: parts.schema.name,
   samples: parts.values.map((value) => {
     const message = parts.toMessage(value);
@@ -87,7 +89,7 @@ const value: fc.Arbitrary<Value> = fc.oneof(
 );
 
 /** Positions for positional values that follow named parameters. */
-const placed = (statement: Statement, first: number, last: number): Statement => {
+const withPlaces = (statement: Statement, first: number, last: number): Statement => {
   const { positional, named } = statement;
   if (positional.length === 0 || last % (named.length + 1) === 0) return statement;
   const most = last % (named.length + 1);
@@ -109,7 +111,7 @@ const statementOf = (texts: number): fc.Arbitrary<Statement> =>
       fc.nat(3),
       fc.nat(3),
     )
-    .map(([statement, first, last]) => placed(statement, first, last));
+    .map(([statement, first, last]) => withPlaces(statement, first, last));
 
 export const table = fc.array(longText, { minLength: 1, maxLength: 4 }).chain((texts) =>
   record({

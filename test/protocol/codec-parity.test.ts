@@ -99,10 +99,10 @@ for (const pair of codecPairs) {
   test(`FRM-07 ${pair.name}: truncation is rejected inside a field and matches the generated codec between fields`, () => {
     fc.assert(
       fc.property(pair.samples, ({ generated }) => {
-        const whole = new Set(fieldOffsets(generated));
+        const fieldBoundaries = new Set(fieldOffsets(generated));
         for (let length = 0; length < Math.min(generated.length, 2000); length++) {
           const read = readsLikeGenerated(pair, generated.subarray(0, length));
-          if (!whole.has(length)) assert.equal(read, 'refused', `cut at ${length}`);
+          if (!fieldBoundaries.has(length)) assert.equal(read, 'refused', `cut at ${length}`);
         }
       }),
       { numRuns: 25 },

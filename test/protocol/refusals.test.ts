@@ -62,8 +62,8 @@ test('encoder and decoder enforce the exact statement limit', () => {
   });
   const bytes = encodeCommand(full);
   assert.equal(decodeCommand(bytes).statements.length, commandStatementsMax);
-  const beyond = { ...full, statements: [...full.statements, statement] };
-  assert.throws(() => encodeCommand(beyond), badRequest);
+  const overLimit = { ...full, statements: [...full.statements, statement] };
+  assert.throws(() => encodeCommand(overLimit), badRequest);
   assert.throws(() => decodeCommand(Buffer.concat([bytes, bytesOf('4200')])), badRequest);
 });
 
@@ -80,8 +80,8 @@ test('encoder and decoder enforce the exact parameter limit', () => {
   const named = [['a', null]] as const;
   const bytes = encodeCommand(commandOf({ statements: [{ text: 0, positional: nulls, named }] }));
   assert.equal(decodeCommand(bytes).statements[0]?.positional.length, parametersMax - 1);
-  const beyond = { text: 0, positional: [...nulls, null], named };
-  assert.throws(() => encodeCommand(commandOf({ statements: [beyond] })), badRequest);
+  const overLimit = { text: 0, positional: [...nulls, null], named };
+  assert.throws(() => encodeCommand(commandOf({ statements: [overLimit] })), badRequest);
 
   const writer = new WireWriter();
   writer.varintField(1, 1);

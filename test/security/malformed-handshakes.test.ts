@@ -7,7 +7,14 @@ import { connect as connectSecure } from 'node:tls';
 import { type Random, seededRandom } from '#io/random.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
-import { closeAll, connectAll, materialOf, openNode, still, until } from '../transport/nodes.ts';
+import {
+  closeAll,
+  connectAll,
+  frozenClock,
+  materialOf,
+  openNode,
+  until,
+} from '../transport/nodes.ts';
 
 const seed = 20_261_125;
 const mutantsOfHello = 300;
@@ -155,7 +162,7 @@ test('TLS-30 the peer port refuses hundreds of malformed handshakes and keeps wo
     if (isAttacked) nowMs += 1000;
     return nowMs;
   };
-  const nodes = [await openNode('n1', { monotonicMs }), await openNode('n2', still)] as const;
+  const nodes = [await openNode('n1', { monotonicMs }), await openNode('n2', frozenClock)] as const;
   const [n1] = nodes;
   try {
     const before = process.memoryUsage().rss;

@@ -11,7 +11,7 @@ import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { fakePeerOn } from '../transport/fake-peer.ts';
-import { materialOf, openNode, still, until } from '../transport/nodes.ts';
+import { frozenClock, materialOf, openNode, until } from '../transport/nodes.ts';
 
 const blockEventLoop = (): void => {
   const cell = new Int32Array(new SharedArrayBuffer(4));
@@ -31,7 +31,7 @@ test('a client of the API whose handshake was in progress is served', async (t) 
 });
 
 test('an incoming peer is accepted, and no refusal is reported', async () => {
-  const node = await openNode('n1', still);
+  const node = await openNode('n1', frozenClock);
   try {
     const { certificate, key, ca } = materialOf('n2');
     const own = { cert: certificate, key, ca, ALPNProtocols: ['stockade-peer/1'] };
@@ -69,7 +69,7 @@ test('an outgoing peer connection is not abandoned', async () => {
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;
-  const node = await openNode('n1', still);
+  const node = await openNode('n1', frozenClock);
   try {
     node.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
     await until('both connections send data', () => received === 2);

@@ -13,7 +13,7 @@ import {
 import { Introductions } from '#cluster/peers/introductions.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isolatedAfterMs, PeerGate } from '#cluster/peers/peer-gate.ts';
-import { Engines } from '#cluster/peers/sqlite-versions.ts';
+import { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
 import { firstTermOf, isReachableTerm, termFloorAt } from '#data-directory/epoch.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -29,15 +29,15 @@ import { connectionOf, frameKind, messageFrameKind } from '#transport/frame-kind
 import { encodeRefusal, type Hello } from '#transport/hello.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import { encodeSnapshotOffer } from '#transport/snapshot-transfer.ts';
-import type { SnapshotEnd, Transport, TransportOptions } from '#transport/transport.ts';
+import type { SnapshotSendResult, Transport, TransportOptions } from '#transport/transport.ts';
 import { dialAs, type FakePeer } from '../transport/fake-peer.ts';
 import {
   append,
   callTo,
+  frozenClock,
   heartbeat,
   materialOf,
   openNode,
-  still,
   storeIdOf,
   until,
 } from '../transport/nodes.ts';
@@ -102,7 +102,7 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     tombstones: [removed.record],
   });
   const members = new Members(self.name, new ClusterRecords(logIndex(1), record));
-  const engines = new Engines('own');
+  const engines = new EngineFingerprints('own');
   const clock = { ms: 0 };
   const seen: string[] = [];
   const alarms = new Map<string, string>();
@@ -127,7 +127,7 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     clear: (name) => alarms.delete(name),
   });
   const node = await openNode('n1', {
-    ...still,
+    ...frozenClock,
     policy: gate,
     admit: (peer) => gate.admit(peer),
     onMessages: (_from, messages) => seen.push(...messages.map(({ kind }) => kind)),
@@ -155,7 +155,7 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
   /** Makes the target dial a peer. */
   const dial = async (peer: Peer, options: Partial<TransportOptions> = {}) => {
     const other = await openNode(peer.name, {
-      ...still,
+      ...frozenClock,
       material: () => peer.material,
       ...options,
     });
@@ -226,7 +226,7 @@ const frameCases: Record<
     (await sendSnapshot(target, peer)).includes('snapshotChunk'),
   snapshotProgress: async ({ node, dial }, peer) => {
     await dial(peer, { onSnapshot: (_from, _snapshot, incoming) => incoming.complete() });
-    const end = await new Promise<SnapshotEnd>((onEnd) => {
+    const end = await new Promise<SnapshotSendResult>((onEnd) => {
       node.transport.sendSnapshot(peer.name, {
         announcement,
         read: () => Promise.resolve(Buffer.alloc(1)),
@@ -366,7 +366,7 @@ for (const peer of [replica, outsider]) {
   test(`PEER-03 named by the operator, ${peer.name} can lead a node that has long reached no voter`, async (t) => {
     const { gate, dial, clock, introductions } = await openTarget(t, [peer, removed]);
     await dial(peer, listing(peer));
-    assert.deepEqual(introductions.known, []);
+    assert.deepEqual(introductions.connectedVoters, []);
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);
     clock.ms += isolatedAfterMs;
     assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), true);

@@ -86,7 +86,7 @@ export class SimDisk implements NodeDisk {
       {
         files,
         random: toByteSource(random),
-        clock: { monotonicMs: now, wallMs: now, processorMs: now },
+        clock: { monotonicMs: now, wallMs: now, cpuMs: now },
       },
     );
     const { recovered } = this.#log;

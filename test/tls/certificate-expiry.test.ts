@@ -2,35 +2,40 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { jsonOf, openTestApiServer, testCertificate } from '#test/http/test-api-server.ts';
-import { ageOf, type CertificateExpiry, daysLeft, httpsExpiries } from '#tls/certificate-expiry.ts';
+import {
+  type CertificateExpiry,
+  daysLeft,
+  expiryStateOf,
+  httpsExpiries,
+} from '#tls/certificate-expiry.ts';
 
 const dayMs = 86_400_000;
-const born = Date.UTC(2026, 0, 1);
-const end = (days: number, name = 'peer'): CertificateExpiry => ({
+const issuedMs = Date.UTC(2026, 0, 1);
+const expiryAfter = (days: number, name = 'peer'): CertificateExpiry => ({
   name,
-  notBeforeMs: born,
-  notAfterMs: born + days * dayMs,
+  notBeforeMs: issuedMs,
+  notAfterMs: issuedMs + days * dayMs,
 });
 
 test('EXP-02 expiry thresholds are relative to the certificate lifetime', () => {
-  const year = end(360);
-  const at = (days: number) => ageOf(year, born + days * dayMs);
+  const year = expiryAfter(360);
+  const at = (days: number) => expiryStateOf(year, issuedMs + days * dayMs);
   assert.deepEqual(
     [at(0), at(239), at(241), at(323), at(325), at(360)],
     ['good', 'good', 'ageing', 'ageing', 'ending', 'ended'],
   );
-  assert.equal(ageOf(end(1), born + 0.5 * dayMs), 'good');
-  assert.equal(ageOf(end(1), born + 0.95 * dayMs), 'ending');
-  assert.equal(daysLeft(year, born + 347.7 * dayMs), 12.3);
-  assert.equal(daysLeft(year, born + 361 * dayMs), -1);
+  assert.equal(expiryStateOf(expiryAfter(1), issuedMs + 0.5 * dayMs), 'good');
+  assert.equal(expiryStateOf(expiryAfter(1), issuedMs + 0.95 * dayMs), 'ending');
+  assert.equal(daysLeft(year, issuedMs + 347.7 * dayMs), 12.3);
+  assert.equal(daysLeft(year, issuedMs + 361 * dayMs), -1);
 });
 
 test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is not ready', async (context) => {
-  let nowMs = born;
-  const ends = [end(360), end(1800, 'peer-ca')];
+  let nowMs = issuedMs;
+  const expiries = [expiryAfter(360), expiryAfter(1800, 'peer-ca')];
   const { send } = await openTestApiServer(context, {
     apiServer: {
-      certificateEnds: () => ends,
+      certificateEnds: () => expiries,
       certificates: { identify: () => ({ kind: 'none' }), wallMs: () => nowMs },
     },
   });
@@ -40,7 +45,7 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
     return [status, text.split('\n').filter((line) => line.includes('certificate'))];
   };
   assert.deepEqual(await ready(), [200, []]);
-  nowMs = born + 350 * dayMs;
+  nowMs = issuedMs + 350 * dayMs;
   assert.deepEqual(await ready(), [200, ['[+]certificate peer ends in 10 days ok']]);
   const status = jsonOf(await send('GET', '/status', { user })) as { certificates: unknown };
   assert.deepEqual(status.certificates, [
@@ -49,23 +54,23 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
   ]);
   const metrics = (await send('GET', '/metrics', { user })).text;
   assert.match(metrics, /^stockade_certificate_left_seconds\{certificate="peer"\} 864000$/m);
-  nowMs = born + 361 * dayMs;
+  nowMs = issuedMs + 361 * dayMs;
   assert.deepEqual(await ready(), [
     503,
     ['[+]certificate peer expired on 2026-12-27T00:00:00.000Z: renew it with stockade-certs renew'],
   ]);
-  const outsider = await send('GET', '/readyz');
-  assert.deepEqual([outsider.status, outsider.text], [503, 'not ready']);
+  const anonymous = await send('GET', '/readyz');
+  assert.deepEqual([anonymous.status, anonymous.text], [503, 'not ready']);
 });
 
 test('repeated readiness checks parse the certificate files only once', () => {
   const { cert: certificate, key, ca } = testCertificate();
   const material = { certificate, key, clientCa: ca };
-  const ends = httpsExpiries(material);
+  const expiries = httpsExpiries(material);
   assert.deepEqual(
-    ends.map(({ name }) => name),
+    expiries.map(({ name }) => name),
     ['https', 'client-ca'],
   );
-  assert.equal(httpsExpiries(material), ends);
+  assert.equal(httpsExpiries(material), expiries);
   assert.equal(httpsExpiries({ ...material, clientCa: undefined }).length, 1);
 });

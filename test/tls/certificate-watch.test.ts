@@ -21,22 +21,25 @@ import { MaterialWatch, reloadableMaterial } from '#tls/reloadable-material.ts';
 const dayMs = 86_400_000;
 
 /** A log that keeps level and text. */
-const keptLog = () => {
+const createRecordingLog = () => {
   const lines: string[] = [];
-  const keep =
+  const recordAt =
     (level: string) =>
     (_fields: unknown, text?: string): void => {
       lines.push(`${level} ${text ?? ''}`);
     };
-  return { lines, log: { info: keep('info'), warn: keep('warn'), error: keep('error') } };
+  return {
+    lines,
+    log: { info: recordAt('info'), warn: recordAt('warn'), error: recordAt('error') },
+  };
 };
 
 test('EXP-01 expiry is logged on each state change and daily while renewal is due', () => {
-  const { lines, log } = keptLog();
+  const { lines, log } = createRecordingLog();
   let nowMs = 0;
   let notAfterMs = 300 * dayMs;
-  const ends = () => [{ name: 'peer', notBeforeMs: 0, notAfterMs }];
-  const expiryMonitor = new ExpiryMonitor(ends, log, () => nowMs);
+  const expiries = () => [{ name: 'peer', notBeforeMs: 0, notAfterMs }];
+  const expiryMonitor = new ExpiryMonitor(expiries, log, () => nowMs);
   const pollAt = (days: number): readonly string[] => {
     nowMs = days * dayMs;
     lines.length = 0;
@@ -55,21 +58,21 @@ test('EXP-01 expiry is logged on each state change and daily while renewal is du
 });
 
 test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged once', () => {
-  const { lines, log } = keptLog();
+  const { lines, log } = createRecordingLog();
   const file = { content: 'first', fault: '' };
   const material = reloadableMaterial(() => {
     if (file.fault !== '') throw new CodedError('certificate_invalid', file.fault);
     return { certificate: file.content };
   });
-  const taken: string[] = [];
+  const reloads: string[] = [];
   const watch = new MaterialWatch({
     material,
     what: 'peer',
     log,
-    onReloaded: (before, now) => taken.push(`${before.certificate} to ${now.certificate}`),
+    onReloaded: (before, now) => reloads.push(`${before.certificate} to ${now.certificate}`),
   });
   watch.poll();
-  assert.deepEqual([lines, taken], [[], []]);
+  assert.deepEqual([lines, reloads], [[], []]);
   file.fault = 'the key does not belong to it';
   watch.poll();
   watch.poll();
@@ -82,7 +85,7 @@ test('TLS-26 valid files are reloaded, and invalid ones are ignored and logged o
   watch.poll();
   watch.poll();
   assert.deepEqual(lines, ['info reloaded the changed certificate files']);
-  assert.deepEqual(taken, ['first to second']);
+  assert.deepEqual(reloads, ['first to second']);
 });
 
 test('TLS-26 a running node signs a new key with the old one, and registers it', (context) => {
@@ -106,7 +109,7 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   const member = { name: 'n1', keyPin: oldPin, storeId: '', peerAddress: '', apiUrl: '' };
   const initial: ClusterRecord = { ...noClusterRecord, members: [member] };
   let record = initial;
-  const { log } = keptLog();
+  const { log } = createRecordingLog();
   const material = reloadableMaterial(() => files);
   const watch = watchPeerCertificates({
     material,
@@ -151,6 +154,6 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
   for (const signer of [oldPin, newPin]) {
     assert.throws(() => withKey(initial, 'n1', newPin, [signer]), /not signed/);
   }
-  const taken = { ...initial, members: [member, { ...member, name: 'n2', keyPin: newPin }] };
-  assert.throws(() => withKey(taken, 'n1', newPin, [newPin, oldPin]), /another node/);
+  const withKeyInUse = { ...initial, members: [member, { ...member, name: 'n2', keyPin: newPin }] };
+  assert.throws(() => withKey(withKeyInUse, 'n1', newPin, [newPin, oldPin]), /another node/);
 });

@@ -6,7 +6,7 @@ import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import { canonicalSerial, denialOf, marksOf } from '#tls/deny-list.ts';
+import { canonicalSerial, certificateIdOf, findDenial } from '#tls/deny-list.ts';
 import { cluster } from './hostile-certificates.ts';
 
 const authority = createAuthority({ kind: 'peer', cluster });
@@ -16,26 +16,32 @@ const { certificate } = issueNode({
   name: nodeNameFrom('n2'),
   hosts: ['127.0.0.1'],
 });
-const marks = marksOf(new X509Certificate(certificate));
-const denial = (what: Partial<DeniedRecord>): readonly DeniedRecord[] => [
-  { name: '', serial: '', issuer: '', deniedMs: 1, reason: '', ...what },
+const certificateId = certificateIdOf(new X509Certificate(certificate));
+const denial = (fields: Partial<DeniedRecord>): readonly DeniedRecord[] => [
+  { name: '', serial: '', issuer: '', deniedMs: 1, reason: '', ...fields },
 ];
 
 test('REV-01 a certificate is matched by serial number and issuer', () => {
   const view = parseCertificate(certificate);
-  assert.equal(marks.serial, view.serial.toUpperCase());
-  assert.equal(marks.issuer, parseCertificate(authority.certificate).extensions.keyId);
-  assert.ok(denialOf(denial({ serial: marks.serial }), marks));
-  assert.ok(denialOf(denial({ ...marks }), marks));
-  assert.equal(denialOf(denial({ serial: marks.serial, issuer: '00' }), marks), undefined);
-  assert.equal(denialOf(denial({ serial: `${marks.serial}0` }), marks), undefined);
-  assert.equal(denialOf([], marks, 'n2'), undefined);
+  assert.equal(certificateId.serial, view.serial.toUpperCase());
+  assert.equal(certificateId.issuer, parseCertificate(authority.certificate).extensions.keyId);
+  assert.ok(findDenial(denial({ serial: certificateId.serial }), certificateId));
+  assert.ok(findDenial(denial({ ...certificateId }), certificateId));
+  assert.equal(
+    findDenial(denial({ serial: certificateId.serial, issuer: '00' }), certificateId),
+    undefined,
+  );
+  assert.equal(
+    findDenial(denial({ serial: `${certificateId.serial}0` }), certificateId),
+    undefined,
+  );
+  assert.equal(findDenial([], certificateId, 'n2'), undefined);
 });
 
 test('REV-01 a denied name matches any certificate of that node, but never a user', () => {
-  assert.ok(denialOf(denial({ name: 'n2' }), marks, 'n2'));
-  assert.equal(denialOf(denial({ name: 'n2' }), marks, 'n3'), undefined);
-  assert.equal(denialOf(denial({ name: 'n2' }), marks), undefined);
+  assert.ok(findDenial(denial({ name: 'n2' }), certificateId, 'n2'));
+  assert.equal(findDenial(denial({ name: 'n2' }), certificateId, 'n3'), undefined);
+  assert.equal(findDenial(denial({ name: 'n2' }), certificateId), undefined);
 });
 
 test('serial numbers are normalized', () => {

@@ -70,8 +70,8 @@ export interface Leaf {
   readonly key: string;
 }
 
-export const uriOf = (name: string, kind = 'node', filterByCluster: string = cluster): string =>
-  `spiffe://${filterByCluster}/${kind}/${name}`;
+export const uriOf = (name: string, kind = 'node', clusterId: string = cluster): string =>
+  `spiffe://${clusterId}/${kind}/${name}`;
 
 /** Exactly these URIs, as they are. */
 export const urisOf = (...uris: readonly string[]): DerValue =>

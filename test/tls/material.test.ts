@@ -7,7 +7,7 @@ import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/names.ts';
-import { ageOf, httpsExpiries, peerExpiries } from '#tls/certificate-expiry.ts';
+import { expiryStateOf, httpsExpiries, peerExpiries } from '#tls/certificate-expiry.ts';
 import {
   checkHttpsMaterial,
   checkPeerMaterial,
@@ -175,6 +175,6 @@ test('an expired CA in a bundle neither stops a node nor makes it unready', () =
   checkPeerMaterial(peer, n2, Date.now());
   checkHttpsMaterial(https, Date.now());
   for (const expiry of [...peerExpiries(peer), ...httpsExpiries(https)]) {
-    assert.equal(ageOf(expiry, Date.now()), 'good', expiry.name);
+    assert.equal(expiryStateOf(expiry, Date.now()), 'good', expiry.name);
   }
 });

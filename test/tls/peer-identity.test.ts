@@ -15,7 +15,7 @@ import {
   urisOf,
 } from './hostile-certificates.ts';
 
-const facts = { authorized: true, alpnProtocol: 'stockade-peer/1', sessionReused: false };
+const handshake = { authorized: true, alpnProtocol: 'stockade-peer/1', sessionReused: false };
 const anyName = { cluster, name: undefined };
 const other = 'f'.repeat(32);
 
@@ -23,14 +23,14 @@ const certificateOf = (changes: Changes = {}): X509Certificate =>
   new X509Certificate(issueHostile(changes).certificate);
 
 const reasonOf = (changes: Changes, expected = anyName): string => {
-  const checked = peerIdentityOf(certificateOf(changes), facts, expected);
-  return checked.kind === 'refused' ? checked.reason : checked.kind;
+  const result = peerIdentityOf(certificateOf(changes), handshake, expected);
+  return result.kind === 'refused' ? result.reason : result.kind;
 };
 
 test('a node certificate yields its name, key pin and serial number', () => {
   const certificate = certificateOf();
   const spki = certificate.publicKey.export({ type: 'spki', format: 'der' });
-  assert.deepEqual(peerIdentityOf(certificate, facts, { cluster, name: nodeNameFrom('n2') }), {
+  assert.deepEqual(peerIdentityOf(certificate, handshake, { cluster, name: nodeNameFrom('n2') }), {
     kind: 'node',
     name: 'n2',
     keyPin: hash('sha256', spki, 'hex'),
@@ -43,18 +43,18 @@ test('a node certificate yields its name, key pin and serial number', () => {
 
 test('an unverified or resumed handshake, or one without ALPN, is refused', () => {
   const certificate = certificateOf();
-  const evaluate = (changed: Partial<typeof facts> | { alpnProtocol: false }) =>
-    peerIdentityOf(certificate, { ...facts, ...changed }, anyName);
+  const evaluate = (changed: Partial<typeof handshake> | { alpnProtocol: false }) =>
+    peerIdentityOf(certificate, { ...handshake, ...changed }, anyName);
   assert.deepEqual(evaluate({ authorized: false }), { kind: 'refused', reason: 'not_authorized' });
   assert.deepEqual(evaluate({ sessionReused: true }), {
     kind: 'refused',
     reason: 'session_reused',
   });
   for (const alpnProtocol of [false, 'http/1.1', 'stockade-join/1'] as const) {
-    const checked = peerIdentityOf(certificate, { ...facts, alpnProtocol }, anyName);
-    assert.deepEqual(checked, { kind: 'refused', reason: 'wrong_protocol' });
+    const result = peerIdentityOf(certificate, { ...handshake, alpnProtocol }, anyName);
+    assert.deepEqual(result, { kind: 'refused', reason: 'wrong_protocol' });
   }
-  assert.deepEqual(peerIdentityOf(undefined, facts, anyName), {
+  assert.deepEqual(peerIdentityOf(undefined, handshake, anyName), {
     kind: 'refused',
     reason: 'no_certificate',
   });
@@ -68,8 +68,12 @@ test('TLS-17 a node certificate needs both serverAuth and clientAuth', () => {
 
 test('TLS-24 a leaf that is an authority, or has serial 0, is refused', () => {
   assert.equal(reasonOf({ isAuthority: true }), 'certificate_authority');
-  const unable = { isAuthority: true, keyUsage: leafKeyUsage() };
-  assert.equal(reasonOf(unable), 'certificate_authority', 'also one without the right to sign');
+  const withoutCertSign = { isAuthority: true, keyUsage: leafKeyUsage() };
+  assert.equal(
+    reasonOf(withoutCertSign),
+    'certificate_authority',
+    'also one without the right to sign',
+  );
   assert.equal(reasonOf({ serial: Uint8Array.of(0) }), 'bad_serial');
 });
 
@@ -77,8 +81,8 @@ test('TLS-27 a certificate with only host names, or for an unexpected node, is r
   assert.equal(reasonOf({ names: undefined }), 'not_one_uri');
   assert.equal(reasonOf({ names: namesOf(undefined) }), 'not_one_uri');
   const expected = { cluster, name: nodeNameFrom('n3') };
-  const checked = peerIdentityOf(certificateOf(), facts, expected);
-  assert.deepEqual(checked, { kind: 'refused', reason: 'other_name' });
+  const result = peerIdentityOf(certificateOf(), handshake, expected);
+  assert.deepEqual(result, { kind: 'refused', reason: 'other_name' });
 });
 
 test('ID-02 a non-canonical identity URI is refused', () => {
@@ -107,8 +111,8 @@ test('ID-07 ID-09 users and nodes of other clusters are refused as peers', () =>
 
 test('ID-08 only a user certificate of this cluster with clientAuth identifies a user', () => {
   const evaluate = (changes: Changes, checkResult = { authorized: true, sessionReused: false }) => {
-    const checked = userIdentityOf(certificateOf(changes), checkResult, cluster);
-    return checked.kind === 'refused' ? checked.reason : checked.kind;
+    const result = userIdentityOf(certificateOf(changes), checkResult, cluster);
+    return result.kind === 'refused' ? result.reason : result.kind;
   };
   const ada = { names: urisOf(uriOf('ada', 'user')), purposes: [oidClientAuth] };
   assert.equal(evaluate(ada), 'user');

@@ -23,7 +23,7 @@ const https = issueHttps({ authority: clientCa, cluster, hosts: ['127.0.0.1'] })
 const httpsMaterial = { ...https, clientCa: clientCa.certificate };
 const suites12 = 'ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384';
 
-const against = async (server: TlsOptions, client: ConnectionOptions): Promise<Handshake> => {
+const runHandshake = async (server: TlsOptions, client: ConnectionOptions): Promise<Handshake> => {
   const { server: listener, port } = await listen(server);
   try {
     return await handshake(port, client);
@@ -33,7 +33,7 @@ const against = async (server: TlsOptions, client: ConnectionOptions): Promise<H
 };
 
 test('TLS-08 two peers agree on TLS 1.3, the hybrid group and our protocol', async () => {
-  const result = await against(peerServerOptions(n1), peerDialOptions(n2));
+  const result = await runHandshake(peerServerOptions(n1), peerDialOptions(n2));
   assert.equal(result.kind, 'accepted');
   assert.deepEqual(
     { ...result, session: undefined },
@@ -69,20 +69,24 @@ test('TLS-03 TLS-04 a TLS 1.2 client is refused, also after the context was repl
 
 test('TLS-07 a client without a certificate is refused', async () => {
   const { cert: _cert, key: _key, ...anonymous } = peerDialOptions(n2);
-  const result = await against(peerServerOptions(n1), anonymous);
+  const result = await runHandshake(peerServerOptions(n1), anonymous);
   assert.deepEqual(result, { kind: 'refused', code: 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED' });
 });
 
 test('TLS-10 a client or a server with another protocol is refused', async () => {
-  const outsider = { ALPNProtocols: ['http/1.1'] };
+  const otherProtocol = { ALPNProtocols: ['http/1.1'] };
   const alert = { kind: 'refused', code: 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL' };
   const ours = peerDialOptions(n2);
-  assert.deepEqual(await against(peerServerOptions(n1), { ...ours, ...outsider }), alert);
-  assert.deepEqual(await against({ ...peerServerOptions(n1), ...outsider }, ours), alert);
+  assert.deepEqual(await runHandshake(peerServerOptions(n1), { ...ours, ...otherProtocol }), alert);
+  assert.deepEqual(await runHandshake({ ...peerServerOptions(n1), ...otherProtocol }, ours), alert);
 });
 
 /** Connects, then offers the session of the first connection in a second one. */
-const resumed = async (server: TlsOptions, client: ConnectionOptions, later: ConnectionOptions) => {
+const tryResumption = async (
+  server: TlsOptions,
+  client: ConnectionOptions,
+  later: ConnectionOptions,
+) => {
   const { server: listener, port } = await listen(server);
   try {
     const first = await handshake(port, client);
@@ -97,10 +101,10 @@ const resumed = async (server: TlsOptions, client: ConnectionOptions, later: Con
 
 test('TLS-11 peer sessions are never resumed', async () => {
   const ours = peerDialOptions(n2);
-  const result = await resumed(peerServerOptions(n1), ours, ours);
+  const result = await tryResumption(peerServerOptions(n1), ours, ours);
   assert.equal(result.kind === 'accepted' && result.reused, false);
   const open = { ...peerServerOptions(n1), secureOptions: 0 };
-  const control = await resumed(open, ours, ours);
+  const control = await tryResumption(open, ours, ours);
   assert.equal(
     control.kind === 'accepted' && control.reused,
     true,
@@ -111,7 +115,7 @@ test('TLS-11 peer sessions are never resumed', async () => {
 test('TLS-13 a saved session offered without certificate and key is refused', async () => {
   const ours = peerDialOptions(n2);
   const { cert: _cert, key: _key, ...anonymous } = ours;
-  const result = await resumed(peerServerOptions(n1), ours, anonymous);
+  const result = await tryResumption(peerServerOptions(n1), ours, anonymous);
   assert.deepEqual(result, { kind: 'refused', code: 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED' });
 });
 
@@ -119,7 +123,7 @@ test('the API accepts only TLS 1.3 and TLS 1.2 with forward secrecy', async () =
   const server = httpsServerOptions(httpsMaterial);
   const trust = { ca: clientCa.certificate };
   const protocolOf = async (client: ConnectionOptions): Promise<string | null> => {
-    const result = await against(server, { ...trust, ...client });
+    const result = await runHandshake(server, { ...trust, ...client });
     return result.kind === 'accepted' ? result.protocol : result.kind;
   };
   const only12: ConnectionOptions = { maxVersion: 'TLSv1.2' };
@@ -137,7 +141,7 @@ test('the API accepts only TLS 1.3 and TLS 1.2 with forward secrecy', async () =
 test('TLS-11 API sessions are never resumed in either TLS version', async () => {
   for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
     const client: ConnectionOptions = { ca: clientCa.certificate, maxVersion };
-    const result = await resumed(httpsServerOptions(httpsMaterial), client, client);
+    const result = await tryResumption(httpsServerOptions(httpsMaterial), client, client);
     assert.equal(result.kind === 'accepted' && result.reused, false, maxVersion);
   }
 });
@@ -150,8 +154,12 @@ test('the API handshake succeeds with a missing, valid or untrusted client certi
   server.on('secureConnection', (socket) => trusted.push(socket.authorized));
   try {
     const trust: ConnectionOptions = { ca: clientCa.certificate, ALPNProtocols: ['http/1.1'] };
-    for (const shown of [{}, { cert: certificate, key }, { cert: n1.certificate, key: n1.key }]) {
-      const result = await handshake(port, { ...trust, ...shown });
+    for (const credentials of [
+      {},
+      { cert: certificate, key },
+      { cert: n1.certificate, key: n1.key },
+    ]) {
+      const result = await handshake(port, { ...trust, ...credentials });
       assert.equal(result.kind === 'accepted' && result.alpn, 'http/1.1');
     }
     assert.deepEqual(trusted, [false, true, false]);

@@ -99,7 +99,7 @@ export const dialAs = async (
 };
 
 /** Connects and completes the hello exchange. */
-export const linkedAs = async (
+export const connectAs = async (
   name: string,
   node: TestNode,
   changes: Partial<Hello> = {},

@@ -65,7 +65,7 @@ test('FRM-01 FRM-02 an invalid length is reported before the frame is buffered',
     assert.deepEqual(events, [`a frame of ${length} bytes is outside 1..100`]);
   }
   const { link, events, receive } = linkWith(100);
-  link.raiseCap(200);
+  link.raiseFrameLimit(200);
   receive(frameOf(1, Buffer.alloc(199, 'a')));
   assert.equal(events.length, 2);
 });

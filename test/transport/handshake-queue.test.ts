@@ -4,13 +4,13 @@ import { connect, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { silentConnectionsMax, waitingHandshakesMax } from '#transport/handshake-queue.ts';
-import { closeAll, openNode, still } from './nodes.ts';
+import { closeAll, frozenClock, openNode } from './nodes.ts';
 
 test('DOS-06 PEER-06 a member connects while its own address has filled every stage and used up the handshake rate', {
   timeout: 120_000,
 }, async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
-  const [target, member] = [await openNode('n1', still), await openNode('n2', still)];
+  const [target, member] = [await openNode('n1', frozenClock), await openNode('n2', frozenClock)];
   const sockets: Socket[] = [];
   t.after(() => {
     for (const socket of sockets) socket.destroy();
@@ -20,7 +20,7 @@ test('DOS-06 PEER-06 a member connects while its own address has filled every st
     while (!condition()) await nextTurn(undefined, { signal: t.signal });
   };
   const open = (count: number, bytes: string): void => {
-    for (let made = 0; made < count; made++) {
+    for (let index = 0; index < count; index++) {
       const socket = connect(target.transport.port, '127.0.0.1').on('error', () => undefined);
       socket.write(bytes);
       sockets.push(socket);

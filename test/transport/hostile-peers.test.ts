@@ -7,14 +7,22 @@ import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';
 import { authenticatingMax } from '#transport/handshake-queue.ts';
 import { decodeHello, encodeHello } from '#transport/hello.ts';
-import { aliveAfterMs, silenceMaxMs } from '#transport/limits.ts';
+import { keepaliveIntervalMs, peerIdleTimeoutMs } from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import type { TransportOptions } from '#transport/transport.ts';
-import { dialAs, type FakePeer, helloOf, linkedAs } from './fake-peer.ts';
-import { append, heartbeat, materialOf, openNode, still, type TestNode, until } from './nodes.ts';
+import { connectAs, dialAs, type FakePeer, helloOf } from './fake-peer.ts';
+import {
+  append,
+  frozenClock,
+  heartbeat,
+  materialOf,
+  openNode,
+  type TestNode,
+  until,
+} from './nodes.ts';
 
 /** The read contexts of the heartbeats that a node received. */
-const delivered = ({ messages }: TestNode): readonly number[] =>
+const receivedReadContexts = ({ messages }: TestNode): readonly number[] =>
   messages.flatMap((message) => (message.kind === 'heartbeat' ? [message.readContext] : []));
 
 /** The clock is frozen unless a test advances it, so a slow machine causes no timeouts. */
@@ -22,7 +30,7 @@ const withNode = async (
   use: (node: TestNode) => Promise<void>,
   overrides: Partial<TransportOptions> = {},
 ): Promise<void> => {
-  const node = await openNode('n1', { ...still, ...overrides });
+  const node = await openNode('n1', { ...frozenClock, ...overrides });
   try {
     await use(node);
   } finally {
@@ -31,7 +39,11 @@ const withNode = async (
 };
 
 /** Asserts that the peer is disconnected for `expected` and that no message was delivered. */
-const cutOff = async (node: TestNode, peer: FakePeer, expected: RegExp): Promise<void> => {
+const assertDisconnected = async (
+  node: TestNode,
+  peer: FakePeer,
+  expected: RegExp,
+): Promise<void> => {
   await until('the close', () => peer.closed);
   assert.match(node.refused.join(), expected);
   assert.deepEqual(node.messages, []);
@@ -39,7 +51,7 @@ const cutOff = async (node: TestNode, peer: FakePeer, expected: RegExp): Promise
 
 test('a valid peer receives a hello and its messages are delivered', () =>
   withNode(async (node) => {
-    const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const peer = await connectAs('n2', node, { connection: 'heartbeat' });
     const hello = decodeHello((await peer.frame(frameKind.hello)).payload);
     assert.ok(hello.kind === 'ok');
     assert.equal(hello.value.name, 'n1');
@@ -62,7 +74,7 @@ for (const [what, changes, reason] of badHellos) {
       const peer = await dialAs('n2', node);
       peer.sendHello(changes);
       assert.match((await peer.reason()) ?? '', reason);
-      await cutOff(node, peer, reason);
+      await assertDisconnected(node, peer, reason);
       assert.deepEqual(node.links, []);
     }));
 }
@@ -97,22 +109,22 @@ test('FRM-01 an oversized frame before the hello closes the connection', () =>
     const head = Buffer.alloc(4);
     head.writeUInt32LE(0xffff_ffff);
     peer.write(head);
-    await cutOff(node, peer, /4294967295 bytes is outside 1\.\.16384/);
+    await assertDisconnected(node, peer, /4294967295 bytes is outside 1\.\.16384/);
     const other = await dialAs('n2', node);
     other.sendFrame(frameKind.hello, Buffer.alloc(16_384));
-    await cutOff(node, other, /16385 bytes is outside/);
+    await assertDisconnected(node, other, /16385 bytes is outside/);
   }));
 
 test('FRM-02 an oversized frame after the hello closes the connection', () =>
   withNode(async (node) => {
-    const bulk = await linkedAs('n2', node, { connection: 'bulk' });
+    const bulk = await connectAs('n2', node, { connection: 'bulk' });
     const head = Buffer.alloc(4);
     head.writeUInt32LE(16 * 1024 * 1024 + 1);
     bulk.write(head);
-    await cutOff(node, bulk, /16777217 bytes is outside/);
-    const beat = await linkedAs('n2', node, { connection: 'heartbeat' });
+    await assertDisconnected(node, bulk, /16777217 bytes is outside/);
+    const beat = await connectAs('n2', node, { connection: 'heartbeat' });
     beat.sendFrame(messageFrameKind.heartbeat, Buffer.alloc(1024));
-    await cutOff(node, beat, /1025 bytes is outside 1\.\.1024/);
+    await assertDisconnected(node, beat, /1025 bytes is outside 1\.\.1024/);
   }));
 
 test('FRM-03 a hello sent byte by byte is accepted', () =>
@@ -128,17 +140,17 @@ test('FRM-05 anything but a hello first, a second hello and unknown kinds close 
   withNode(async (node) => {
     const first = await dialAs('n2', node);
     first.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
-    await cutOff(node, first, /frame kind 20 before the hello/);
+    await assertDisconnected(node, first, /frame kind 20 before the hello/);
     for (const kind of [0, frameKind.hello, 6, 15, 24, 255]) {
-      const peer = await linkedAs('n2', node);
+      const peer = await connectAs('n2', node);
       peer.sendFrame(kind, Buffer.alloc(0));
-      await cutOff(node, peer, new RegExp(`frame kind ${kind}`));
+      await assertDisconnected(node, peer, new RegExp(`frame kind ${kind}`));
     }
   }));
 
 test('FRM-05 FRM-07 a malformed message closes the connection and discards its batch', () =>
   withNode(async (node) => {
-    const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const peer = await connectAs('n2', node, { connection: 'heartbeat' });
     const good = encodeMessage(heartbeat('n2', 'n1'));
     peer.write(
       Buffer.concat([
@@ -146,35 +158,35 @@ test('FRM-05 FRM-07 a malformed message closes the connection and discards its b
         frameOf(messageFrameKind.heartbeat, good.subarray(0, 5)),
       ]),
     );
-    await cutOff(node, peer, /ends in the middle of a field/);
+    await assertDisconnected(node, peer, /ends in the middle of a field/);
   }));
 
 test('ID-01 a message with a forged sender or wrong recipient closes the connection', () =>
   withNode(async (node) => {
     for (const message of [heartbeat('n3', 'n1'), heartbeat('n2', 'n3')]) {
-      const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
+      const peer = await connectAs('n2', node, { connection: 'heartbeat' });
       peer.sendFrame(messageFrameKind.heartbeat, encodeMessage(message));
       assert.equal(await peer.reason(), 'identity_mismatch');
-      await cutOff(node, peer, /identity_mismatch/);
+      await assertDisconnected(node, peer, /identity_mismatch/);
     }
   }));
 
 test('messages and calls on the wrong kind of connection close it', () =>
   withNode(async (node) => {
-    const beat = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const beat = await connectAs('n2', node, { connection: 'heartbeat' });
     beat.sendFrame(messageFrameKind.append, encodeMessage(append('n2', 'n1', Buffer.from('x'))));
-    await cutOff(node, beat, /append on a connection for heartbeat/);
-    const bulk = await linkedAs('n2', node, { connection: 'bulk' });
+    await assertDisconnected(node, beat, /append on a connection for heartbeat/);
+    const bulk = await connectAs('n2', node, { connection: 'bulk' });
     bulk.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
-    await cutOff(node, bulk, /heartbeat on a connection for bulk/);
-    const caller = await linkedAs('n2', node, { connection: 'heartbeat' });
+    await assertDisconnected(node, bulk, /heartbeat on a connection for bulk/);
+    const caller = await connectAs('n2', node, { connection: 'heartbeat' });
     caller.sendFrame(frameKind.call, encodeCall(1, 1, Buffer.from('x')));
-    await cutOff(node, caller, /a call on a heartbeat connection/);
+    await assertDisconnected(node, caller, /a call on a heartbeat connection/);
   }));
 
 test('TLS-29 a frame truncated by a disconnect is not delivered', () =>
   withNode(async (node) => {
-    const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const peer = await connectAs('n2', node, { connection: 'heartbeat' });
     const frame = frameOf(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
     await new Promise<void>((resolve) => {
       peer.socket.write(frame.subarray(0, -1), () => resolve());
@@ -189,9 +201,9 @@ test('TLS-29 a frame truncated by a disconnect is not delivered', () =>
 
 test('ID-03 a new connection replaces an older one of the same peer and kind', () =>
   withNode(async (node) => {
-    const older = await linkedAs('n2', node, { connection: 'heartbeat' });
-    const bulk = await linkedAs('n2', node, { connection: 'bulk' });
-    const newer = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const older = await connectAs('n2', node, { connection: 'heartbeat' });
+    const bulk = await connectAs('n2', node, { connection: 'bulk' });
+    const newer = await connectAs('n2', node, { connection: 'heartbeat' });
     await until('the older one is closed', () => older.closed);
     newer.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
     await until('the newer one is heard', () => node.messages.length === 1);
@@ -200,8 +212,8 @@ test('ID-03 a new connection replaces an older one of the same peer and kind', (
 
 test('ID-03 a second process of a node replaces the first, and both sides report it', () =>
   withNode(async (node) => {
-    const first = await linkedAs('n2', node, { connection: 'heartbeat' });
-    const second = await linkedAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
+    const first = await connectAs('n2', node, { connection: 'heartbeat' });
+    const second = await connectAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
     assert.equal(await first.reason(), 'replaced by another process of this node');
     assert.deepEqual(node.refused, ['replaced by another process of this node']);
     assert.equal(second.closed, false);
@@ -214,25 +226,25 @@ test('ID-03 data from a replaced connection or process is not delivered', () =>
       const frame = frameOf(messageFrameKind.heartbeat, encodeMessage(beat(readContext)));
       return new Promise((resolve) => peer.socket.write(frame, () => resolve()));
     };
-    const first = await linkedAs('n2', node, { connection: 'heartbeat' });
-    const second = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const first = await connectAs('n2', node, { connection: 'heartbeat' });
+    const second = await connectAs('n2', node, { connection: 'heartbeat' });
     await sendHeartbeat(first, 1);
     await sendHeartbeat(second, 2);
-    const third = await linkedAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
+    const third = await connectAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
     for (const [readContext, peer] of [first, second].entries())
       await sendHeartbeat(peer, 3 + readContext);
     await sendHeartbeat(third, 5);
     await sendHeartbeat(third, 6);
-    await until('it is heard again', () => delivered(node).at(-1) === 6);
+    await until('it is heard again', () => receivedReadContexts(node).at(-1) === 6);
     assert.deepEqual(
-      delivered(node).filter((readContext) => readContext !== 2),
+      receivedReadContexts(node).filter((readContext) => readContext !== 2),
       [5, 6],
     );
   }));
 
 test('DOS-05 PEER-06 connections without a hello are evicted oldest first; known and new peers are served', () =>
   withNode(async (node) => {
-    const known = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const known = await connectAs('n2', node, { connection: 'heartbeat' });
     const material = materialOf('n3');
     const idle: FakePeer[] = [];
     while (idle.length < authenticatingMax + 6) idle.push(await dialAs('n3', node, {}, material));
@@ -241,15 +253,15 @@ test('DOS-05 PEER-06 connections without a hello are evicted oldest first; known
     assert.match(node.refused[0] ?? '', /too many unauthenticated connections/);
     known.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
     await until('the known peer is heard', () => node.messages.length === 1);
-    await linkedAs('n4', node);
-  }, still));
+    await connectAs('n4', node);
+  }, frozenClock));
 
 test('FRM-04 a frame that is never completed closes the connection', async () => {
   let nowMs = 0;
   await withNode(
     async (node) => {
       const { name } = helloOf('n2');
-      const peer = await linkedAs('n2', node);
+      const peer = await connectAs('n2', node);
       const head = Buffer.alloc(4);
       head.writeUInt32LE(1_000_000);
       peer.write(head);
@@ -259,7 +271,7 @@ test('FRM-04 a frame that is never completed closes the connection', async () =>
         peer.write(Buffer.of(0));
         await until('it is heard', () => node.transport.silentMs(name) === 0 || peer.closed);
       }
-      await cutOff(node, peer, /timed out reading a frame/);
+      await assertDisconnected(node, peer, /timed out reading a frame/);
     },
     { monotonicMs: () => nowMs },
   );
@@ -269,15 +281,15 @@ test('an idle peer receives keepalives and is eventually disconnected', async ()
   let nowMs = 0;
   await withNode(
     async (node) => {
-      const peer = await linkedAs('n2', node);
-      nowMs = aliveAfterMs;
+      const peer = await connectAs('n2', node);
+      nowMs = keepaliveIntervalMs;
       await peer.frame(frameKind.alive);
       assert.equal(peer.closed, false);
       await until('the close', () => {
-        nowMs += aliveAfterMs / 20;
+        nowMs += keepaliveIntervalMs / 20;
         return peer.closed;
       });
-      assert.ok(nowMs >= silenceMaxMs, `${nowMs}`);
+      assert.ok(nowMs >= peerIdleTimeoutMs, `${nowMs}`);
       assert.deepEqual(node.refused, []);
     },
     { monotonicMs: () => nowMs },
@@ -288,7 +300,7 @@ test('a pause of the whole machine does not disconnect peers', async () => {
   let nowMs = 0;
   await withNode(
     async (node) => {
-      const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
+      const peer = await connectAs('n2', node, { connection: 'heartbeat' });
       const alive = () => peer.frames.filter(({ kind }) => kind === frameKind.alive).length;
       for (const stalls of [1, 2]) {
         nowMs = stalls * 60_000;
@@ -306,7 +318,7 @@ test('a paused process reads pending data before applying the idle timeout', asy
   let aheadMs = 0;
   await withNode(
     async (node) => {
-      const peer = await linkedAs('n2', node, { connection: 'heartbeat' });
+      const peer = await connectAs('n2', node, { connection: 'heartbeat' });
       // After an immediate callback, timers run before socket reads. Each stall exceeds the timeout
       // check interval: the first makes the timer due, and the second falls between timer and
       // check.

@@ -1,10 +1,10 @@
 // Log hints for peer connection failures.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { linkFields } from '#transport/link-fields.ts';
+import { linkLogFields } from '#transport/link-fields.ts';
 
 const hintOf = (reason: string): string =>
-  (linkFields('n1', false, reason) as { readonly hint?: string }).hint ?? '';
+  (linkLogFields('n1', false, reason) as { readonly hint?: string }).hint ?? '';
 
 test('an unknown CA gets a hint about CA rotation', () => {
   assert.match(hintOf('SELF_SIGNED_CERT_IN_CHAIN'), /"A node that was away"/);
@@ -17,7 +17,7 @@ test('being replaced by another process gets a hint about a copied node', () => 
 
 test('other reasons get no hint', () => {
   assert.equal(hintOf('the peer closed the connection'), '');
-  assert.deepEqual(linkFields('n1', true, 'connected'), {
+  assert.deepEqual(linkLogFields('n1', true, 'connected'), {
     peer: 'n1',
     up: true,
     reason: 'connected',

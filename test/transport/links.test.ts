@@ -7,7 +7,7 @@ import { runInNewContext } from 'node:vm';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
 import type { Admission, PeerIdentity } from '#transport/transport.ts';
 import { dialAs } from './fake-peer.ts';
 import {
@@ -16,11 +16,11 @@ import {
   closeAll,
   cluster,
   connectAll,
+  frozenClock,
   heartbeat,
   materialOf,
   openNode,
   peerCa,
-  still,
   type TestNode,
   until,
 } from './nodes.ts';
@@ -29,7 +29,8 @@ const n2 = nodeNameFrom('n2');
 const n3 = nodeNameFrom('n3');
 
 /** A frozen clock prevents idle timeouts on a slow machine. */
-const openStill: typeof openNode = (name, overrides) => openNode(name, { ...still, ...overrides });
+const openWithFrozenClock: typeof openNode = (name, overrides) =>
+  openNode(name, { ...frozenClock, ...overrides });
 
 /** A TCP relay that gives a node a stable address across restarts. */
 interface Relay {
@@ -37,7 +38,7 @@ interface Relay {
   readonly address: string;
   /** Where connections go; those that arrive while it is undefined are closed. */
   target: number | undefined;
-  arrived: number;
+  connectionCount: number;
   /** Stops forwarding data to the node. */
   stop(): void;
 }
@@ -51,22 +52,22 @@ const arrayBuffersHeld = (): number => {
 
 const openRelay = async (target: number | undefined): Promise<Relay> => {
   const stops: (() => void)[] = [];
-  const server = createServer((inside) => {
-    relay.arrived += 1;
-    inside.on('error', () => undefined);
+  const server = createServer((client) => {
+    relay.connectionCount += 1;
+    client.on('error', () => undefined);
     if (relay.target === undefined) {
-      inside.destroy();
+      client.destroy();
       return;
     }
-    const outside = connect(relay.target, '127.0.0.1');
-    outside.on('error', () => undefined);
-    inside.pipe(outside);
-    outside.pipe(inside);
-    inside.on('close', () => outside.destroy());
-    outside.on('close', () => inside.destroy());
+    const upstream = connect(relay.target, '127.0.0.1');
+    upstream.on('error', () => undefined);
+    client.pipe(upstream);
+    upstream.pipe(client);
+    client.on('close', () => upstream.destroy());
+    upstream.on('close', () => client.destroy());
     stops.push(() => {
-      inside.unpipe(outside);
-      inside.pause();
+      client.unpipe(upstream);
+      client.pause();
     });
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -74,7 +75,7 @@ const openRelay = async (target: number | undefined): Promise<Relay> => {
     server,
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
     target,
-    arrived: 0,
+    connectionCount: 0,
     stop: () => {
       for (const one of stops) one();
     },
@@ -83,7 +84,7 @@ const openRelay = async (target: number | undefined): Promise<Relay> => {
 };
 
 test('a restarted peer reconnects and both sides report it', async () => {
-  const nodes = [await openStill('n1'), await openStill('n2')];
+  const nodes = [await openWithFrozenClock('n1'), await openWithFrozenClock('n2')];
   const [n1, before] = nodes as [TestNode, TestNode];
   const relay = await openRelay(before.transport.port);
   try {
@@ -94,7 +95,7 @@ test('a restarted peer reconnects and both sides report it', async () => {
     await until('it is down', () => !n1.transport.isUp(n2));
     assert.match(n1.links[1] ?? '', /^n2 down: /);
     assert.ok(n1.transport.silentMs(n2) < 60_000, 'the contact was recorded');
-    const after = await openStill('n2');
+    const after = await openWithFrozenClock('n2');
     nodes.push(after);
     relay.target = after.transport.port;
     await until('both are up', () => n1.transport.isUp(n2) && after.transport.isUp(n1.name));
@@ -108,12 +109,12 @@ test('a restarted peer reconnects and both sides report it', async () => {
 });
 
 test('an unreachable peer is retried and the reason is reported once', async () => {
-  const nodes = [await openStill('n1'), await openStill('n2')] as const;
+  const nodes = [await openWithFrozenClock('n1'), await openWithFrozenClock('n2')] as const;
   const [n1, other] = nodes;
   const relay = await openRelay(undefined);
   try {
     n1.transport.setPeers(new Map([[n2, relay.address]]));
-    await until('it was dialled again and again', () => relay.arrived >= 8);
+    await until('it was dialled again and again', () => relay.connectionCount >= 8);
     assert.ok(n1.links.length > 0, 'a reason is reported');
     assert.equal(new Set(n1.links).size, n1.links.length, 'each reason once');
     relay.target = other.transport.port;
@@ -125,7 +126,7 @@ test('an unreachable peer is retried and the reason is reported once', async () 
 });
 
 test('a peer with no known address gets responses on its incoming connection', async () => {
-  const nodes = [await openStill('n1'), await openStill('n2')] as const;
+  const nodes = [await openWithFrozenClock('n1'), await openWithFrozenClock('n2')] as const;
   const [n1, other] = nodes;
   try {
     n1.transport.setPeers(new Map([[n2, other.address]]));
@@ -140,7 +141,11 @@ test('a peer with no known address gets responses on its incoming connection', a
 });
 
 test('setPeers stops dialing removed peers and follows address changes', async () => {
-  const nodes = await Promise.all([openStill('n1'), openStill('n2'), openStill('n2')]);
+  const nodes = await Promise.all([
+    openWithFrozenClock('n1'),
+    openWithFrozenClock('n2'),
+    openWithFrozenClock('n2'),
+  ]);
   const [n1, before, after] = nodes;
   try {
     n1.transport.setPeers(new Map([[n2, before.address]]));
@@ -161,7 +166,11 @@ test('REV-02 a sweep disconnects a peer that is no longer admitted, and it canno
   const denied = new Set<string>();
   const admit = ({ name }: PeerIdentity): Admission =>
     denied.has(name) ? { kind: 'refused', reason: 'denied' } : { kind: 'admitted' };
-  const nodes = await Promise.all([openStill('n1', { admit }), openStill('n2'), openStill('n3')]);
+  const nodes = await Promise.all([
+    openWithFrozenClock('n1', { admit }),
+    openWithFrozenClock('n2'),
+    openWithFrozenClock('n3'),
+  ]);
   const [n1, other, third] = nodes;
   try {
     await connectAll(nodes);
@@ -184,7 +193,10 @@ test('REV-02 a sweep disconnects a peer that is no longer admitted, and it canno
 test('EXP-01 a connection outlives its certificate only by the grace period', async () => {
   let aheadMs = 0;
   const wallMs = (): number => Date.now() + aheadMs;
-  const nodes = [await openStill('n1', { wallMs }), await openStill('n2')] as const;
+  const nodes = [
+    await openWithFrozenClock('n1', { wallMs }),
+    await openWithFrozenClock('n2'),
+  ] as const;
   const [n1] = nodes;
   try {
     await connectAll(nodes);
@@ -206,7 +218,7 @@ test('ROLL-01 a rolling CA rotation loses no connection', async () => {
   const both = peerCa.certificate + next.certificate;
   const materials = new Map(['n1', 'n2'].map((name) => [name, materialOf(name)]));
   const openWith = (name: string): Promise<TestNode> =>
-    openStill(name, { material: () => materials.get(name) ?? assert.fail(name) });
+    openWithFrozenClock(name, { material: () => materials.get(name) ?? assert.fail(name) });
   const nodes = [await openWith('n1'), await openWith('n2')] as const;
   const issued = (name: string): PeerMaterial => ({
     ...issueNode({ authority: next, cluster, name: nodeNameFrom(name), hosts: ['127.0.0.1'] }),
@@ -225,11 +237,11 @@ test('ROLL-01 a rolling CA rotation loses no connection', async () => {
         assert.ok(n1.transport.isUp(n2) && other.transport.isUp(n1.name), 'links stay');
         // New connections use the current material.
         for (const node of nodes) node.transport.setPeers(new Map());
-        const left = () => [
+        const openConnections = () => [
           ...n1.transport.certificatesOf(n2),
           ...other.transport.certificatesOf(n1.name),
         ];
-        await until('all are down', () => left().length === 0);
+        await until('all are down', () => openConnections().length === 0);
         await connectAll(nodes);
       }
     }
@@ -245,7 +257,10 @@ test('ROLL-01 a rolling CA rotation loses no connection', async () => {
 test('ROLL-01 a sweep closes only the connections whose CA is no longer trusted', async () => {
   const next = createAuthority({ kind: 'peer', cluster, generation: 2 });
   let own = materialOf('n1');
-  const nodes = [await openStill('n1', { material: () => own }), await openStill('n2')] as const;
+  const nodes = [
+    await openWithFrozenClock('n1', { material: () => own }),
+    await openWithFrozenClock('n2'),
+  ] as const;
   const [n1] = nodes;
   try {
     await connectAll(nodes);
@@ -264,7 +279,7 @@ test('ROLL-01 a sweep closes only the connections whose CA is no longer trusted'
 });
 
 test('messages to a disconnected peer or to the node itself are dropped', async () => {
-  const n1 = await openStill('n1');
+  const n1 = await openWithFrozenClock('n1');
   try {
     n1.transport.send([heartbeat('n1', 'n2'), heartbeat('n1', 'n1')]);
     assert.equal(n1.transport.silentMs(n2), Number.POSITIVE_INFINITY);
@@ -275,7 +290,7 @@ test('messages to a disconnected peer or to the node itself are dropped', async 
 });
 
 test('a heartbeat overtakes a frame of maximum size', async () => {
-  const nodes = [await openStill('n1'), await openStill('n2')] as const;
+  const nodes = [await openWithFrozenClock('n1'), await openWithFrozenClock('n2')] as const;
   const [n1, other] = nodes;
   try {
     await connectAll(nodes);
@@ -293,7 +308,7 @@ test('a heartbeat overtakes a frame of maximum size', async () => {
 });
 
 test('messages of one kind stay in order with connections in both directions', async () => {
-  const nodes = [await openStill('n1'), await openStill('n2')] as const;
+  const nodes = [await openWithFrozenClock('n1'), await openWithFrozenClock('n2')] as const;
   const [n1, other] = nodes;
   try {
     // A node keeps sending on its outgoing connection when an incoming one appears.
@@ -319,7 +334,7 @@ test('messages of one kind stay in order with connections in both directions', a
 });
 
 test('a peer that does not read uses bounded memory and is eventually disconnected', async () => {
-  const nodes = [await openStill('n1'), await openStill('n2')] as const;
+  const nodes = [await openWithFrozenClock('n1'), await openWithFrozenClock('n2')] as const;
   const [n1, other] = nodes;
   const relay = await openRelay(other.transport.port);
   try {
@@ -349,23 +364,23 @@ test('a peer that does not read uses bounded memory and is eventually disconnect
 });
 
 test('only host names, IPv4 and bracketed IPv6 are valid addresses', async () => {
-  assert.deepEqual(hostPortFrom('n1.lan:4002'), { host: 'n1.lan', port: 4002 });
-  assert.deepEqual(hostPortFrom('127.0.0.1:1'), { host: '127.0.0.1', port: 1 });
-  assert.deepEqual(hostPortFrom('[::1]:65535'), { host: '::1', port: 65_535 });
+  assert.deepEqual(parseHostPort('n1.lan:4002'), { host: 'n1.lan', port: 4002 });
+  assert.deepEqual(parseHostPort('127.0.0.1:1'), { host: '127.0.0.1', port: 1 });
+  assert.deepEqual(parseHostPort('[::1]:65535'), { host: '::1', port: 65_535 });
   for (const text of ['', 'n1', 'n1:', 'n1:0', 'n1:65536', '::1:4002', '[n1]:4002', 'a b:1']) {
-    assert.equal(hostPortFrom(text), undefined, text);
+    assert.equal(parseHostPort(text), undefined, text);
   }
-  assert.deepEqual(await addressesOf('127.0.0.1'), ['127.0.0.1']);
+  assert.deepEqual(await resolveHost('127.0.0.1'), ['127.0.0.1']);
   // These come from the hosts file.
   for (const host of ['localhost', 'LOCALHOST']) {
-    assert.ok((await addressesOf(host)).includes('127.0.0.1'));
+    assert.ok((await resolveHost(host)).includes('127.0.0.1'));
   }
 });
 
 test('a port in use is reported as address_in_use', async () => {
-  const n1 = await openStill('n1');
+  const n1 = await openWithFrozenClock('n1');
   try {
-    await assert.rejects(openStill('n2', { listenPort: n1.transport.port }), {
+    await assert.rejects(openWithFrozenClock('n2', { listenPort: n1.transport.port }), {
       code: 'address_in_use',
     });
   } finally {

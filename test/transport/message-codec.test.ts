@@ -21,11 +21,11 @@ import { decodeMessage, encodeMessage } from '#transport/message-codec.ts';
 
 const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(nodeId) as [NodeId, NodeId, NodeId];
 const envelope = { from: n1, to: n2, term: term(5) };
-const top = Number.MAX_SAFE_INTEGER;
+const maxIndex = Number.MAX_SAFE_INTEGER;
 
-const entry = (index: number, itsTerm: number, kind: Entry['kind'], data: string): Entry => ({
+const entry = (index: number, entryTerm: number, kind: Entry['kind'], data: string): Entry => ({
   index: logIndex(index),
-  term: term(itsTerm),
+  term: term(entryTerm),
   kind,
   data: Buffer.from(data),
 });
@@ -51,7 +51,7 @@ const samples: readonly Message[] = [
     commitIndex: logIndex(0),
     entries: [],
   },
-  { kind: 'append-reply', ...envelope, accepted: true, matchIndex: logIndex(top) },
+  { kind: 'append-reply', ...envelope, accepted: true, matchIndex: logIndex(maxIndex) },
   {
     kind: 'append-reply',
     ...envelope,
@@ -152,8 +152,8 @@ test('FRM-05 unknown frame kinds, unknown entry kinds and missing names are reje
   writer.varintField(1, 5);
   writer.varintField(2, 3);
   writer.end(start);
-  const strange = writer.finish();
-  assert.match(brokenReason('append', strange), /entry kind 3/);
+  const unknownKind = writer.finish();
+  assert.match(brokenReason('append', unknownKind), /entry kind 3/);
 });
 
 test('FRM-06 mistyped and duplicate fields are rejected, and unknown fields are skipped', () => {

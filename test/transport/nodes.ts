@@ -81,7 +81,7 @@ export const openNode = async (
 const waitTimeoutMs = 90_000;
 
 /** A frozen clock prevents idle timeouts on a slow machine. */
-export const still: Partial<TransportOptions> = { monotonicMs: () => 0 };
+export const frozenClock: Partial<TransportOptions> = { monotonicMs: () => 0 };
 
 /** Waits until a condition holds; fails when it does not in time. */
 export const until = async (what: string, condition: () => boolean): Promise<void> => {

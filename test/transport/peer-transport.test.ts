@@ -7,14 +7,14 @@ import {
   callTo,
   closeAll,
   connectAll,
+  frozenClock,
   heartbeat,
   openNode,
-  still,
   until,
 } from './nodes.ts';
 
 test('three nodes that know each other exchange messages and calls in every direction', async () => {
-  const nodes = await Promise.all(['n1', 'n2', 'n3'].map((name) => openNode(name, still)));
+  const nodes = await Promise.all(['n1', 'n2', 'n3'].map((name) => openNode(name, frozenClock)));
   try {
     await connectAll(nodes);
     for (const { transport, name } of nodes) {
@@ -24,9 +24,9 @@ test('three nodes that know each other exchange messages and calls in every dire
     }
     await until('all messages', () => nodes.every(({ messages }) => messages.length === 4));
     for (const { name, messages } of nodes) {
-      const placeOf = (message: Message) => `${message.kind} ${message.from}`;
+      const sortKey = (message: Message) => `${message.kind} ${message.from}`;
       const sorted = (list: readonly Message[]) =>
-        list.toSorted((a, b) => placeOf(a).localeCompare(placeOf(b)));
+        list.toSorted((a, b) => sortKey(a).localeCompare(sortKey(b)));
       const expected = nodes
         .filter((other) => other.name !== name)
         .flatMap((other) => [

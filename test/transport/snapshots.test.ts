@@ -17,11 +17,19 @@ import {
 import type {
   IncomingSnapshot,
   SnapshotAnnouncement,
-  SnapshotEnd,
+  SnapshotSendResult,
   TransportOptions,
 } from '#transport/transport.ts';
-import { type FakePeer, linkedAs } from './fake-peer.ts';
-import { closeAll, connectAll, heartbeat, openNode, still, type TestNode, until } from './nodes.ts';
+import { connectAs, type FakePeer } from './fake-peer.ts';
+import {
+  closeAll,
+  connectAll,
+  frozenClock,
+  heartbeat,
+  openNode,
+  type TestNode,
+  until,
+} from './nodes.ts';
 
 const announcementOf = (bytes: number): SnapshotAnnouncement => ({
   formatVersion: 1,
@@ -60,7 +68,7 @@ const openReceiver = async (
           onClosed: (reason) => receiver.closed.push(reason),
         });
       },
-      ...still,
+      ...frozenClock,
       ...overrides,
     }),
     offers: [],
@@ -72,28 +80,28 @@ const openReceiver = async (
   return receiver;
 };
 
-interface Sending {
-  readonly ends: SnapshotEnd[];
+interface Transfer {
+  readonly results: SnapshotSendResult[];
   readonly reads: number[];
-  readonly giveUp: () => void;
+  readonly cancel: () => void;
 }
 
-const send = (from: TestNode, snapshot: Buffer): Sending => {
-  const ends: SnapshotEnd[] = [];
+const send = (from: TestNode, snapshot: Buffer): Transfer => {
+  const results: SnapshotSendResult[] = [];
   const reads: number[] = [];
-  const giveUp = from.transport.sendSnapshot(nodeNameFrom('b'), {
+  const cancel = from.transport.sendSnapshot(nodeNameFrom('b'), {
     announcement: announcementOf(snapshot.length),
     read: (position, bytes) => {
       reads.push(position);
       return Promise.resolve(snapshot.subarray(position, position + bytes));
     },
-    onEnd: (end) => ends.push(end),
+    onEnd: (end) => results.push(end),
   });
-  return { ends, reads, giveUp };
+  return { results, reads, cancel };
 };
 
 const openSender = async (t: TestContext, receiver: Receiver): Promise<TestNode> => {
-  const sender = await openNode('a', still);
+  const sender = await openNode('a', frozenClock);
   t.after(() => closeAll([sender]));
   await connectAll([sender, receiver.node]);
   return sender;
@@ -103,20 +111,20 @@ test('a snapshot arrives intact and both sides see it complete', async (t) => {
   const receiver = await openReceiver(t);
   const sender = await openSender(t, receiver);
   const snapshot = randomBytes(5 * snapshotChunkBytes + 17);
-  const { ends } = send(sender, snapshot);
+  const { results } = send(sender, snapshot);
   await until('all bytes', () => Buffer.concat(receiver.chunks).length === snapshot.length);
   assert.deepEqual(Buffer.concat(receiver.chunks), snapshot);
   assert.deepEqual(receiver.offers, [announcementOf(snapshot.length)]);
-  assert.deepEqual(ends, []);
+  assert.deepEqual(results, []);
   receiver.incoming?.complete();
-  await until('the end', () => ends.length > 0 && receiver.closed.length > 0);
-  assert.deepEqual(ends, [{ kind: 'complete' }]);
+  await until('the end', () => results.length > 0 && receiver.closed.length > 0);
+  assert.deepEqual(results, [{ kind: 'complete' }]);
 });
 
 test('a stalled receiver stops the transfer at the window while heartbeats continue', async (t) => {
   const receiver = await openReceiver(t, false);
   const sender = await openSender(t, receiver);
-  const { ends, reads, giveUp } = send(sender, Buffer.alloc(8 * snapshotWindowBytes));
+  const { results, reads, cancel } = send(sender, Buffer.alloc(8 * snapshotWindowBytes));
   const windowChunks = snapshotWindowBytes / snapshotChunkBytes;
   await until('the window is full', () => receiver.chunks.length === windowChunks);
   sender.transport.send([heartbeat('a', 'b', 7)]);
@@ -125,8 +133,8 @@ test('a stalled receiver stops the transfer at the window while heartbeats conti
   receiver.incoming?.acknowledge(snapshotChunkBytes);
   await until('one more', () => receiver.chunks.length === windowChunks + 1);
   assert.equal(reads.length, windowChunks + 1);
-  giveUp();
-  assert.deepEqual(ends, [{ kind: 'failed', reason: 'the snapshot transfer was cancelled' }]);
+  cancel();
+  assert.deepEqual(results, [{ kind: 'failed', reason: 'the snapshot transfer was cancelled' }]);
   await until('the receiver hears of it', () => receiver.closed.length === 1);
   assert.ok(receiver.node.transport.isUp(sender.name));
 });
@@ -150,28 +158,28 @@ test('a refusal before or during a transfer is reported to the sender once', asy
   });
   const sender = await openSender(t, receiver);
   const first = send(sender, Buffer.alloc(10));
-  await until('a refusal', () => first.ends.length > 0);
-  assert.deepEqual(first.ends, [{ kind: 'failed', reason: 'refused by the peer: no space' }]);
+  await until('a refusal', () => first.results.length > 0);
+  assert.deepEqual(first.results, [{ kind: 'failed', reason: 'refused by the peer: no space' }]);
   refuseAt = snapshotWindowBytes;
   const second = send(sender, Buffer.alloc(10 * snapshotWindowBytes));
-  await until('another', () => second.ends.length > 0);
-  assert.deepEqual(second.ends, [
+  await until('another', () => second.results.length > 0);
+  assert.deepEqual(second.results, [
     { kind: 'failed', reason: 'refused by the peer: the disk broke' },
   ]);
 });
 
 test('a snapshot to an unknown or unreachable node fails', async (t) => {
   const receiver = await openReceiver(t);
-  const sender = await openNode('a', still);
+  const sender = await openNode('a', frozenClock);
   t.after(() => closeAll([sender]));
   const unknown = send(sender, Buffer.alloc(10));
-  assert.deepEqual(unknown.ends, []);
-  await until('no address', () => unknown.ends.length > 0);
+  assert.deepEqual(unknown.results, []);
+  await until('no address', () => unknown.results.length > 0);
   await connectAll([sender, receiver.node]);
   await receiver.node.transport.close();
   const gone = send(sender, Buffer.alloc(10));
-  await until('the transfer fails', () => gone.ends.length > 0);
-  assert.equal(gone.ends[0]?.kind, 'failed');
+  await until('the transfer fails', () => gone.results.length > 0);
+  assert.equal(gone.results[0]?.kind, 'failed');
 });
 
 test('FRM-10 a concurrent second snapshot from one node is refused and the first continues', async (t) => {
@@ -181,19 +189,19 @@ test('FRM-10 a concurrent second snapshot from one node is refused and the first
   const first = send(sender, snapshot);
   await until('the first is accepted', () => receiver.chunks.length === 2);
   const second = send(sender, snapshot);
-  await until('the second is refused', () => second.ends.length > 0);
-  assert.deepEqual(second.ends, [
+  await until('the second is refused', () => second.results.length > 0);
+  assert.deepEqual(second.results, [
     { kind: 'failed', reason: 'refused by the peer: another snapshot of this node is in progress' },
   ]);
   receiver.incoming?.complete();
-  await until('the first ends', () => first.ends.length > 0);
-  assert.deepEqual(first.ends, [{ kind: 'complete' }]);
+  await until('the first ends', () => first.results.length > 0);
+  assert.deepEqual(first.results, [{ kind: 'complete' }]);
 });
 
 const offerOf = (bytes: number): Buffer => encodeSnapshotOffer(announcementOf(bytes));
 
 const snapshotPeer = (receiver: Receiver): Promise<FakePeer> =>
-  linkedAs('a', receiver.node, { connection: 'snapshot' });
+  connectAs('a', receiver.node, { connection: 'snapshot' });
 
 const hostile: Readonly<
   Record<string, { readonly reason: RegExp; readonly act: (peer: FakePeer) => void }>
@@ -299,7 +307,7 @@ test('FRM-10 a bare snapshot message is rejected on every kind of connection', a
     },
   };
   for (const connection of ['bulk', 'snapshot'] as const) {
-    const peer = await linkedAs('a', receiver.node, { connection });
+    const peer = await connectAs('a', receiver.node, { connection });
     peer.sendFrame(messageFrameKind.snapshot, encodeMessage(snapshot));
     await until('it is closed', () => peer.closed);
   }
@@ -343,16 +351,20 @@ test('progress reports only the bytes written to disk', async (t) => {
   peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(600));
   await until('the chunk', () => receiver.chunks.length === 1);
   receiver.incoming?.acknowledge(600);
-  const of = () => peer.frames.filter(({ kind }) => kind === frameKind.snapshotProgress);
-  await until('progress', () => of().length === 2);
-  assert.deepEqual(read(of()[1]?.payload ?? Buffer.alloc(0)), { received: 600, complete: false });
+  const progressFrames = () =>
+    peer.frames.filter(({ kind }) => kind === frameKind.snapshotProgress);
+  await until('progress', () => progressFrames().length === 2);
+  assert.deepEqual(read(progressFrames()[1]?.payload ?? Buffer.alloc(0)), {
+    received: 600,
+    complete: false,
+  });
 });
 
 test('accepting a snapshot after its connection has closed calls onClosed', async (t) => {
   const receiver = await openReceiver(t, false);
-  const { giveUp } = send(await openSender(t, receiver), Buffer.alloc(10));
+  const { cancel } = send(await openSender(t, receiver), Buffer.alloc(10));
   await until('it is offered', () => receiver.incoming !== undefined);
-  giveUp();
+  cancel();
   await until('it has ended', () => receiver.closed.length === 1);
   const onClosed = t.mock.fn();
   receiver.incoming?.accept({ onChunk: () => undefined, onClosed });

@@ -11,16 +11,16 @@ import { test } from 'node:test';
 import { createServer, type TlsOptions } from 'node:tls';
 import { nodeNameFrom } from '#identity/names.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';
-import { type Probed, ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
+import { type ProbeResult, ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
 import { cluster, materialOf, openNode, until } from './nodes.ts';
 
 const material = materialOf('n1');
 
-const authenticate = (
+const runProbes = (
   port: number,
   refusalTimeoutMs?: number,
   probes = new ProbeTracker(),
-): Promise<readonly Probed[]> =>
+): Promise<readonly ProbeResult[]> =>
   runTlsSelfTest({
     host: '127.0.0.1',
     port,
@@ -33,16 +33,16 @@ const authenticate = (
   });
 
 /** Long enough that no probe is repeated on a slow machine. */
-const patientMs = 60_000;
+const longTimeoutMs = 60_000;
 
-const notRefused = (probed: readonly Probed[]): readonly string[] =>
-  probed.filter(({ outcome }) => outcome !== 'refused').map(({ probe }) => probe);
+const notRefused = (results: readonly ProbeResult[]): readonly string[] =>
+  results.filter(({ outcome }) => outcome !== 'refused').map(({ probe }) => probe);
 
 test('the real peer port rejects every probe', async () => {
   const node = await openNode('n1');
   try {
-    const probed = await authenticate(node.transport.port, patientMs);
-    assert.deepEqual(probed, [
+    const results = await runProbes(node.transport.port, longTimeoutMs);
+    assert.deepEqual(results, [
       { probe: 'plain-tcp', outcome: 'refused' },
       { probe: 'no-certificate', outcome: 'refused' },
       { probe: 'foreign-certificate', outcome: 'refused' },
@@ -70,10 +70,10 @@ test('TLS-07 rejected probes are distinguished from a concurrent unauthenticated
     await once(outsider, 'connect');
     const from = `${outsider.localAddress}:${outsider.localPort}`;
     outsider.write('GET / HTTP/1.1\r\n\r\n');
-    const probed = await authenticate(port, patientMs, probes);
+    const results = await runProbes(port, longTimeoutMs, probes);
     await probes.drain();
     await until('the unauthenticated client is reported', () => outsiders.length > 0);
-    assert.deepEqual(notRefused(probed), []);
+    assert.deepEqual(notRefused(results), []);
     assert.equal(outsiders.length, 1, outsiders.join());
     assert.ok(outsiders[0]?.startsWith(from), 'with its address');
     assert.equal(probes.isRefusalOf(from), false, 'later clients are not mistaken for probes');
@@ -92,10 +92,10 @@ const withServer = async (server: Server, use: (port: number) => Promise<void>):
 };
 
 /** A peer port with weakened options that responds to every accepted client. */
-const weak = (changes: TlsOptions): Server => {
+const createWeakServer = (changes: TlsOptions): Server => {
   // A handshake timeout would look like a rejection.
-  const patient = { ...peerServerOptions(material), handshakeTimeout: 120_000 };
-  const server = createServer({ ...patient, ...changes }, (socket) => {
+  const options = { ...peerServerOptions(material), handshakeTimeout: 120_000 };
+  const server = createServer({ ...options, ...changes }, (socket) => {
     socket.on('error', () => undefined);
     socket.on('data', (bytes) => socket.write(bytes));
   });
@@ -104,24 +104,18 @@ const weak = (changes: TlsOptions): Server => {
 };
 
 test('a port that requests no certificate is detected', () =>
-  withServer(weak({ requestCert: false }), async (port) => {
-    assert.deepEqual(notRefused(await authenticate(port)), [
-      'no-certificate',
-      'foreign-certificate',
-    ]);
+  withServer(createWeakServer({ requestCert: false }), async (port) => {
+    assert.deepEqual(notRefused(await runProbes(port)), ['no-certificate', 'foreign-certificate']);
   }));
 
 test('a port that accepts any certificate is detected', () =>
-  withServer(weak({ rejectUnauthorized: false }), async (port) => {
-    assert.deepEqual(notRefused(await authenticate(port)), [
-      'no-certificate',
-      'foreign-certificate',
-    ]);
+  withServer(createWeakServer({ rejectUnauthorized: false }), async (port) => {
+    assert.deepEqual(notRefused(await runProbes(port)), ['no-certificate', 'foreign-certificate']);
   }));
 
 test('a context reloaded without a minimum TLS version is detected', () =>
-  withServer(weak({ minVersion: 'TLSv1.2', ciphers: undefined }), async (port) => {
-    assert.deepEqual(notRefused(await authenticate(port)), ['tls-1.2']);
+  withServer(createWeakServer({ minVersion: 'TLSv1.2', ciphers: undefined }), async (port) => {
+    assert.deepEqual(notRefused(await runProbes(port)), ['tls-1.2']);
   }));
 
 test('a port without TLS is detected, even if it never responds', async () => {
@@ -130,33 +124,33 @@ test('a port without TLS is detected, even if it never responds', async () => {
     socket.on('data', (bytes) => socket.write(bytes));
   });
   await withServer(echo, async (port) => {
-    assert.deepEqual(notRefused(await authenticate(port)), ['plain-tcp']);
+    assert.deepEqual(notRefused(await runProbes(port)), ['plain-tcp']);
   });
   const silent = createPlainServer((socket) => socket.on('error', () => undefined));
   await withServer(silent, async (port) => {
-    assert.equal(notRefused(await authenticate(port, 100)).length, 4);
+    assert.equal(notRefused(await runProbes(port, 100)).length, 4);
   });
 });
 
 test('a port that is slow to reject is probed again and passes', async () => {
   // Seven attempts for each of the four probes.
-  let held = 28;
+  let stallsLeft = 28;
   const slow = createPlainServer((socket) => {
     socket.on('error', () => undefined);
     // Simulates overload: the first attempts are rejected only after they have timed out.
-    if (held > 0) held -= 1;
+    if (stallsLeft > 0) stallsLeft -= 1;
     else socket.destroy();
   });
   await withServer(slow, async (port) => {
-    assert.deepEqual(notRefused(await authenticate(port, 1000)), []);
+    assert.deepEqual(notRefused(await runProbes(port, 1000)), []);
   });
-  assert.equal(held, 0);
+  assert.equal(stallsLeft, 0);
 });
 
 test('a closed port is reported as unreachable, not as refused', async () => {
   const node = await openNode('n1');
   const { port } = node.transport;
   await node.transport.close();
-  const outcomes = (await authenticate(port)).map(({ outcome }) => outcome);
+  const outcomes = (await runProbes(port)).map(({ outcome }) => outcome);
   assert.deepEqual(outcomes, ['unreachable', 'unreachable', 'unreachable', 'unreachable']);
 });

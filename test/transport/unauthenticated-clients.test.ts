@@ -35,15 +35,15 @@ const issue = (changes: Changes): PeerMaterial => ({
   ca,
 });
 const leaf = issueHostile({ authority: peerCa });
-const ofLeaf = issueHostile({ authority: leaf, subject: 'n3' });
+const issuedByLeaf = issueHostile({ authority: leaf, subject: 'n3' });
 const keyUsageOf = (bits: number, unused: number): DerValue =>
   sequence(
     objectIdentifier(oidKeyUsage),
     octetString(encodeDer(bitString(Uint8Array.of(bits), unused))),
   );
 /** keyEncipherment alone; digitalSignature with keyCertSign (RFC 5280, 4.2.1.3). */
-const enciphers = keyUsageOf(0b0010_0000, 5);
-const signsBoth = keyUsageOf(0b1000_0100, 2);
+const enciphermentOnly = keyUsageOf(0b0010_0000, 5);
+const signatureAndCertSign = keyUsageOf(0b1000_0100, 2);
 const selfSigned = foreignCertificate({ kind: 'node', cluster, name: n2 }, Date.now());
 const expired = { notBefore: daysFromNow(-9), notAfter: daysFromNow(-1) };
 const early = { notBefore: daysFromNow(1), notAfter: daysFromNow(9) };
@@ -61,16 +61,16 @@ const badClients: readonly (readonly [string, PeerMaterial, string])[] = [
   ['TLS-17 for servers only', issue({ purposes: [oidServerAuth] }), 'INVALID_PURPOSE'],
   ['TLS-17 for clients only', issue({ purposes: [oidClientAuth] }), 'wrong_purpose'],
   ['TLS-17 without a purpose', issue({ purposes: [] }), 'wrong_purpose'],
-  ['TLS-18 not for signatures', issue({ keyUsage: enciphers }), 'INVALID_PURPOSE'],
+  ['TLS-18 not for signatures', issue({ keyUsage: enciphermentOnly }), 'INVALID_PURPOSE'],
   ['TLS-19 self-signed', { ...selfSigned, ca }, 'DEPTH_ZERO_SELF_SIGNED_CERT'],
   [
     'TLS-20 issued by a leaf',
-    { ...ofLeaf, certificate: ofLeaf.certificate + leaf.certificate, ca },
+    { ...issuedByLeaf, certificate: issuedByLeaf.certificate + leaf.certificate, ca },
     'UNSPECIFIED',
   ],
   [
     'TLS-24 an authority itself',
-    issue({ isAuthority: true, keyUsage: signsBoth }),
+    issue({ isAuthority: true, keyUsage: signatureAndCertSign }),
     'certificate_authority',
   ],
   ['TLS-27 with host names only', issue({ names: namesOf(undefined) }), 'not_one_uri'],
@@ -140,12 +140,12 @@ test('TLS-09 a client without ALPN is refused before its data is read', () =>
 
 test('TLS-01 plaintext input closes the connection without application data', () =>
   withNode(async (node) => {
-    const noises = [
+    const inputs = [
       Buffer.from('GET /status HTTP/1.1\r\nHost: n1\r\n\r\n'),
       Buffer.from('ff00ff00ff00ff00ff00', 'hex'),
       Buffer.alloc(4096, 0x41),
     ];
-    for (const noise of noises) {
+    for (const input of inputs) {
       const socket = connectPlain(node.transport.port, '127.0.0.1');
       const response: Buffer[] = [];
       let closed = false;
@@ -154,12 +154,12 @@ test('TLS-01 plaintext input closes the connection without application data', ()
       socket.on('close', () => {
         closed = true;
       });
-      socket.write(noise);
+      socket.write(input);
       await until('the close', () => closed);
       const bytes = Buffer.concat(response);
       assert.ok(bytes.length === 0 || (bytes[0] === 21 && bytes.length === 7), 'an alert at most');
     }
-    await until('all are told', () => node.refused.length === noises.length);
+    await until('all are told', () => node.refused.length === inputs.length);
   }));
 
 /** The server's defect and the expected reason for rejection. */
@@ -183,27 +183,27 @@ const badServers: readonly (readonly [string, PeerMaterial, string])[] = [
 ];
 
 for (const [what, material, reason] of badServers) {
-  test(`${what}: the server is rejected`, () => dialledServer(material, reason));
+  test(`${what}: the server is rejected`, () => assertServerRejected(material, reason));
 }
 
 test('TLS-09 a server that does not select the peer protocol is rejected', () =>
-  dialledServer(issue({}), 'wrong_protocol', []));
+  assertServerRejected(issue({}), 'wrong_protocol', []));
 
 /** Asserts that a node rejects a server with this material without sending it any data. */
-async function dialledServer(
+async function assertServerRejected(
   material: PeerMaterial,
   reason: string,
   protocols: readonly string[] = ['stockade-peer/1'],
 ): Promise<void> {
   const node = await openNode('n1');
   try {
-    await dialledBy(node, material, reason, protocols);
+    await assertRejectedBy(node, material, reason, protocols);
   } finally {
     await node.transport.close();
   }
 }
 
-async function dialledBy(
+async function assertRejectedBy(
   node: TestNode,
   material: PeerMaterial,
   reason: string,
@@ -211,8 +211,8 @@ async function dialledBy(
 ): Promise<void> {
   let delivered = 0;
   // The server must not time out by itself on a slow machine.
-  const patient = { handshakeTimeout: 120_000, rejectUnauthorized: false };
-  const options = { ...peerServerOptions(material), ...patient };
+  const overrides = { handshakeTimeout: 120_000, rejectUnauthorized: false };
+  const options = { ...peerServerOptions(material), ...overrides };
   const server = createServer({ ...options, ALPNProtocols: protocols }, (socket) => {
     socket.on('data', (bytes) => {
       delivered += bytes.length;
@@ -274,7 +274,7 @@ test('REV-01 a denied node is refused in both directions before its data is read
   try {
     const accepted = await dialAs('n2', node);
     assert.equal(await accepted.reason(), 'denied: stolen', 'no hello was needed');
-    await dialledBy(node, issue({}), 'denied: stolen');
+    await assertRejectedBy(node, issue({}), 'denied: stolen');
     assert.ok(
       node.refused.length >= 2 && node.refused.every((message) => message === 'denied: stolen'),
     );

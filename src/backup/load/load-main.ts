@@ -6,7 +6,7 @@ import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import type { Method } from '#ipc/channel.ts';
-import { failureOf, serveJob } from '#ipc/job.ts';
+import { serveJob, toJobFailure } from '#ipc/job.ts';
 import { buildLoad, type LoadReply, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
 
 let cleanUp = (): void => undefined;
@@ -20,7 +20,7 @@ const serve = <Request, Value>(
   channel.serve(method, (request, reply) => {
     new Promise<Value>((resolve) => resolve(work(request))).then(
       (value) => reply({ kind: 'done', value }),
-      (error: unknown) => reply(failureOf(error)),
+      (error: unknown) => reply(toJobFailure(error)),
     );
   });
 

@@ -16,7 +16,7 @@ import { Upload } from '#db/load/upload.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openStream } from '#io/file-streams.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { failureOf, serveJob } from '#ipc/job.ts';
+import { serveJob, toJobFailure } from '#ipc/job.ts';
 
 const { files } = systemEffects;
 const cancellation = new AbortController();
@@ -68,7 +68,7 @@ const prepareFile = async (directory: string, origin: BackupOrigin): Promise<Res
 };
 
 channel.serve(fetchRestoreFile, ({ directory, origin }, reply) => {
-  work = prepareFile(directory, origin).then(reply, (error: unknown) => reply(failureOf(error)));
+  work = prepareFile(directory, origin).then(reply, (error: unknown) => reply(toJobFailure(error)));
 });
 
 channel.serve(readRestoreFile, ({ position, bytes }, reply) => {

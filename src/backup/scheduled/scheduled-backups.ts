@@ -7,7 +7,7 @@ import { processEnvironment } from '#config/process-environment.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { errorOf, type Job, startJob } from '#ipc/job.ts';
+import { type Job, jobFailureToError, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -163,7 +163,7 @@ export class ScheduledBackups {
       if (this.#job !== job) return;
       this.#job = undefined;
       if (response.kind === 'gone') this.#onFailure(new Error('the backup process exited'));
-      else if (response.reply.kind === 'failed') this.#onFailure(errorOf(response.reply));
+      else if (response.reply.kind === 'failed') this.#onFailure(jobFailureToError(response.reply));
       else this.#onSuccess(response.reply);
     });
   }

@@ -4,7 +4,7 @@
 import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
-import { failureOf, serveJob } from '#ipc/job.ts';
+import { serveJob, toJobFailure } from '#ipc/job.ts';
 import { scheduledProgress, takeScheduledBackup } from './scheduled-rpc.ts';
 import { takeBackup } from './take-backup.ts';
 
@@ -25,5 +25,5 @@ channel.serve(takeScheduledBackup, ({ task, store: settings }, reply) => {
         if (!cancellation.signal.aborted) channel.notify(scheduledProgress, progress);
       }).finally(() => store.close()),
     )
-    .then(reply, (error: unknown) => reply(failureOf(error)));
+    .then(reply, (error: unknown) => reply(toJobFailure(error)));
 });

@@ -14,7 +14,7 @@ import {
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { report, stopRequest } from '#cli/process-io.ts';
-import { memberFromText } from '#cluster/bootstrap/introduction.ts';
+import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
@@ -27,7 +27,7 @@ import { admitJoiningNodes } from './online-admit.ts';
 
 /** Admits a node that has its certificates already, which needs no CA key. */
 const admitNode = async (input: CommandInput): Promise<number> => {
-  const member = memberFromText(input.text('node'));
+  const member = parseMemberArgument(input.text('node'));
   if (member === undefined || input.args.length > 0) {
     throw new CodedError('usage', '--node takes one value: NAME,ADDRESS,URL,STORE,KEY', {
       hint: 'Start the new node with cluster.bootstrapExpect, and copy the command that it prints.',

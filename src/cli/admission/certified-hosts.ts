@@ -6,7 +6,7 @@ import { hostsFrom } from '#certs-tool/x509/host.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 
 export const hostsOption: CommandOption = {
   name: 'hosts',
@@ -38,7 +38,7 @@ const canonical = (host: string): string =>
 
 const hostsOf = ({ peerAddress, apiUrl }: Addresses): readonly string[] =>
   [peerAddress, apiUrl.replace(/^https:\/\//, '')].map((address) => {
-    const place = hostPortFrom(address);
+    const place = parseHostPort(address);
     if (place !== undefined) return place.host;
     throw new CodedError('bad_request', `${JSON.stringify(address)} is not a valid address`, {
       hint: 'Create the request again with "stockade join".',

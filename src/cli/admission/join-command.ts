@@ -7,9 +7,9 @@ import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { dataOption, httpPortOption, peerPortOption } from '#cli/cluster/options.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { report } from '#cli/process-io.ts';
-import { type Joined, joinCluster } from '#cluster/join/join-client.ts';
+import { type JoinResult, joinCluster } from '#cluster/join/join-client.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
-import { type JoinToken, requireUnexpired, tokenFrom } from '#cluster/join/token.ts';
+import { type JoinToken, parseJoinToken, requireUnexpired } from '#cluster/join/token.ts';
 import { probeBytes, tokenTextBytesMax } from '#cluster/limits.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -17,7 +17,7 @@ import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
-import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
@@ -35,7 +35,7 @@ const effects = { files: systemFiles, random: cryptoRandom };
 const run = async (input: CommandInput): Promise<number> => {
   if (input.given('prepare')) return prepareOfflineJoin(input, effects);
   if (input.given('certificate')) return completeOfflineJoin(input, effects);
-  const token = tokenFrom(await tokenLine(input));
+  const token = parseJoinToken(await tokenLine(input));
   const root = resolve(input.text('data'));
   requireNoNode(root, systemFiles);
   requireUnexpired(token, systemClock.wallMs());
@@ -73,8 +73,8 @@ const tokenLine = async (input: CommandInput): Promise<string> => {
 /** The default for `--advertise`: the local address of a connection to the cluster. */
 const ownAddress = async (token: JoinToken): Promise<string> => {
   for (const address of token.addresses) {
-    const place = hostPortFrom(address);
-    const [host] = place === undefined ? [] : await addressesOf(place.host);
+    const place = parseHostPort(address);
+    const [host] = place === undefined ? [] : await resolveHost(place.host);
     const own =
       place === undefined || host === undefined ? undefined : await localEnd(host, place.port);
     if (own !== undefined) return own;
@@ -107,7 +107,7 @@ const becomeMember = async (
   token: JoinToken,
   addresses: NodeAddresses,
   { store, peerKey, httpsKey }: JoiningDirectory,
-): Promise<Joined> => {
+): Promise<JoinResult> => {
   const { name, cluster } = token;
   const nowMs = systemClock.wallMs();
   const identity = { kind: 'node', cluster, name } as const;

@@ -11,7 +11,7 @@ import {
 } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 
 /** Addresses of one node, and the hosts its certificates name. */
 export interface NodeAddresses {
@@ -40,7 +40,7 @@ const listenHostOf = (host: string): string => {
  */
 export const nodeAddresses = (host: string, httpPort: number, peerPort: number): NodeAddresses => {
   const addressOf = (port: number): string => addressText({ host, port });
-  if (hostPortFrom(addressOf(peerPort)) === undefined) {
+  if (parseHostPort(addressOf(peerPort)) === undefined) {
     throw new CodedError(
       'config_invalid',
       `${JSON.stringify(host)} is not a host name or address`,

@@ -9,11 +9,11 @@ import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { report } from '#cli/process-io.ts';
 import {
+  formatOfflineAdmission,
   type OfflineAdmission,
   type OfflineRequest,
-  offlineAdmissionFrom,
-  offlineAdmissionText,
-  offlineRequestFrom,
+  parseOfflineAdmission,
+  parseOfflineRequest,
 } from '#cluster/join/offline-files.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -22,7 +22,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
-  type AdminOfflineJoined,
+  type AdminOfflineJoinResult,
   adminAdmitOffline,
   adminStatus,
   type SignedCertificates,
@@ -54,7 +54,7 @@ export const admitOffline = async (
   { data, authority, passphrase }: OfflineAdmitOptions,
 ): Promise<number> => {
   const path = resolve(input.text('request'));
-  const request = offlineRequestFrom(path, readPublicText(path, systemFiles));
+  const request = parseOfflineRequest(path, readPublicText(path, systemFiles));
   const out = resolve(input.given('out') ? input.text('out') : `${request.name}.admission`);
   requireReplaceable(out, request);
   const keyPin = requestedPin(request);
@@ -136,7 +136,7 @@ const requireReplaceable = (out: string, { name, cluster }: OfflineRequest): voi
 
 const admissionIn = (path: string): OfflineAdmission | undefined => {
   try {
-    return offlineAdmissionFrom(path, readPublicText(path, systemFiles));
+    return parseOfflineAdmission(path, readPublicText(path, systemFiles));
   } catch {
     return undefined;
   }
@@ -184,9 +184,9 @@ const writeAdmission = (
   path: string,
   { name, cluster }: OfflineRequest,
   signed: SignedCertificates,
-  given: AdminOfflineJoined,
+  given: AdminOfflineJoinResult,
 ): void => {
-  const text = offlineAdmissionText({ name, cluster, ...signed, ...given });
+  const text = formatOfflineAdmission({ name, cluster, ...signed, ...given });
   const effects = { files: systemFiles, random: cryptoRandom };
   writeFileAtomically({ path, content: Buffer.from(text) }, effects);
 };

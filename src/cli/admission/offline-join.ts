@@ -11,10 +11,10 @@ import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { report } from '#cli/process-io.ts';
 import {
+  formatOfflineRequest,
   type OfflineRequest,
-  offlineAdmissionFrom,
-  offlineRequestFrom,
-  offlineRequestText,
+  parseOfflineAdmission,
+  parseOfflineRequest,
 } from '#cluster/join/offline-files.ts';
 import { identityFileName, parseIdentity } from '#data-directory/identity-file.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
@@ -22,7 +22,7 @@ import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
@@ -74,7 +74,7 @@ export const prepareOfflineJoin = async (
     ...requests,
   };
   const path = requestFile(root, name);
-  put(path, offlineRequestText(request));
+  put(path, formatOfflineRequest(request));
   put(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
   put(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
   report(`key fingerprint of this node: ${fingerprintOf(pinOf(joining))}`);
@@ -96,7 +96,7 @@ export const completeOfflineJoin = async (
 ): Promise<number> => {
   const root = resolve(input.text('data'));
   const path = resolve(input.text('certificate'));
-  const admission = offlineAdmissionFrom(path, readPrivateText(path, effects.files));
+  const admission = parseOfflineAdmission(path, readPrivateText(path, effects.files));
   const joining = openPrepared(root, effects);
   const { request } = joining;
   for (const [what, own, given] of [
@@ -149,9 +149,9 @@ const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
   }
   const identity = parseIdentity(identityPath, readPrivateText(identityPath, files));
   const path = requestFile(root, identity.name);
-  const request = offlineRequestFrom(path, readPublicText(path, files));
-  const peer = hostPortFrom(request.peerAddress);
-  const api = hostPortFrom(request.apiUrl.slice('https://'.length));
+  const request = parseOfflineRequest(path, readPublicText(path, files));
+  const peer = parseHostPort(request.peerAddress);
+  const api = parseHostPort(request.apiUrl.slice('https://'.length));
   if (peer === undefined || api === undefined) {
     throw new CodedError('config_invalid', `${path} contains an invalid address`, {
       hint: 'Run `stockade join --prepare` again.',

@@ -5,8 +5,8 @@ import { randomBytes } from 'node:crypto';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
 import { report, type StopRequest } from '#cli/process-io.ts';
-import { grantKeyFrom } from '#cluster/join/grant-key.ts';
-import { tokenText } from '#cluster/join/token.ts';
+import { deriveGrantKey } from '#cluster/join/grant-key.ts';
+import { formatJoinToken } from '#cluster/join/token.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import {
@@ -106,14 +106,14 @@ const openGrants = async (
     ttlMs,
     grants: seeds.map(({ name, seed }) => ({
       name,
-      publicKey: grantKeyFrom(seed).publicKey,
+      publicKey: deriveGrantKey(seed).publicKey,
       readReplica,
     })),
   });
   const caPin = authorityPin(authority);
   for (const { name, seed } of seeds) {
     const { cluster } = authority;
-    const token = tokenText({ name, cluster, caPin, seed, expiresMs, addresses: [address] });
+    const token = formatJoinToken({ name, cluster, caPin, seed, expiresMs, addresses: [address] });
     process.stdout.write(`stockade join ${token}\n`);
   }
   report(

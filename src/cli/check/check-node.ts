@@ -21,9 +21,9 @@ import { recoverSegments } from '#log/recover-log.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import {
-  ageOf,
   type CertificateExpiry,
-  endText,
+  describeExpiry,
+  expiryStateOf,
   httpsExpiries,
   peerExpiries,
 } from '#tls/certificate-expiry.ts';
@@ -76,11 +76,11 @@ const runCheck = <T>(
 };
 
 const endLine = (end: CertificateExpiry, nowMs: number): CheckLine => {
-  const isGood = ageOf(end, nowMs) === 'good';
+  const isGood = expiryStateOf(end, nowMs) === 'good';
   return {
     what: 'certificate end',
     state: isGood ? 'ok' : 'soon',
-    detail: endText(end, nowMs),
+    detail: describeExpiry(end, nowMs),
     hint: isGood
       ? ''
       : 'Renew it with `stockade-certs renew` where the CA keys are; a CA with `stockade-certs rotate`.',

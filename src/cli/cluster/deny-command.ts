@@ -12,7 +12,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { type AdminDeny, adminDeny } from '#ipc/admin-rpc.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
-import { canonicalSerial, marksOf } from '#tls/deny-list.ts';
+import { canonicalSerial, certificateIdOf } from '#tls/deny-list.ts';
 import { openAdminClient } from './admin-client.ts';
 import { dataDirectoryFrom } from './node-directory.ts';
 import { dataOption, parseNodeName } from './options.ts';
@@ -94,7 +94,7 @@ const deniableOf = (certificate: X509Certificate, path: string, cluster: Cluster
     );
   }
   const pin = identity.kind === 'node' ? { keyPin: keyPinOf(certificate) } : {};
-  return { name: '', ...marksOf(certificate), ...pin };
+  return { name: '', ...certificateIdOf(certificate), ...pin };
 };
 
 const reasonFrom = (input: CommandInput): string => {

@@ -41,14 +41,14 @@ export interface AddressRefreshContext {
 
 export class AddressRefresh {
   readonly #context: AddressRefreshContext;
-  readonly #run: string;
+  readonly #runId: string;
   #timer: NodeJS.Timeout;
   #closed = false;
-  #failure = '';
+  #lastFailure = '';
 
   constructor(context: AddressRefreshContext) {
     this.#context = context;
-    this.#run = Buffer.from(context.random.bytes(16)).toString('hex');
+    this.#runId = Buffer.from(context.random.bytes(16)).toString('hex');
     this.#timer = setTimeout(() => void this.#poll(), firstPollMs);
   }
 
@@ -59,8 +59,8 @@ export class AddressRefresh {
 
   /** Responds to an incoming introduction. */
   respond(socket: IntroductionSocket, authenticated: AuthenticatedNode): void {
-    respondToIntroduction(socket, authenticated, (met) => {
-      const nonMemberReason = this.#checkMember(met, authenticated);
+    respondToIntroduction(socket, authenticated, (contact) => {
+      const nonMemberReason = this.#checkMember(contact, authenticated);
       return this.#introduction(nonMemberReason);
     });
   }
@@ -92,7 +92,7 @@ export class AddressRefresh {
       storeId,
       peerAddress,
       apiUrl,
-      run: this.#run,
+      run: this.#runId,
       stage: members.all.length === 0 ? 'joining' : 'member',
       expect: 0,
       seen: [],
@@ -111,15 +111,15 @@ export class AddressRefresh {
         this.#context.requestAddresses();
         const cluster: ClusterId = identity.cluster;
         const round = await contactAll(discovery, this.#introduction(''), { cluster, material });
-        for (const met of round.met) {
-          if (met.introduction.run !== this.#run) this.#checkMember(met, met);
+        for (const contact of round.contacts) {
+          if (contact.introduction.run !== this.#runId) this.#checkMember(contact, contact);
         }
       } else await discovery.targets();
-      this.#failure = '';
+      this.#lastFailure = '';
     } catch (error) {
       const failure = error instanceof Error ? error.message : String(error);
-      if (failure !== this.#failure) log.warn({ failure }, 'discovery failed');
-      this.#failure = failure;
+      if (failure !== this.#lastFailure) log.warn({ failure }, 'discovery failed');
+      this.#lastFailure = failure;
     }
     if (!this.#closed) this.#timer = setTimeout(() => void this.#poll(), pollIntervalMs);
   }

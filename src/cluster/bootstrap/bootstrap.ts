@@ -25,7 +25,7 @@ import {
   initialMemberOf,
   isReleased,
   obstacleText,
-  othersOf,
+  otherNodesOf,
   type View,
 } from './initial-configuration.ts';
 import { type InitialMember, type Introduction, ownInitialMember } from './introduction.ts';
@@ -37,11 +37,11 @@ import {
   respondToIntroduction,
 } from './introduction-exchange.ts';
 
-const roundEveryMs = 500;
+const roundIntervalMs = 500;
 /** How often an unchanged reason for waiting is logged. */
 const logRepeatMs = 30_000;
 /** No commitment is made from a view older than this. */
-const viewMsMax = 10_000;
+const viewAgeMsMax = 10_000;
 
 export interface BootstrapOptions {
   readonly config: NodeConfig;
@@ -62,9 +62,9 @@ export interface BootstrapOptions {
 export const formCluster = async (
   options: BootstrapOptions,
 ): Promise<readonly MemberRecord[] | undefined> => {
-  const bootstrapping = new Bootstrap(options);
+  const bootstrap = new Bootstrap(options);
   const { config, identity, material, effects, log } = options;
-  const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
+  const throttledLog = new ThrottledLog(log, () => effects.clock.monotonicMs());
   const listener: PeerListener = await openPeerListener({
     ...config.peer.listen,
     cluster: identity.cluster,
@@ -74,17 +74,17 @@ export const formCluster = async (
       socket.destroy();
     },
     onIntroduction: (socket, authenticated) => {
-      respondToIntroduction(socket, authenticated, (met) => bootstrapping.respond(met));
+      respondToIntroduction(socket, authenticated, (contact) => bootstrap.respond(contact));
     },
     onRefused: (address, reason, cause) => {
-      throttled.warn(cause, { address, reason }, 'a connection to the peer port was refused');
+      throttledLog.warn(cause, { address, reason }, 'a connection to the peer port was refused');
     },
     storeId: identity.store,
   });
   try {
-    return await bootstrapping.run();
+    return await bootstrap.run();
   } finally {
-    bootstrapping.end();
+    bootstrap.stop();
     await listener.close();
   }
 };
@@ -92,13 +92,13 @@ export const formCluster = async (
 class Bootstrap {
   readonly #options: BootstrapOptions;
   readonly #self: InitialMember;
-  readonly #run: string;
+  readonly #runId: string;
   #commitment: Commitment | undefined;
   #view: View;
   #viewMs = Number.NEGATIVE_INFINITY;
   /** Digest of the initial configuration that this node is proposing, or empty. */
   #proposal = '';
-  #ended = false;
+  #stopped = false;
   #lastReason = '';
   #lastLoggedMs = Number.NEGATIVE_INFINITY;
 
@@ -106,14 +106,14 @@ class Bootstrap {
     const { config, identity, effects, material } = options;
     this.#options = options;
     this.#self = ownInitialMember(config, identity, material());
-    this.#run = Buffer.from(effects.random.bytes(16)).toString('hex');
+    this.#runId = Buffer.from(effects.random.bytes(16)).toString('hex');
     this.#commitment = readCommitment(config.node.data, effects.files);
-    this.#view = this.#viewOf([], ['discovery has not run yet'], this.#commitment);
+    this.#view = this.#createView([], ['discovery has not run yet'], this.#commitment);
   }
 
   /** Stops making commitments. */
-  end(): void {
-    this.#ended = true;
+  stop(): void {
+    this.#stopped = true;
   }
 
   async run(): Promise<readonly MemberRecord[] | undefined> {
@@ -125,7 +125,7 @@ class Bootstrap {
         case 'refuse':
           throw new CodedError('config_invalid', decision.reason, { hint: decision.hint });
         case 'follow': {
-          const seeds = othersOf(this.#view).map(initialMemberOf);
+          const seeds = otherNodesOf(this.#view).map(initialMemberOf);
           writeMemberList(config.node.data, seedsFileName, seeds, effects);
           log.info({ by: decision.by }, 'the cluster exists, and this node is a member');
           return undefined;
@@ -145,20 +145,20 @@ class Bootstrap {
           this.#logWaiting(decision.reason);
           break;
       }
-      await new Promise((resolve) => setTimeout(resolve, roundEveryMs));
+      await new Promise((resolve) => setTimeout(resolve, roundIntervalMs));
     }
   }
 
   /** Responds to an introduction. A commitment is persisted before it is reported. */
-  respond(met: Contact): Introduction {
-    if (met.introduction.commitRequest !== '') this.#maybeCommit(met);
+  respond(contact: Contact): Introduction {
+    if (contact.introduction.commitRequest !== '') this.#maybeCommit(contact);
     return this.#introduction('');
   }
 
   #maybeCommit({ name, keyPin, introduction }: Contact): void {
     const { effects, config, log } = this.#options;
-    if (this.#ended || this.#proposal !== '') return;
-    if (effects.clock.monotonicMs() - this.#viewMs > viewMsMax) return;
+    if (this.#stopped || this.#proposal !== '') return;
+    if (effects.clock.monotonicMs() - this.#viewMs > viewAgeMsMax) return;
     const decision = decide(this.#view);
     if (decision.kind !== 'agree' || decision.digest !== introduction.commitRequest) return;
     const { creator } = decision;
@@ -179,29 +179,29 @@ class Bootstrap {
     const { discovery, effects, config, identity, material } = this.#options;
     // Only responses requested after a commitment was made can release it.
     const commitment = this.#commitment;
-    const { met, failures } = await contactAll(discovery, this.#introduction(''), {
+    const { contacts, failures } = await contactAll(discovery, this.#introduction(''), {
       cluster: identity.cluster,
       material,
     });
     if (
       commitment !== undefined &&
       commitment === this.#commitment &&
-      isReleased(commitment, met)
+      isReleased(commitment, contacts)
     ) {
       removeCommitment(config.node.data, effects.files);
       this.#commitment = undefined;
     }
-    this.#view = this.#viewOf(met, failures, this.#commitment);
+    this.#view = this.#createView(contacts, failures, this.#commitment);
     this.#viewMs = effects.clock.monotonicMs();
   }
 
-  #viewOf(
-    met: readonly LocatedContact[],
+  #createView(
+    contacts: readonly LocatedContact[],
     failures: readonly string[],
     commitment: Commitment | undefined,
   ): View {
     const { bootstrapExpect: expect } = this.#options.config.cluster;
-    return { self: this.#self, run: this.#run, expect, met, failures, commitment };
+    return { self: this.#self, run: this.#runId, expect, contacts, failures, commitment };
   }
 
   #introduction(commitRequest: string): Introduction {
@@ -210,10 +210,10 @@ class Bootstrap {
       storeId,
       peerAddress,
       apiUrl,
-      run: this.#run,
+      run: this.#runId,
       stage: 'forming',
       expect: this.#view.expect,
-      seen: [this.#self, ...othersOf(this.#view).map(initialMemberOf)],
+      seen: [this.#self, ...otherNodesOf(this.#view).map(initialMemberOf)],
       obstacle: obstacleText({ ...this.#view, commitment: this.#commitment }),
       commitment: this.#commitment?.proposal ?? '',
       proposal: this.#proposal,
@@ -228,15 +228,15 @@ class Bootstrap {
     digest: string,
   ): Promise<string | undefined> {
     this.#proposal = digest;
-    const promises = await Promise.all(
+    const failures = await Promise.all(
       initialMembers
         .filter(({ name }) => name !== this.#self.name)
         .map((initialMember) => this.#requestCommitment(initialMember, digest)),
     );
-    const missing = promises.find((reason) => reason !== undefined);
-    if (missing === undefined) return this.#claim(initialMembers, digest);
+    const failure = failures.find((reason) => reason !== undefined);
+    if (failure === undefined) return this.#claim(initialMembers, digest);
     this.#proposal = '';
-    return missing;
+    return failure;
   }
 
   async #requestCommitment(
@@ -245,18 +245,21 @@ class Bootstrap {
   ): Promise<string | undefined> {
     const { identity, material } = this.#options;
     const { name, keyPin, storeId } = initialMember;
-    const address = this.#view.met.find((met) => met.name === name)?.at;
+    const address = this.#view.contacts.find((contact) => contact.name === name)?.resolvedAddress;
     if (address === undefined) return `${name} has no address`;
     const context = { cluster: identity.cluster, material };
-    const met = await exchangeIntroductions(
+    const contact = await exchangeIntroductions(
       address.host,
       address.port,
       this.#introduction(digest),
       context,
     );
-    if (typeof met === 'string') return `${name} did not commit to the bootstrap: ${met}`;
-    const same = met.name === name && met.keyPin === keyPin && met.introduction.storeId === storeId;
-    if (same && met.introduction.commitment === digest) return undefined;
+    if (typeof contact === 'string') return `${name} did not commit to the bootstrap: ${contact}`;
+    const isSameNode =
+      contact.name === name &&
+      contact.keyPin === keyPin &&
+      contact.introduction.storeId === storeId;
+    if (isSameNode && contact.introduction.commitment === digest) return undefined;
     return `${name} has not committed to the bootstrap yet`;
   }
 
@@ -266,18 +269,18 @@ class Bootstrap {
     digest: string,
   ): Promise<string | undefined> {
     const names = initialMembers.map(({ name }) => name).join(', ');
-    const wanted = `${digest} ${names}`;
-    let stored: string;
+    const ownClaim = `${digest} ${names}`;
+    let storedClaim: string;
     try {
-      stored = await this.#options.discovery.claim(wanted);
+      storedClaim = await this.#options.discovery.claim(ownClaim);
     } catch (error) {
       this.#proposal = '';
       return `cannot write the bootstrap key: ${error instanceof Error ? error.message : 'unknown error'}`;
     }
-    if (stored === wanted) return undefined;
+    if (storedClaim === ownClaim) return undefined;
     throw new CodedError(
       'config_invalid',
-      `a cluster was already bootstrapped with other members: ${stored.replace(/^\S+ /, '').slice(0, 200)}`,
+      `a cluster was already bootstrapped with other members: ${storedClaim.replace(/^\S+ /, '').slice(0, 200)}`,
       {
         hint: 'Join that cluster with a token. If it no longer exists, delete the key `bootstrap` from the discovery store.',
       },

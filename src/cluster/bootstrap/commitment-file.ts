@@ -19,14 +19,14 @@ const fileName = 'bootstrap-commitment.json';
 export const readCommitment = (directory: string, files: FileSystem): Commitment | undefined => {
   const path = join(directory, fileName);
   if (files.status(path) === undefined) return undefined;
-  const commitment = commitmentFrom(readPrivateText(path, files));
+  const commitment = parseCommitment(readPrivateText(path, files));
   if (commitment !== undefined) return commitment;
   throw new CodedError('data_directory_foreign', `${path} cannot be read`, {
     hint: 'If no cluster was formed with this node, give it an empty data directory.',
   });
 };
 
-const commitmentFrom = (text: string): Commitment | undefined => {
+const parseCommitment = (text: string): Commitment | undefined => {
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -35,8 +35,10 @@ const commitmentFrom = (text: string): Commitment | undefined => {
   }
   if (typeof value !== 'object' || value === null) return undefined;
   const { version, proposal, creator, creatorStoreId }: Record<string, unknown> = { ...value };
-  const texts = [proposal, creator, creatorStoreId].every((field) => typeof field === 'string');
-  if (version !== formatVersion || !texts) return undefined;
+  const hasStringFields = [proposal, creator, creatorStoreId].every(
+    (field) => typeof field === 'string',
+  );
+  if (version !== formatVersion || !hasStringFields) return undefined;
   return {
     proposal: String(proposal),
     creator: String(creator),

@@ -2,7 +2,7 @@
 // expected number of nodes must have found each other, every discovered address must have
 // responded, and each node must have durably committed to the same configuration. The node with the
 // smallest name then creates the cluster. No I/O.
-import { configurationDigest, type InitialMember, memberText } from './introduction.ts';
+import { configurationDigest, formatMemberArgument, type InitialMember } from './introduction.ts';
 import type { Contact, LocatedContact } from './introduction-exchange.ts';
 
 /** A node's persisted commitment to one initial configuration. */
@@ -19,7 +19,7 @@ export interface View {
   readonly self: InitialMember;
   readonly run: string;
   readonly expect: number;
-  readonly met: readonly LocatedContact[];
+  readonly contacts: readonly LocatedContact[];
   /** One message for each address that did not respond. */
   readonly failures: readonly string[];
   readonly commitment: Commitment | undefined;
@@ -44,8 +44,11 @@ const wait = (reason: string): Decision => ({ kind: 'wait', reason });
 const refuse = (reason: string, hint: string): Decision => ({ kind: 'refuse', reason, hint });
 
 /** The other nodes, deduplicated because a node may respond at several addresses. */
-export const othersOf = ({ met, run }: Pick<View, 'met' | 'run'>): readonly LocatedContact[] => {
-  const byRun = new Map(met.map((node) => [node.introduction.run, node]));
+export const otherNodesOf = ({
+  contacts,
+  run,
+}: Pick<View, 'contacts' | 'run'>): readonly LocatedContact[] => {
+  const byRun = new Map(contacts.map((node) => [node.introduction.run, node]));
   byRun.delete(run);
   return [...byRun.values()];
 };
@@ -59,34 +62,35 @@ export const initialMemberOf = ({ name, keyPin, introduction }: Contact): Initia
   apiUrl: introduction.apiUrl,
 });
 
-export const decide = (view: View): Decision => obstacleTo(view) ?? agreed(view, othersOf(view));
+export const decide = (view: View): Decision =>
+  findObstacle(view) ?? checkAgreement(view, otherNodesOf(view));
 
 /** What prevents a bootstrap from this node's point of view. */
-const obstacleTo = (view: View): Decision | undefined => {
-  const others = othersOf(view);
+const findObstacle = (view: View): Decision | undefined => {
+  const others = otherNodesOf(view);
   return (
-    duplicateNames(view, others) ??
-    existing(view, others) ??
-    contradiction(view, others) ??
-    incomplete(view, others) ??
-    conflictingCommitment(view, others)
+    checkDuplicateNames(view, others) ??
+    checkExistingCluster(view, others) ??
+    checkExpectedCount(view, others) ??
+    checkAllFound(view, others) ??
+    checkOwnCommitment(view, others)
   );
 };
 
 /** The obstacle as reported to other nodes, or empty if there is none. */
 export const obstacleText = (view: View): string => {
-  const obstacle = obstacleTo(view);
+  const obstacle = findObstacle(view);
   return obstacle === undefined || !('reason' in obstacle) ? '' : obstacle.reason.slice(0, 400);
 };
 
-const duplicateNames = (
+const checkDuplicateNames = (
   { self }: View,
   others: readonly LocatedContact[],
 ): Decision | undefined => {
-  const own = others.find(({ name }) => name === self.name);
-  if (own !== undefined) {
+  const duplicateOfSelf = others.find(({ name }) => name === self.name);
+  if (duplicateOfSelf !== undefined) {
     return refuse(
-      `another process is ${self.name} too, at ${own.address}`,
+      `another process is ${self.name} too, at ${duplicateOfSelf.address}`,
       'Stop one of them. Each node needs its own name and a data directory that is not a copy.',
     );
   }
@@ -102,19 +106,25 @@ const duplicateNames = (
 };
 
 /** Prevents bootstrapping an existing cluster a second time. */
-const existing = ({ self }: View, others: readonly LocatedContact[]): Decision | undefined => {
+const checkExistingCluster = (
+  { self }: View,
+  others: readonly LocatedContact[],
+): Decision | undefined => {
   const members = others.filter(({ introduction }) => introduction.stage === 'member');
-  const host = members.find(({ introduction }) => introduction.nonMemberReason === '');
-  if (host !== undefined) return { kind: 'follow', by: host.name };
+  const acceptingMember = members.find(({ introduction }) => introduction.nonMemberReason === '');
+  if (acceptingMember !== undefined) return { kind: 'follow', by: acceptingMember.name };
   const [member] = members;
   if (member === undefined) return undefined;
   return refuse(
     `${member.name} at ${member.address} is a member of a cluster already, and not with this node: ${member.introduction.nonMemberReason}`,
-    `If that cluster is obsolete, stop ${member.name} and empty its data directory. To join it, run this on a voter and start this node again: stockade admit --node '${memberText(self)}'`,
+    `If that cluster is obsolete, stop ${member.name} and empty its data directory. To join it, run this on a voter and start this node again: stockade admit --node '${formatMemberArgument(self)}'`,
   );
 };
 
-const contradiction = (view: View, others: readonly LocatedContact[]): Decision | undefined => {
+const checkExpectedCount = (
+  view: View,
+  others: readonly LocatedContact[],
+): Decision | undefined => {
   const { self, expect } = view;
   const bootstrapping = others.filter(({ introduction }) => introduction.stage === 'forming');
   const other = bootstrapping.find(({ introduction }) => introduction.expect !== expect);
@@ -134,22 +144,22 @@ const contradiction = (view: View, others: readonly LocatedContact[]): Decision 
   return undefined;
 };
 
-const incomplete = (view: View, others: readonly LocatedContact[]): Decision | undefined => {
+const checkAllFound = (view: View, others: readonly LocatedContact[]): Decision | undefined => {
   const joining = others.find(({ introduction }) => introduction.stage === 'joining');
   if (joining !== undefined) return wait(`${joining.name} waits for its cluster`);
   const missing = view.expect - others.length - 1;
   if (missing > 0) {
     const names = [view.self.name, ...others.map(({ name }) => name)].sort().join(', ');
-    const where = view.failures.length === 0 ? '' : `; ${view.failures.join('; ')}`;
-    return wait(`${missing} of ${view.expect} nodes missing, met: ${names}${where}`);
+    const details = view.failures.length === 0 ? '' : `; ${view.failures.join('; ')}`;
+    return wait(`${missing} of ${view.expect} nodes missing, met: ${names}${details}`);
   }
-  const [failures] = view.failures;
-  if (failures === undefined) return undefined;
-  return wait(`found ${view.expect} nodes, but an address is still unchecked: ${failures}`);
+  const [failure] = view.failures;
+  if (failure === undefined) return undefined;
+  return wait(`found ${view.expect} nodes, but an address is still unchecked: ${failure}`);
 };
 
 /** A commitment holds until its creator reports that it has abandoned that configuration. */
-const conflictingCommitment = (
+const checkOwnCommitment = (
   { commitment, self }: View,
   others: readonly LocatedContact[],
 ): Decision | undefined => {
@@ -161,7 +171,7 @@ const conflictingCommitment = (
   );
 };
 
-const agreed = ({ self }: View, others: readonly LocatedContact[]): Decision => {
+const checkAgreement = ({ self }: View, others: readonly LocatedContact[]): Decision => {
   const initialMembers = [self, ...others.map(initialMemberOf)].sort((a, b) =>
     a.name < b.name ? -1 : 1,
   );
@@ -175,19 +185,19 @@ const agreed = ({ self }: View, others: readonly LocatedContact[]): Decision => 
   }
   const blocked = others.find(({ introduction }) => introduction.obstacle !== '');
   if (blocked !== undefined) return wait(`${blocked.name} waits: ${blocked.introduction.obstacle}`);
-  const bound = others.find(
+  const committedElsewhere = others.find(
     ({ introduction }) => introduction.commitment !== '' && introduction.commitment !== digest,
   );
-  if (bound !== undefined)
-    return wait(`${bound.name} committed to a different initial configuration`);
+  if (committedElsewhere !== undefined)
+    return wait(`${committedElsewhere.name} committed to a different initial configuration`);
   return creator.name === self.name
     ? { kind: 'create', initialMembers, digest }
     : { kind: 'agree', creator, digest };
 };
 
 /** Whether the creator, with the same store ID, no longer proposes the committed configuration. */
-export const isReleased = (commitment: Commitment, met: readonly Contact[]): boolean =>
-  met.some(
+export const isReleased = (commitment: Commitment, contacts: readonly Contact[]): boolean =>
+  contacts.some(
     ({ name, introduction }) =>
       name === commitment.creator &&
       introduction.storeId === commitment.creatorStoreId &&

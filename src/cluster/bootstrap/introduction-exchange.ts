@@ -34,7 +34,7 @@ export interface LocatedContact extends Contact {
   /** The address as configured or discovered, for messages. */
   readonly address: string;
   /** The resolved address that responded. */
-  readonly at: HostPort;
+  readonly resolvedAddress: HostPort;
 }
 
 export interface ExchangeContext {
@@ -46,13 +46,13 @@ export interface ExchangeContext {
 export const exchangeIntroductions = (
   host: string,
   port: number,
-  own: Introduction,
+  ownIntroduction: Introduction,
   { cluster, material }: ExchangeContext,
 ): Promise<Contact | string> =>
   new Promise((resolve) => {
     const socket = connect({ ...introductionDialOptions(material()), host, port });
     let reason = 'the connection closed without a response';
-    const overdue = setTimeout(() => {
+    const timer = setTimeout(() => {
       reason = 'timed out';
       socket.destroy();
     }, exchangeTimeoutMs);
@@ -64,7 +64,7 @@ export const exchangeIntroductions = (
         : (error.code ?? error.message);
     });
     socket.once('close', () => {
-      clearTimeout(overdue);
+      clearTimeout(timer);
       resolve(reason);
     });
     socket.once('secureConnect', () => {
@@ -75,7 +75,7 @@ export const exchangeIntroductions = (
         return;
       }
       authenticated = peer;
-      socket.write(frameOf(introductionFrame, encodeIntroduction(own)));
+      socket.write(frameOf(introductionFrame, encodeIntroduction(ownIntroduction)));
     });
     readOneFrame(
       socket,
@@ -86,8 +86,8 @@ export const exchangeIntroductions = (
         else resolve({ name: authenticated.name, keyPin: authenticated.keyPin, introduction });
         socket.destroy();
       },
-      (what) => {
-        reason = what;
+      (problem) => {
+        reason = problem;
         socket.destroy();
       },
     );
@@ -97,11 +97,11 @@ export const exchangeIntroductions = (
 export const respondToIntroduction = (
   socket: IntroductionSocket,
   { name, keyPin }: AuthenticatedNode,
-  respond: (met: Contact) => Introduction,
+  respond: (contact: Contact) => Introduction,
 ): void => {
-  const overdue = setTimeout(() => socket.destroy(), exchangeTimeoutMs);
+  const timer = setTimeout(() => socket.destroy(), exchangeTimeoutMs);
   socket.on('error', () => undefined);
-  socket.once('close', () => clearTimeout(overdue));
+  socket.once('close', () => clearTimeout(timer));
   readOneFrame(
     socket,
     (payload) => {
@@ -135,8 +135,8 @@ const readOneFrame = (
   });
 };
 
-export interface Round {
-  readonly met: readonly LocatedContact[];
+export interface IntroductionRound {
+  readonly contacts: readonly LocatedContact[];
   /** One message for each failure. */
   readonly failures: readonly string[];
 }
@@ -144,33 +144,40 @@ export interface Round {
 /** Contacts all discovered addresses in parallel. Never rejects: failures are in the result. */
 export const contactAll = async (
   discovery: Discovery,
-  own: Introduction,
+  ownIntroduction: Introduction,
   context: ExchangeContext,
-): Promise<Round> => {
+): Promise<IntroductionRound> => {
   let targets: readonly Target[];
   try {
     targets = await discovery.targets();
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
-    return { met: [], failures: [`the addresses cannot be looked up: ${reason}`] };
+    return { contacts: [], failures: [`the addresses cannot be looked up: ${reason}`] };
   }
-  const found = await Promise.all(targets.map((target) => contactTarget(target, own, context)));
+  const results = await Promise.all(
+    targets.map((target) => contactTarget(target, ownIntroduction, context)),
+  );
   return {
-    met: found.filter((met) => typeof met !== 'string'),
-    failures: found.filter((met) => typeof met === 'string'),
+    contacts: results.filter((contact) => typeof contact !== 'string'),
+    failures: results.filter((contact) => typeof contact === 'string'),
   };
 };
 
 const contactTarget = async (
   { text, addresses }: Target,
-  own: Introduction,
+  ownIntroduction: Introduction,
   context: ExchangeContext,
 ): Promise<LocatedContact | string> => {
   let reason = 'host not found';
-  for (const at of addresses) {
-    const met = await exchangeIntroductions(at.host, at.port, own, context);
-    if (typeof met !== 'string') return { ...met, address: text, at };
-    reason = met;
+  for (const resolvedAddress of addresses) {
+    const contact = await exchangeIntroductions(
+      resolvedAddress.host,
+      resolvedAddress.port,
+      ownIntroduction,
+      context,
+    );
+    if (typeof contact !== 'string') return { ...contact, address: text, resolvedAddress };
+    reason = contact;
   }
   return `${text}: ${reason}`;
 };

@@ -6,7 +6,7 @@ import { addressText, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 
 const formatVersion = 1;
 /** A message takes a few hundred bytes per listed node. */
@@ -79,7 +79,7 @@ export const decodeIntroduction = (bytes: Buffer): Introduction | undefined => {
   } catch {
     return undefined;
   }
-  return introductionFrom(value);
+  return parseIntroduction(value);
 };
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
@@ -95,22 +95,28 @@ const isStoreId = (value: unknown): value is string =>
   typeof value === 'string' && /^[0-9a-f]{32}$/.test(value);
 
 const isAddress = (value: unknown): value is string =>
-  isText(value) && hostPortFrom(value) !== undefined;
+  isText(value) && parseHostPort(value) !== undefined;
 
 const isUrl = (value: unknown): value is string =>
   isText(value) && value.startsWith('https://') && isAddress(value.slice('https://'.length));
 
-const introductionFrom = (value: unknown): Introduction | undefined => {
+const parseIntroduction = (value: unknown): Introduction | undefined => {
   if (!isObject(value) || value['version'] !== formatVersion) return undefined;
   const { storeId, run, peerAddress, apiUrl, stage, expect, seen, obstacle } = value;
   const { commitment, proposal, commitRequest, nonMemberReason } = value;
-  const known = isStoreId(storeId) && isText(run) && isAddress(peerAddress) && isUrl(apiUrl);
+  const hasIdentity = isStoreId(storeId) && isText(run) && isAddress(peerAddress) && isUrl(apiUrl);
   const hasTexts = isText(obstacle) && isText(commitment) && isText(proposal);
-  if (!known || !hasTexts || !isText(commitRequest) || !isText(nonMemberReason) || !isStage(stage))
+  if (
+    !hasIdentity ||
+    !hasTexts ||
+    !isText(commitRequest) ||
+    !isText(nonMemberReason) ||
+    !isStage(stage)
+  )
     return undefined;
   if (typeof expect !== 'number' || !Number.isSafeInteger(expect)) return undefined;
   if (!Array.isArray(seen) || seen.length > listedNodesMax) return undefined;
-  const initialMembers = seen.map(initialMemberFrom);
+  const initialMembers = seen.map(parseInitialMember);
   if (!initialMembers.every((initialMember) => initialMember !== undefined)) return undefined;
   return {
     storeId,
@@ -128,7 +134,7 @@ const introductionFrom = (value: unknown): Introduction | undefined => {
   };
 };
 
-const initialMemberFrom = (value: unknown): InitialMember | undefined => {
+const parseInitialMember = (value: unknown): InitialMember | undefined => {
   if (!isObject(value)) return undefined;
   const { name, storeId, keyPin, peerAddress, apiUrl } = value;
   const isValid =
@@ -137,14 +143,19 @@ const initialMemberFrom = (value: unknown): InitialMember | undefined => {
 };
 
 /** The value of `stockade admit --node`. It holds no secret. */
-export const memberText = ({ name, peerAddress, apiUrl, storeId, keyPin }: InitialMember): string =>
-  [name, peerAddress, apiUrl, storeId, keyPin].join();
+export const formatMemberArgument = ({
+  name,
+  peerAddress,
+  apiUrl,
+  storeId,
+  keyPin,
+}: InitialMember): string => [name, peerAddress, apiUrl, storeId, keyPin].join();
 
-/** Parses {@link memberText}. Returns undefined if it is malformed or truncated. */
-export const memberFromText = (text: string): InitialMember | undefined => {
+/** Parses {@link formatMemberArgument}. Returns undefined if it is malformed or truncated. */
+export const parseMemberArgument = (text: string): InitialMember | undefined => {
   const [name, peerAddress, apiUrl, storeId, keyPin = '', ...rest] = text.split(',');
   if (!/^[0-9a-f]{64}$/.test(keyPin) || rest.length > 0) return undefined;
-  return initialMemberFrom({ name, peerAddress, apiUrl, storeId, keyPin });
+  return parseInitialMember({ name, peerAddress, apiUrl, storeId, keyPin });
 };
 
 /** This node's entry for the initial configuration. */

@@ -38,7 +38,7 @@ class ConsulDiscovery implements Discovery {
     await this.#register();
     const { status, text } = await this.#send(
       'GET',
-      `/v1/kv/${pathOf(nodesPrefix(this.#settings))}`,
+      `/v1/kv/${encodeKeyPath(nodesPrefix(this.#settings))}`,
       { recurse: 'true', consistent: '' },
     );
     if (status === 404) return [];
@@ -50,7 +50,7 @@ class ConsulDiscovery implements Discovery {
   }
 
   async claim(proposal: string): Promise<string> {
-    const path = `/v1/kv/${pathOf(bootstrapKey(this.#settings))}`;
+    const path = `/v1/kv/${encodeKeyPath(bootstrapKey(this.#settings))}`;
     // cas=0 writes the key only if it does not exist.
     const put = await this.#send('PUT', path, { cas: '0' }, proposal);
     if (put.text.trim() === 'true') return proposal;
@@ -64,12 +64,12 @@ class ConsulDiscovery implements Discovery {
 
   async #register(): Promise<void> {
     if (this.#session !== '') {
-      const renewed = await this.#send('PUT', `/v1/session/renew/${this.#session}`, {});
-      if (renewed.status === 200) return;
+      const renewResponse = await this.#send('PUT', `/v1/session/renew/${this.#session}`, {});
+      if (renewResponse.status === 200) return;
       this.#session = '';
     }
     const { name, address } = this.#settings;
-    const created = await this.#send(
+    const createResponse = await this.#send(
       'PUT',
       '/v1/session/create',
       {},
@@ -80,12 +80,12 @@ class ConsulDiscovery implements Discovery {
         LockDelay: '0s',
       }),
     );
-    const session = valueAt(JSON.parse(created.text), 'ID');
+    const session = valueAt(JSON.parse(createResponse.text), 'ID');
     if (typeof session !== 'string') throw new Error('Consul did not return a session ID');
-    const path = `/v1/kv/${pathOf(nodeKey(this.#settings))}`;
-    const held = await this.#send('PUT', path, { acquire: session }, address);
+    const path = `/v1/kv/${encodeKeyPath(nodeKey(this.#settings))}`;
+    const acquireResponse = await this.#send('PUT', path, { acquire: session }, address);
     // The key is held by another node, or by this node's previous session until that expires.
-    if (held.text.trim() !== 'true') {
+    if (acquireResponse.text.trim() !== 'true') {
       await this.#send('PUT', `/v1/session/destroy/${session}`, {});
       return;
     }
@@ -108,10 +108,10 @@ class ConsulDiscovery implements Discovery {
       headers: token === '' ? {} : { 'x-consul-token': token },
       ...(body === undefined ? {} : { body }),
     });
-    const gone = response.status === 404;
-    if (response.status === 200 || gone) return response;
+    const isNotFound = response.status === 404;
+    if (response.status === 200 || isNotFound) return response;
     throw new Error(`Consul refuses ${path}: ${response.status} ${response.text.slice(0, 200)}`);
   }
 }
 
-const pathOf = (key: string): string => key.split('/').map(encodeURIComponent).join('/');
+const encodeKeyPath = (key: string): string => key.split('/').map(encodeURIComponent).join('/');

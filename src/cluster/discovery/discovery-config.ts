@@ -19,7 +19,7 @@ import type { StoreAccess } from './json-request.ts';
 /** Allowed keys of the settings file, by mode. */
 const dnsKeys = ['servers', 'family', 'port'];
 const storeKeys = ['endpoints', 'ca', 'certificate', 'key'];
-const keysOf: Readonly<Record<DiscoveryConfig['mode'], readonly string[]>> = {
+const keysByMode: Readonly<Record<DiscoveryConfig['mode'], readonly string[]>> = {
   dns: dnsKeys,
   'dns-srv': ['servers', 'family'],
   consul: [...storeKeys, 'token', 'datacenter'],
@@ -34,29 +34,29 @@ export const openDiscovery = (
   const { discovery, join } = cluster;
   if (discovery === undefined) return staticDiscovery(join);
   const { mode, name } = discovery;
-  const given = readSettings(discovery, files);
+  const settings = readSettings(discovery, files);
   const dns = {
     name,
-    port: given.whole('port', peer.advertise.port, 65_535),
-    servers: given.list('servers'),
-    family: given.family(),
+    port: settings.integer('port', peer.advertise.port, 65_535),
+    servers: settings.list('servers'),
+    family: settings.family(),
   };
   if (mode === 'dns') return dnsDiscovery(dns);
   if (mode === 'dns-srv') return dnsSrvDiscovery(dns);
   const registration = { prefix: name, name: node.name, address: addressText(peer.advertise) };
-  const store = { ...registration, access: accessOf(given, files) };
+  const store = { ...registration, access: readStoreAccess(settings, files) };
   switch (mode) {
     case 'consul':
       return consulDiscovery({
         ...store,
-        token: given.text('token'),
-        datacenter: given.text('datacenter'),
+        token: settings.text('token'),
+        datacenter: settings.text('datacenter'),
       });
     case 'etcd':
       return etcdDiscovery({
         ...store,
-        user: given.text('user'),
-        password: given.text('password'),
+        user: settings.text('user'),
+        password: settings.text('password'),
       });
     default:
       return unreachable(mode);
@@ -67,20 +67,20 @@ interface SettingsReader {
   readonly path: string;
   text(key: string): string;
   list(key: string): readonly string[];
-  whole(key: string, defaultValue: number, max: number): number;
+  integer(key: string, defaultValue: number, max: number): number;
   family(): 0 | 4 | 6;
 }
 
 const readSettings = ({ mode, file }: DiscoveryConfig, files: FileSystem): SettingsReader => {
   const path = file ?? '';
-  const fields = file === undefined ? {} : fieldsOf(file, readPrivateText(file, files));
-  const known = keysOf[mode];
-  const unknown = Object.keys(fields).find((key) => !known.includes(key));
-  if (unknown !== undefined) {
-    throw wrong(
+  const fields = file === undefined ? {} : parseFields(file, readPrivateText(file, files));
+  const allowedKeys = keysByMode[mode];
+  const unknownKey = Object.keys(fields).find((key) => !allowedKeys.includes(key));
+  if (unknownKey !== undefined) {
+    throw configError(
       path,
-      `unknown setting ${unknown} for ${mode}`,
-      `Did you mean ${closestName(unknown, known)}?`,
+      `unknown setting ${unknownKey} for ${mode}`,
+      `Did you mean ${closestName(unknownKey, allowedKeys)}?`,
     );
   }
   return {
@@ -88,73 +88,73 @@ const readSettings = ({ mode, file }: DiscoveryConfig, files: FileSystem): Setti
     text: (key) => {
       const value = fields[key] ?? '';
       if (typeof value === 'string') return value;
-      throw wrong(path, `${key} must be a string`, 'Put it in quotes.');
+      throw configError(path, `${key} must be a string`, 'Put it in quotes.');
     },
     list: (key) => {
       const value = fields[key] ?? [];
       if (Array.isArray(value) && value.every((item) => typeof item === 'string')) return value;
-      throw wrong(
+      throw configError(
         path,
         `${key} must be a list of strings`,
         'For example ["10.0.0.1:2379", "10.0.0.2:2379"].',
       );
     },
-    whole: (key, defaultValue, max) => {
+    integer: (key, defaultValue, max) => {
       const value = fields[key] ?? defaultValue;
       const isValid = typeof value === 'number' && Number.isSafeInteger(value);
       if (isValid && value > 0 && value <= max) return value;
-      throw wrong(path, `${key} must be an integer in range`, `Use 1 to ${max}.`);
+      throw configError(path, `${key} must be an integer in range`, `Use 1 to ${max}.`);
     },
     family: () => {
       const value = fields['family'] ?? 0;
       if (value === 0 || value === 4 || value === 6) return value;
-      throw wrong(path, 'family must be an IP version', 'Use 4, 6, or 0 for both.');
+      throw configError(path, 'family must be an IP version', 'Use 4, 6, or 0 for both.');
     },
   };
 };
 
-const fieldsOf = (path: string, text: string): Readonly<Record<string, unknown>> => {
+const parseFields = (path: string, text: string): Readonly<Record<string, unknown>> => {
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch {
-    throw wrong(path, 'it is not JSON', 'Check its syntax.');
+    throw configError(path, 'it is not JSON', 'Check its syntax.');
   }
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value };
-  throw wrong(
+  throw configError(
     path,
     'expected a JSON object',
     'For example {"endpoints": ["https://10.0.0.1:2379"]}.',
   );
 };
 
-const wrong = (path: string, reason: string, hint: string): CodedError =>
+const configError = (path: string, reason: string, hint: string): CodedError =>
   new CodedError('config_invalid', `${path}: ${reason}`, { hint });
 
-const accessOf = (given: SettingsReader, files: FileSystem): StoreAccess => {
-  const { path } = given;
-  const endpoints = given.list('endpoints');
+const readStoreAccess = (settings: SettingsReader, files: FileSystem): StoreAccess => {
+  const { path } = settings;
+  const endpoints = settings.list('endpoints');
   if (endpoints.length === 0)
-    throw wrong(path, 'it has no endpoints', 'Set "endpoints" to the URLs of the store.');
+    throw configError(path, 'it has no endpoints', 'Set "endpoints" to the URLs of the store.');
   for (const endpoint of endpoints) {
     const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
-    const clear = url?.protocol === 'http:' && isLoopback(url.hostname);
-    if (url?.protocol === 'https:' || clear) continue;
-    throw wrong(
+    const isLoopbackHttp = url?.protocol === 'http:' && isLoopback(url.hostname);
+    if (url?.protocol === 'https:' || isLoopbackHttp) continue;
+    throw configError(
       path,
       `${JSON.stringify(endpoint)} is not a valid endpoint`,
       'Use https://host:port; http:// on loopback only.',
     );
   }
-  const pem = (key: string, read: typeof readPublicText): string | undefined => {
-    const at = given.text(key);
-    return at === '' ? undefined : read(resolve(dirname(path), at), files);
+  const readPem = (key: string, read: typeof readPublicText): string | undefined => {
+    const pemPath = settings.text(key);
+    return pemPath === '' ? undefined : read(resolve(dirname(path), pemPath), files);
   };
-  const ca = pem('ca', readPublicText);
-  const certificate = pem('certificate', readPublicText);
-  const key = pem('key', readPrivateText);
+  const ca = readPem('ca', readPublicText);
+  const certificate = readPem('certificate', readPublicText);
+  const key = readPem('key', readPrivateText);
   if ((certificate === undefined) !== (key === undefined)) {
-    throw wrong(path, 'certificate and key are not both set', 'Set both or none.');
+    throw configError(path, 'certificate and key are not both set', 'Set both or none.');
   }
   return {
     endpoints,

@@ -1,7 +1,7 @@
 // The discovery interface, static discovery, and the key layout shared by Consul and etcd.
 // Discovery supplies only addresses. Identity comes from certificates, and membership from the
 // cluster record.
-import { addressesOf, type HostPort, hostPortFrom } from '#transport/peer-address.ts';
+import { type HostPort, parseHostPort, resolveHost } from '#transport/peer-address.ts';
 
 /** A discovered host and port, with its resolved addresses. Any of them may be used. */
 export interface Target {
@@ -44,8 +44,8 @@ export const staticDiscovery = (list: readonly string[]): Discovery => ({
 
 /** Resolves host:port. An unknown host yields no addresses. */
 export const resolveTarget = async (text: string): Promise<Target> => {
-  const target = hostPortFrom(text);
-  const hosts = target === undefined ? [] : await addressesOf(target.host);
+  const target = parseHostPort(text);
+  const hosts = target === undefined ? [] : await resolveHost(target.host);
   return { text, addresses: hosts.map((host) => ({ host, port: target?.port ?? 0 })) };
 };
 
@@ -73,7 +73,8 @@ export const bootstrapKey = ({ prefix }: Pick<Registration, 'prefix'>): string =
 /** The value at a path in parsed JSON, or undefined. */
 export const valueAt = (value: unknown, ...path: readonly (string | number)[]): unknown =>
   path.reduce<unknown>(
-    (at, key) => (typeof at === 'object' && at !== null ? Reflect.get(at, key) : undefined),
+    (parent, key) =>
+      typeof parent === 'object' && parent !== null ? Reflect.get(parent, key) : undefined,
     value,
   );
 

@@ -18,35 +18,37 @@ export interface DnsSettings {
 const triesPerQuery = 2;
 
 /** A missing record is an empty result, not a failure. */
-const isNone = (error: unknown): boolean =>
+const isMissingRecord = (error: unknown): boolean =>
   error instanceof Error &&
   'code' in error &&
   (error.code === 'ENODATA' || error.code === 'ENOTFOUND');
 
-const orNone = async <Record>(request: Promise<Record[]>): Promise<readonly Record[]> => {
+const emptyIfMissing = async <DnsRecord>(
+  request: Promise<DnsRecord[]>,
+): Promise<readonly DnsRecord[]> => {
   try {
     return await request;
   } catch (error) {
-    if (isNone(error)) return [];
+    if (isMissingRecord(error)) return [];
     throw error;
   }
 };
 
-const resolverFor = ({ servers }: DnsSettings): dns.Resolver => {
+const createResolver = ({ servers }: DnsSettings): dns.Resolver => {
   const resolver = new dns.Resolver({ timeout: resolveTimeoutMs, tries: triesPerQuery });
   if (servers.length > 0) resolver.setServers([...servers]);
   return resolver;
 };
 
-const hostsOf = async (
+const resolveHosts = async (
   resolver: dns.Resolver,
   name: string,
   family: DnsSettings['family'],
 ): Promise<readonly string[]> => {
   if (isIP(name) !== 0) return [name];
   const [v4, v6] = await Promise.all([
-    family === 6 ? [] : orNone(resolver.resolve4(name)),
-    family === 4 ? [] : orNone(resolver.resolve6(name)),
+    family === 6 ? [] : emptyIfMissing(resolver.resolve4(name)),
+    family === 4 ? [] : emptyIfMissing(resolver.resolve6(name)),
   ]);
   return [...v4, ...v6].sort();
 };
@@ -59,7 +61,7 @@ const stateless = {
 /** Discovers one node per A or AAAA record. */
 export const dnsDiscovery = (settings: DnsSettings): Discovery => ({
   targets: async () => {
-    const hosts = await hostsOf(resolverFor(settings), settings.name, settings.family);
+    const hosts = await resolveHosts(createResolver(settings), settings.name, settings.family);
     return targetsAt(hosts.map((host) => ({ host, port: settings.port })));
   },
   ...stateless,
@@ -68,11 +70,11 @@ export const dnsDiscovery = (settings: DnsSettings): Discovery => ({
 /** Discovers one node per SRV record. */
 export const dnsSrvDiscovery = (settings: DnsSettings): Discovery => ({
   targets: async () => {
-    const resolver = resolverFor(settings);
-    const records = await orNone(resolver.resolveSrv(settings.name));
+    const resolver = createResolver(settings);
+    const records = await emptyIfMissing(resolver.resolveSrv(settings.name));
     return Promise.all(
       records.slice(0, targetsMax).map(async ({ name, port }): Promise<Target> => {
-        const hosts = await hostsOf(resolver, name, settings.family);
+        const hosts = await resolveHosts(resolver, name, settings.family);
         return { text: `${name}:${port}`, addresses: hosts.map((host) => ({ host, port })) };
       }),
     );

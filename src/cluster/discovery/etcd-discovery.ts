@@ -55,13 +55,13 @@ class EtcdDiscovery implements Discovery {
   async claim(proposal: string): Promise<string> {
     const key = toBase64(bootstrapKey(this.#settings));
     // A missing key has create_revision 0, so this writes only if the key does not exist.
-    const done = await this.#request('/v3/kv/txn', {
+    const response = await this.#request('/v3/kv/txn', {
       compare: [{ key, target: 'CREATE', result: 'EQUAL', create_revision: '0' }],
       success: [{ request_put: { key, value: toBase64(proposal) } }],
       failure: [{ request_range: { key } }],
     });
-    if (valueAt(done, 'succeeded') === true) return proposal;
-    return fromBase64(valueAt(done, 'responses', 0, 'response_range', 'kvs', 0, 'value'));
+    if (valueAt(response, 'succeeded') === true) return proposal;
+    return fromBase64(valueAt(response, 'responses', 0, 'response_range', 'kvs', 0, 'value'));
   }
 
   async close(): Promise<void> {
@@ -70,11 +70,11 @@ class EtcdDiscovery implements Discovery {
 
   async #register(): Promise<void> {
     if (this.#lease !== '') {
-      const alive = await this.#request('/v3/lease/keepalive', { ID: this.#lease });
-      if (Number(valueAt(alive, 'result', 'TTL') ?? 0) > 0) return;
+      const keepalive = await this.#request('/v3/lease/keepalive', { ID: this.#lease });
+      if (Number(valueAt(keepalive, 'result', 'TTL') ?? 0) > 0) return;
     }
-    const granted = await this.#request('/v3/lease/grant', { TTL: registrationTtlSeconds });
-    const lease = valueAt(granted, 'ID');
+    const grant = await this.#request('/v3/lease/grant', { TTL: registrationTtlSeconds });
+    const lease = valueAt(grant, 'ID');
     if (typeof lease !== 'string') throw new Error('etcd did not return a lease ID');
     const { address } = this.#settings;
     const key = toBase64(nodeKey(this.#settings));
@@ -88,11 +88,11 @@ class EtcdDiscovery implements Discovery {
     const response = await this.#send(path, body);
     if (response.status === 200) return JSON.parse(response.text);
     const expired = response.status === 401 || /invalid auth token/.test(response.text);
-    if (!expired || this.#settings.user === '') throw refusedBy(path, response);
+    if (!expired || this.#settings.user === '') throw requestError(path, response);
     await this.#authenticate();
-    const again = await this.#send(path, body);
-    if (again.status !== 200) throw refusedBy(path, again);
-    return JSON.parse(again.text);
+    const retryResponse = await this.#send(path, body);
+    if (retryResponse.status !== 200) throw requestError(path, retryResponse);
+    return JSON.parse(retryResponse.text);
   }
 
   async #authenticate(): Promise<void> {
@@ -112,5 +112,5 @@ class EtcdDiscovery implements Discovery {
 }
 
 /** Safe to log: etcd's errors may contain keys, but not values or passwords. */
-const refusedBy = (path: string, { status, text }: { status: number; text: string }): Error =>
+const requestError = (path: string, { status, text }: { status: number; text: string }): Error =>
   new Error(`etcd refuses ${path}: ${status} ${text.slice(0, 200)}`);

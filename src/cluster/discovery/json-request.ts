@@ -74,12 +74,12 @@ const sendRequest = (
       ...(ca === undefined ? {} : { ca }),
       ...(certificate === undefined ? {} : { cert: certificate, key }),
     };
-    const sent =
+    const outgoing =
       url.protocol === 'https:'
         ? secureRequest(url, { ...options, ...tls })
         : plainHttp.request(url, options);
-    sent.on('error', reject);
-    sent.on('response', (response) => {
+    outgoing.on('error', reject);
+    outgoing.on('response', (response) => {
       const chunks: Buffer[] = [];
       let bytes = 0;
       response.on('data', (chunk: Buffer) => {
@@ -92,5 +92,5 @@ const sendRequest = (
         resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') });
       });
     });
-    sent.end(body);
+    outgoing.end(body);
   });

@@ -18,9 +18,9 @@ import {
 } from '#identity/names.ts';
 import {
   type AdminGrant,
-  type AdminGranted,
+  type AdminGrantResult,
   type AdminOfflineJoin,
-  type AdminOfflineJoined,
+  type AdminOfflineJoinResult,
   type SignedCertificates,
   signCertificates,
 } from '#ipc/admin-rpc.ts';
@@ -31,14 +31,14 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
-import { grantSigned } from './grant-key.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
+import { verifyGrantSignature } from './grant-key.ts';
 import { type JoinAttempt, type JoinListener, openJoinListener } from './join-listener.ts';
-import { type JoinResponse, proofOf } from './join-messages.ts';
+import { type JoinResponse, joinProofDigest } from './join-messages.ts';
 import { requireReachable } from './reachability-check.ts';
 
 /** How often to check whether the join listener can be closed. */
-const reviewIntervalMs = 1000;
+const listenerCheckIntervalMs = 1000;
 
 export interface AdmissionContext {
   readonly cluster: ClusterId;
@@ -60,13 +60,16 @@ export class Admission {
   /** A promise, so that concurrent callers share one listener. */
   #listener: Promise<JoinListener> | undefined;
   /** Uncommitted grant requests, which keep the listener open. */
-  #granting = 0;
-  readonly #review: NodeJS.Timeout;
+  #pendingGrants = 0;
+  readonly #listenerCheckTimer: NodeJS.Timeout;
 
   constructor(context: AdmissionContext) {
     this.#context = context;
-    this.#review = setInterval(() => this.#closeUnneeded(), reviewIntervalMs);
-    this.#review.unref();
+    this.#listenerCheckTimer = setInterval(
+      () => this.#closeListenerIfUnused(),
+      listenerCheckIntervalMs,
+    );
+    this.#listenerCheckTimer.unref();
   }
 
   /**
@@ -75,36 +78,36 @@ export class Admission {
    */
   async grant(
     signer: Channel,
-    wanted: readonly AdminGrant[],
+    requests: readonly AdminGrant[],
     ttlMs: number,
-  ): Promise<AdminGranted> {
+  ): Promise<AdminGrantResult> {
     const { membership, wallMs, log } = this.#context;
     if (!(ttlMs >= tokenTtlMsMin && ttlMs <= tokenTtlMsMax)) {
       throw new CodedError('usage', 'the token lifetime must be between one second and one hour');
     }
-    for (const { name } of wanted) nodeNameFrom(name);
+    for (const { name } of requests) nodeNameFrom(name);
     // Tokens store whole seconds.
     const expiresMs = Math.floor((wallMs() + ttlMs) / 1000) * 1000;
-    const grants = wanted.map(
+    const grants = requests.map(
       (grant): GrantRecord => ({ ...grant, expiresMs, usedMs: 0, usedFrom: '' }),
     );
-    this.#granting += 1;
+    this.#pendingGrants += 1;
     const listener = await this.#open()
-      .then(async (open) => {
+      .then(async (openListener) => {
         await membership.grant(grants);
-        return open;
+        return openListener;
       })
       .finally(() => {
-        this.#granting -= 1;
+        this.#pendingGrants -= 1;
       });
-    this.#register(
+    this.#registerSigner(
       signer,
-      wanted.map(({ name }) => name),
+      requests.map(({ name }) => name),
     );
-    for (const { name } of wanted) {
+    for (const { name } of requests) {
       log.info({ audit: 'grant', name, expires: new Date(expiresMs).toISOString() }, 'may join');
     }
-    return { expiresMs, address: this.#advertised(listener.port) };
+    return { expiresMs, address: this.#advertisedAddress(listener.port) };
   }
 
   /**
@@ -112,12 +115,12 @@ export class Admission {
    * signed certificate replaces the handshake's proof of the key.
    * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.admitOffline
    */
-  async admitOffline(request: AdminOfflineJoin): Promise<AdminOfflineJoined> {
+  async admitOffline(request: AdminOfflineJoin): Promise<AdminOfflineJoinResult> {
     const { cluster, members, membership, log, authFile, material } = this.#context;
     const { peerCertificate, readReplica } = request;
-    const keyPin = keyPinOf(certificateFrom(peerCertificate));
+    const keyPin = keyPinOf(parseCertificate(peerCertificate));
     const joiningNode = joiningNodeOf(request, keyPin);
-    requireSigned(peerCertificate, {
+    verifyCertificate(peerCertificate, {
       cluster,
       name: nodeNameFrom(joiningNode.name),
       keyPin,
@@ -144,22 +147,22 @@ export class Admission {
   /** Registers a signer again after this node has restarted. */
   async signFor(signer: Channel, names: readonly string[]): Promise<void> {
     await this.#open();
-    this.#register(signer, names);
+    this.#registerSigner(signer, names);
   }
 
   /** Deregisters a signer whose connection has closed. */
   removeSigner(signer: Channel): void {
     for (const [name, channel] of this.#signers) if (channel === signer) this.#signers.delete(name);
-    this.#closeUnneeded();
+    this.#closeListenerIfUnused();
   }
 
   close(): void {
-    clearInterval(this.#review);
+    clearInterval(this.#listenerCheckTimer);
     this.#signers.clear();
-    this.#closeUnneeded();
+    this.#closeListenerIfUnused();
   }
 
-  #register(signer: Channel, names: readonly string[]): void {
+  #registerSigner(signer: Channel, names: readonly string[]): void {
     // The signer may have disconnected while its grants were being committed.
     if (signer.closed) return;
     for (const name of names) this.#signers.set(name, signer);
@@ -191,20 +194,20 @@ export class Admission {
     }
   }
 
-  #advertised(port: number): string {
+  #advertisedAddress(port: number): string {
     const { join, peer } = this.#context.config;
     return addressText(join.advertise ?? { host: peer.advertise.host, port });
   }
 
   /** The listener stays open only while an unexpired grant has a signer. */
-  #closeUnneeded(): void {
-    if (this.#listener === undefined || this.#granting > 0) return;
+  #closeListenerIfUnused(): void {
+    if (this.#listener === undefined || this.#pendingGrants > 0) return;
     const nowMs = this.#context.wallMs();
     const { grants } = this.#context.members.latest.record;
-    const needed = [...this.#signers.keys()].some((name) =>
+    const isNeeded = [...this.#signers.keys()].some((name) =>
       grants.some((grant) => grant.name === name && grant.expiresMs >= nowMs),
     );
-    if (needed) return;
+    if (isNeeded) return;
     // A failure to open was already reported to the caller of #open.
     this.#listener.then(
       (listener) => listener.close(),
@@ -218,18 +221,18 @@ export class Admission {
     const { request, keyPin, from } = attempt;
     // Errors are logged, so none may quote the request before the token is proved.
     const publicKey = this.#verifyTokenProof(attempt);
-    if (request.probe.length !== probeBytes) throw malformed();
+    if (request.probe.length !== probeBytes) throw malformedRequest();
     const joiningNode = joiningNodeOf(request, keyPin);
     // Fail early, before signing. The check is repeated when the change is proposed.
     withMember(members.latest.record, publicKey, joiningNode, { nowMs: wallMs(), from });
     // Reading can fail, so do it before committing.
     const users = authFile();
     await requireReachable(joiningNode.name, joiningNode.peerAddress, request.probe);
-    const signed = await this.#sign(attempt, joiningNode);
+    const certificates = await this.#sign(attempt, joiningNode);
     await membership.admit(publicKey, joiningNode, from);
     log.info({ audit: 'joined', name: joiningNode.name, from, keyPin }, 'a node joined');
     return {
-      ...signed,
+      ...certificates,
       authFile: users,
       clusterRecord: encodeClusterRecord({ ...members.committed, users: '' }),
     };
@@ -242,9 +245,11 @@ export class Admission {
         hint: 'Use the token of this cluster.',
       });
     }
-    const proof = proofOf(request, keyPin, binding);
+    const proof = joinProofDigest(request, keyPin, binding);
     const { grants } = this.#context.members.latest.record;
-    const grant = grants.find(({ publicKey }) => grantSigned(publicKey, proof, request.signature));
+    const grant = grants.find(({ publicKey }) =>
+      verifyGrantSignature(publicKey, proof, request.signature),
+    );
     if (grant !== undefined) return grant.publicKey;
     throw new CodedError(
       'permission_denied',
@@ -279,7 +284,7 @@ export class Admission {
     if (reply.kind === 'failed') {
       throw new CodedError('permission_denied', reply.message, { hint: reply.hint });
     }
-    requireSigned(reply.value.peerCertificate, {
+    verifyCertificate(reply.value.peerCertificate, {
       cluster: this.#context.cluster,
       name: nodeNameFrom(name),
       keyPin,
@@ -289,7 +294,7 @@ export class Admission {
   }
 }
 
-const malformed = (): CodedError =>
+const malformedRequest = (): CodedError =>
   new CodedError('bad_request', 'the request of the joining node is malformed');
 
 /**
@@ -301,12 +306,13 @@ const joiningNodeOf = (
   keyPin: string,
 ): MemberRecord => {
   const api = /^https:\/\/(.+)$/.exec(apiUrl)?.[1] ?? '';
-  if (!isNodeName(name) || !hostPortFrom(peerAddress) || !hostPortFrom(api)) throw malformed();
+  if (!isNodeName(name) || !parseHostPort(peerAddress) || !parseHostPort(api))
+    throw malformedRequest();
   return { name, storeId: storeIdFrom(storeId), keyPin, peerAddress, apiUrl };
 };
 
 /** @throws CodedError `certificate_invalid` */
-const certificateFrom = (pem: string): X509Certificate => {
+const parseCertificate = (pem: string): X509Certificate => {
   try {
     return new X509Certificate(pem);
   } catch (cause) {
@@ -335,22 +341,22 @@ const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE--
  * Detects a wrong CA, name or key before the member is committed.
  * @throws CodedError `certificate_invalid` if members would reject the certificate
  */
-const requireSigned = (pem: string, wanted: ExpectedCertificate): void => {
+const verifyCertificate = (pem: string, expected: ExpectedCertificate): void => {
   const certificate = new X509Certificate(pem);
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
-  const ours = (wanted.ca.match(certificateBlock) ?? [])
+  const isFromTrustedCa = (expected.ca.match(certificateBlock) ?? [])
     .map((block) => new X509Certificate(block))
     .some((ca) => certificate.checkIssued(ca) && certificate.verify(ca.publicKey));
-  const right =
-    ours &&
+  const isValid =
+    isFromTrustedCa &&
     identity.kind === 'node' &&
-    identity.cluster === wanted.cluster &&
-    identity.name === wanted.name &&
-    keyPinOf(certificate) === wanted.keyPin;
-  if (right) return;
+    identity.cluster === expected.cluster &&
+    identity.name === expected.name &&
+    keyPinOf(certificate) === expected.keyPin;
+  if (isValid) return;
   throw new CodedError(
     'certificate_invalid',
-    `the certificate signed for ${wanted.name} is not valid in this cluster`,
+    `the certificate signed for ${expected.name} is not valid in this cluster`,
     { hint: 'Check that `stockade admit` uses the authority directory of this cluster.' },
   );
 };

@@ -16,7 +16,7 @@ export interface GrantKey {
 }
 
 /** Derives the key from a 32-byte seed. */
-export const grantKeyFrom = (seed: Uint8Array): GrantKey => {
+export const deriveGrantKey = (seed: Uint8Array): GrantKey => {
   invariant(seed.length === keyBytes, 'a seed has 32 bytes');
   const key = createPrivateKey({
     key: Buffer.concat([privatePrefix, seed]),
@@ -30,18 +30,18 @@ export const grantKeyFrom = (seed: Uint8Array): GrantKey => {
   };
 };
 
-const publicKeyFrom = (text: string): KeyObject | undefined => {
+const parsePublicKey = (text: string): KeyObject | undefined => {
   if (!/^[0-9a-f]{64}$/.test(text)) return undefined;
   const key = Buffer.concat([publicPrefix, Buffer.from(text, 'hex')]);
   return createPublicKey({ key, format: 'der', type: 'spki' });
 };
 
 /** Verifies a signature against a grant's public key. */
-export const grantSigned = (
+export const verifyGrantSignature = (
   publicKey: string,
   bytes: Uint8Array,
   signature: Uint8Array,
 ): boolean => {
-  const key = publicKeyFrom(publicKey);
+  const key = parsePublicKey(publicKey);
   return key !== undefined && verify(null, bytes, key, signature);
 };

@@ -5,14 +5,14 @@ import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
-import { awakeTimeout } from '#io/timers.ts';
+import { pauseTolerantTimeout } from '#io/timers.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
 import { priorityName } from '#transport/handshake-queue.ts';
-import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
-import { grantKeyFrom } from './grant-key.ts';
+import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
+import { deriveGrantKey } from './grant-key.ts';
 import {
   bindingBytes,
   bindingLabel,
@@ -23,7 +23,7 @@ import {
   type JoinClaim,
   type JoinResponse,
   joinFrame,
-  proofOf,
+  joinProofDigest,
 } from './join-messages.ts';
 import type { JoinToken } from './token.ts';
 
@@ -36,7 +36,7 @@ export interface JoiningNode {
 }
 
 /** The response and the node that sent it. */
-export interface Joined {
+export interface JoinResult {
   readonly joinResponse: JoinResponse;
   /** The pinned authority, PEM. */
   readonly ca: string;
@@ -48,18 +48,18 @@ export interface Joined {
  * @throws CodedError `unreachable`, `certificate_invalid` for another cluster or a man in the
  *   middle, or the server's error
  */
-export const joinCluster = async (joiningNode: JoiningNode): Promise<Joined> => {
+export const joinCluster = async (joiningNode: JoiningNode): Promise<JoinResult> => {
   const failures: string[] = [];
   for (const address of joiningNode.token.addresses) {
-    const place = hostPortFrom(address);
-    const [host] = place === undefined ? [] : await addressesOf(place.host);
+    const endpoint = parseHostPort(address);
+    const [host] = endpoint === undefined ? [] : await resolveHost(endpoint.host);
     const ca =
-      place === undefined || host === undefined
+      endpoint === undefined || host === undefined
         ? 'host not found'
-        : await fetchAuthority(host, place.port, joiningNode.token, address);
+        : await fetchAuthority(host, endpoint.port, joiningNode.token, address);
     if (typeof ca === 'string') failures.push(`${address}: ${ca}`);
-    else if (host !== undefined && place !== undefined) {
-      return requestJoin(host, place.port, ca.pem, joiningNode);
+    else if (host !== undefined && endpoint !== undefined) {
+      return requestJoin(host, endpoint.port, ca.pem, joiningNode);
     }
   }
   throw new CodedError('unreachable', `cannot reach a join listener at ${failures.join('; ')}`, {
@@ -67,7 +67,7 @@ export const joinCluster = async (joiningNode: JoiningNode): Promise<Joined> => 
   });
 };
 
-const serverNameOf = ({ seed }: JoinToken): string => priorityName(grantKeyFrom(seed).publicKey);
+const serverNameOf = ({ seed }: JoinToken): string => priorityName(deriveGrantKey(seed).publicKey);
 
 interface FetchedAuthority {
   readonly pem: string;
@@ -112,8 +112,8 @@ const requestJoin = async (
   port: number,
   ca: string,
   { token, claim, certificate, key }: JoiningNode,
-): Promise<Joined> => {
-  let by = '';
+): Promise<JoinResult> => {
+  let serverName = '';
   const options = {
     ...joinDialOptions({ certificate, key, ca }),
     host,
@@ -123,26 +123,26 @@ const requestJoin = async (
   const received = await exchange(options, joinTimeoutMs, (socket) => {
     const server = identifyJoinServer(socket, token.cluster);
     if (server.kind === 'refused') return server.reason;
-    by = server.name;
+    serverName = server.name;
     const binding = socket.exportKeyingMaterial(bindingBytes, bindingLabel, Buffer.alloc(0));
-    const proof = proofOf(claim, pinOfOwn(certificate), binding);
-    const signature = grantKeyFrom(token.seed).sign(proof);
+    const proof = joinProofDigest(claim, keyPinOfPem(certificate), binding);
+    const signature = deriveGrantKey(token.seed).sign(proof);
     socket.write(frameOf(joinFrame.request, encodeRequest({ ...claim, signature })));
     return undefined;
   });
   if (received.kind === 'nothing') throw connectionError(received.reason);
-  if (received.frame === joinFrame.refusal) throw refusalOf(received.payload);
+  if (received.frame === joinFrame.refusal) throw refusalError(received.payload);
   const joinResponse =
     received.frame === joinFrame.response ? decodeResponse(received.payload) : undefined;
   if (joinResponse?.kind !== 'ok') throw connectionError('malformed response');
-  return { joinResponse: joinResponse.value, ca, by };
+  return { joinResponse: joinResponse.value, ca, by: serverName };
 };
 
-const pinOfOwn = (certificate: string): string => keyPinOf(new X509Certificate(certificate));
+const keyPinOfPem = (certificate: string): string => keyPinOf(new X509Certificate(certificate));
 
 const connectionError = (reason: string): CodedError => {
-  const clock = /NOT_YET_VALID|HAS_EXPIRED/.test(reason);
-  return clock
+  const isClockError = /NOT_YET_VALID|HAS_EXPIRED/.test(reason);
+  return isClockError
     ? new CodedError(
         'certificate_invalid',
         `the node's certificate is expired or not yet valid by the clock of this machine (${new Date().toISOString()})`,
@@ -155,7 +155,7 @@ const connectionError = (reason: string): CodedError => {
 
 const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorDescriptions, code);
 
-const refusalOf = (payload: Buffer): CodedError => {
+const refusalError = (payload: Buffer): CodedError => {
   const refusal = decodeRefusal(payload);
   if (refusal.kind === 'broken') return connectionError(refusal.reason);
   const { code, message, hint } = refusal.value;
@@ -164,20 +164,20 @@ const refusalOf = (payload: Buffer): CodedError => {
   });
 };
 
-type Received =
+type ExchangeResult =
   | { readonly kind: 'frame'; readonly frame: number; readonly payload: Buffer }
   | { readonly kind: 'nothing'; readonly reason: string };
 
-/** Connects and reads one frame. `begin` may write a request, or return a reason to abort. */
+/** Connects and reads one frame. `onConnected` may write a request, or return a reason to abort. */
 const exchange = (
   options: ConnectionOptions,
   timeoutMs: number,
-  begin: (socket: TLSSocket) => string | undefined = () => undefined,
-): Promise<Received> =>
+  onConnected: (socket: TLSSocket) => string | undefined = () => undefined,
+): Promise<ExchangeResult> =>
   new Promise((resolve) => {
     const socket = connect(options);
     let reason = 'the connection closed without a response';
-    const inTime = awakeTimeout(timeoutMs, () => {
+    const cancelTimeout = pauseTolerantTimeout(timeoutMs, () => {
       reason = 'timed out';
       socket.destroy();
     });
@@ -186,11 +186,11 @@ const exchange = (
       reason = authorizationError ? String(authorizationError) : (error.code ?? error.message);
     });
     socket.once('close', () => {
-      inTime();
+      cancelTimeout();
       resolve({ kind: 'nothing', reason });
     });
     socket.once('secureConnect', () => {
-      const refusal = begin(socket);
+      const refusal = onConnected(socket);
       if (refusal === undefined) return;
       reason = refusal;
       socket.destroy();
@@ -199,8 +199,8 @@ const exchange = (
       frameBytesMax: joinResponseBytesMax,
       monotonicMs: () => performance.now(),
       onChunkEnd: () => undefined,
-      onBroken: (what) => {
-        reason = what;
+      onBroken: (problem) => {
+        reason = problem;
         socket.destroy();
       },
       onFrame: (frame, payload) => {

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer, type Server } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
 import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
-import { awakeTimeout } from '#io/timers.ts';
+import { pauseTolerantTimeout } from '#io/timers.ts';
 import { identifyJoiningPeer } from '#tls/peer-identity.ts';
 import { joinServerOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
@@ -52,25 +52,25 @@ export interface JoinListener {
 /** @throws CodedError `address_in_use`, `config_invalid` */
 export const openJoinListener = async (options: JoinListenerOptions): Promise<JoinListener> => {
   let material = options.material();
-  const secure = createSecureServer(joinServerOptions(material));
+  const tlsServer = createSecureServer(joinServerOptions(material));
   const queue = new HandshakeQueue({
     priorityNames: () => options.grantKeys?.().map(priorityName) ?? [],
     onDropped: (socket, reason) => options.onRefused(socket.remoteAddress ?? 'unknown', reason),
     startHandshake: (socket) => {
-      const overdue = setTimeout(() => socket.destroy(), joinTimeoutMs);
-      socket.once('close', () => clearTimeout(overdue));
+      const timer = setTimeout(() => socket.destroy(), joinTimeoutMs);
+      socket.once('close', () => clearTimeout(timer));
       const current = options.material();
-      if (current !== material) secure.setSecureContext(joinServerOptions(current));
+      if (current !== material) tlsServer.setSecureContext(joinServerOptions(current));
       material = current;
-      secure.emit('connection', socket);
+      tlsServer.emit('connection', socket);
     },
   });
   const server = createServer((socket) => queue.accept(socket));
-  secure.on('tlsClientError', (error, socket) => {
+  tlsServer.on('tlsClientError', (error, socket) => {
     options.onRefused(socket.remoteAddress ?? 'unknown', error.message);
     socket.destroy();
   });
-  secure.on('secureConnection', (socket) => serve(socket, options));
+  tlsServer.on('secureConnection', (socket) => serve(socket, options));
   await listen(server, options);
   return {
     port: (server.address() as AddressInfo).port,
@@ -101,12 +101,12 @@ const serveJoiningPeer = (
   from: string,
   options: JoinListenerOptions,
 ): void => {
-  const broken = (reason: string): void => {
+  const refuse = (reason: string): void => {
     options.onRefused(from, reason);
     socket.destroy();
   };
-  const cancelTimeout = awakeTimeout(joinRequestTimeoutMs, () =>
-    broken('timed out waiting for the request'),
+  const cancelTimeout = pauseTolerantTimeout(joinRequestTimeoutMs, () =>
+    refuse('timed out waiting for the request'),
   );
   socket.once('close', cancelTimeout);
   const binding = socket.exportKeyingMaterial(bindingBytes, bindingLabel, Buffer.alloc(0));
@@ -114,12 +114,12 @@ const serveJoiningPeer = (
     frameBytesMax: joinRequestBytesMax,
     monotonicMs: () => performance.now(),
     onChunkEnd: () => undefined,
-    onBroken: broken,
+    onBroken: refuse,
     onFrame: (kind, payload) => {
       cancelTimeout();
       const request = decodeRequest(payload);
       if (kind !== joinFrame.request || request.kind === 'broken') {
-        broken(request.kind === 'broken' ? request.reason : `frame kind ${kind}`);
+        refuse(request.kind === 'broken' ? request.reason : `frame kind ${kind}`);
         return false;
       }
       respond(socket, { request: request.value, keyPin, binding, from }, options);
@@ -135,12 +135,16 @@ const respond = (
   { admit, onRefused }: JoinListenerOptions,
 ): void => {
   admit(attempt).then(
-    (member) => socket.end(frameOf(joinFrame.response, encodeResponse(member))),
+    (response) => socket.end(frameOf(joinFrame.response, encodeResponse(response))),
     (error: unknown) => {
-      const coded = error instanceof CodedError ? error : undefined;
-      const message = coded?.message ?? 'internal error; see the log of the admitting node';
+      const codedError = error instanceof CodedError ? error : undefined;
+      const message = codedError?.message ?? 'internal error; see the log of the admitting node';
       onRefused(attempt.from, error instanceof Error ? error.message : message);
-      const refusal = { code: coded?.code ?? 'internal', message, hint: coded?.details.hint ?? '' };
+      const refusal = {
+        code: codedError?.code ?? 'internal',
+        message,
+        hint: codedError?.details.hint ?? '',
+      };
       socket.end(frameOf(joinFrame.refusal, encodeRefusal(refusal)));
     },
   );

@@ -9,7 +9,7 @@ import {
 } from '#protocol/generated/join_pb.js';
 import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { checkFormat, formatVersion } from '#protocol/wire.ts';
-import { type Decoded, decoded, printableText } from '#transport/wire-fields.ts';
+import { type Decoded, requirePrintableText, tryDecode } from '#transport/wire-fields.ts';
 
 /** Frame kinds, in protocol order. */
 export const joinFrame = { offer: 1, request: 2, response: 3, refusal: 4 } as const;
@@ -56,7 +56,7 @@ export const bindingLabel = 'stockade-join';
 export const bindingBytes = 32;
 
 const requirePrintable = (...texts: readonly string[]): void => {
-  for (const text of texts) printableText(text, joinRequestBytesMax);
+  for (const text of texts) requirePrintableText(text, joinRequestBytesMax);
 };
 
 /** @param ca the peer CA as PEM, which the joining node compares with its token */
@@ -64,7 +64,7 @@ export const encodeOffer = (ca: string): Buffer =>
   encodeProto(JoinOfferSchema, { format: formatVersion, ca });
 
 export const decodeOffer = (payload: Uint8Array): Decoded<string> =>
-  decoded(() => {
+  tryDecode(() => {
     const { format, ca } = decodeProto(JoinOfferSchema, payload);
     checkFormat('join offer', format);
     return ca;
@@ -74,7 +74,7 @@ export const encodeRequest = (request: JoinRequest): Buffer =>
   encodeProto(JoinRequestSchema, { format: formatVersion, ...request });
 
 export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
-  decoded(() => {
+  tryDecode(() => {
     const { $typeName: _type, format, ...request } = decodeProto(JoinRequestSchema, payload);
     checkFormat('join request', format);
     const { cluster, name, storeId, peerAddress, apiUrl } = request;
@@ -86,25 +86,25 @@ export const encodeResponse = (response: JoinResponse): Buffer =>
   encodeProto(JoinResponseSchema, { format: formatVersion, ...response });
 
 export const decodeResponse = (payload: Uint8Array): Decoded<JoinResponse> =>
-  decoded(() => {
+  tryDecode(() => {
     const { $typeName: _type, format, ...response } = decodeProto(JoinResponseSchema, payload);
     checkFormat('join response', format);
     return response;
   });
 
 /** A refusal is printed on the operator's terminal, so it holds no control characters. */
-const printable = (text: string): string => text.replace(/[^\x20-\x7e]/g, '?').slice(0, 1000);
+const toPrintable = (text: string): string => text.replace(/[^\x20-\x7e]/g, '?').slice(0, 1000);
 
 export const encodeRefusal = ({ code, message, hint }: JoinRefusal): Buffer =>
   encodeProto(JoinRefusalSchema, {
     format: formatVersion,
-    code: printable(code),
-    message: printable(message),
-    hint: printable(hint),
+    code: toPrintable(code),
+    message: toPrintable(message),
+    hint: toPrintable(hint),
   });
 
 export const decodeRefusal = (payload: Uint8Array): Decoded<JoinRefusal> =>
-  decoded(() => {
+  tryDecode(() => {
     const { format, code, message, hint } = decodeProto(JoinRefusalSchema, payload);
     checkFormat('join refusal', format);
     requirePrintable(code, message, hint);
@@ -126,7 +126,7 @@ const claimFields = (claim: JoinClaim): readonly (string | Uint8Array)[] => [
  * The digest that the token's key signs. It covers the claim, the client's TLS key and the
  * connection's keying material, so a relayed signature is invalid on any other connection.
  */
-export const proofOf = (claim: JoinClaim, keyPin: string, binding: Uint8Array): Buffer =>
+export const joinProofDigest = (claim: JoinClaim, keyPin: string, binding: Uint8Array): Buffer =>
   hash(
     'sha512',
     Buffer.concat(

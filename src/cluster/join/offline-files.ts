@@ -54,16 +54,16 @@ const admissionKeys = [
   'clusterRecord',
 ] as const satisfies readonly (keyof OfflineAdmission)[];
 
-const textOf = (kind: string, fields: object): string =>
+const formatFile = (kind: string, fields: object): string =>
   `${JSON.stringify({ stockade: kind, version: formatVersion, ...fields }, null, 2)}\n`;
 
-const fieldsFrom = <Key extends string>(
+const parseFile = <Key extends string>(
   kind: string,
   keys: readonly Key[],
   path: string,
   text: string,
 ): Readonly<Record<Key, string>> => {
-  const refused = (reason: string): CodedError =>
+  const invalidFile = (reason: string): CodedError =>
     new CodedError('config_invalid', `${path} is not a valid ${kind} file: ${reason}`, {
       hint: 'Copy the file again, unchanged. It is created by `stockade join --prepare` or `stockade admit --request`.',
     });
@@ -71,31 +71,31 @@ const fieldsFrom = <Key extends string>(
   try {
     value = JSON.parse(text);
   } catch {
-    throw refused('it is not JSON');
+    throw invalidFile('it is not JSON');
   }
-  if (typeof value !== 'object' || value === null) throw refused('it is not a JSON object');
-  const given = new Map<string, unknown>(Object.entries(value));
-  if (given.get('stockade') !== kind) throw refused('it is another kind of file');
-  if (given.get('version') !== formatVersion) throw refused('unsupported version');
-  const wanted = keys.map((key) => {
-    const field = given.get(key);
-    if (typeof field !== 'string') throw refused(`${key} must be a string`);
+  if (typeof value !== 'object' || value === null) throw invalidFile('it is not a JSON object');
+  const fields = new Map<string, unknown>(Object.entries(value));
+  if (fields.get('stockade') !== kind) throw invalidFile('it is another kind of file');
+  if (fields.get('version') !== formatVersion) throw invalidFile('unsupported version');
+  const entries = keys.map((key) => {
+    const field = fields.get(key);
+    if (typeof field !== 'string') throw invalidFile(`${key} must be a string`);
     return [key, field] as const;
   });
-  if (given.size !== keys.length + 2) throw refused('it has unknown fields');
-  return Object.fromEntries(wanted) as Readonly<Record<Key, string>>;
+  if (fields.size !== keys.length + 2) throw invalidFile('it has unknown fields');
+  return Object.fromEntries(entries) as Readonly<Record<Key, string>>;
 };
 
-export const offlineRequestText = (request: OfflineRequest): string =>
-  textOf('join request', request);
+export const formatOfflineRequest = (request: OfflineRequest): string =>
+  formatFile('join request', request);
 
 /** @throws CodedError `config_invalid` */
-export const offlineRequestFrom = (path: string, text: string): OfflineRequest =>
-  fieldsFrom('join request', requestKeys, path, text);
+export const parseOfflineRequest = (path: string, text: string): OfflineRequest =>
+  parseFile('join request', requestKeys, path, text);
 
-export const offlineAdmissionText = (admission: OfflineAdmission): string =>
-  textOf('admission', admission);
+export const formatOfflineAdmission = (admission: OfflineAdmission): string =>
+  formatFile('admission', admission);
 
 /** @throws CodedError `config_invalid` */
-export const offlineAdmissionFrom = (path: string, text: string): OfflineAdmission =>
-  fieldsFrom('admission', admissionKeys, path, text);
+export const parseOfflineAdmission = (path: string, text: string): OfflineAdmission =>
+  parseFile('admission', admissionKeys, path, text);

@@ -6,8 +6,8 @@ import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
 import { probeBytes, reachabilityTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
-import { awakeTimeout } from '#io/timers.ts';
-import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
+import { pauseTolerantTimeout } from '#io/timers.ts';
+import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
 
 /** When a join is repeated, every member may already be dialing with two connections. */
 const connectionsMax = 128;
@@ -39,10 +39,10 @@ export const serveProbe = (
   bytes: Uint8Array,
 ): Promise<Probe> =>
   new Promise((resolve, reject) => {
-    const open = new Set<Socket>();
+    const sockets = new Set<Socket>();
     const server = createServer((socket) => {
-      open.add(socket);
-      socket.once('close', () => open.delete(socket));
+      sockets.add(socket);
+      socket.once('close', () => sockets.delete(socket));
       socket.on('error', () => undefined);
       socket.setTimeout(reachabilityTimeoutMs, () => socket.destroy());
       socket.end(probeResponse(bytes));
@@ -65,29 +65,29 @@ export const serveProbe = (
         close: () =>
           new Promise((done) => {
             server.close(() => done());
-            for (const socket of open) socket.destroy();
+            for (const socket of sockets) socket.destroy();
           }),
       });
     });
   });
 
 /** Returns the bytes served at an address, or the reason for failure. */
-const shownAt = (host: string, port: number): Promise<Buffer | string> =>
+const fetchProbeResponse = (host: string, port: number): Promise<Buffer | string> =>
   new Promise((resolve) => {
     const socket = dial({ host, port });
-    let shown = Buffer.alloc(0);
-    const inTime = awakeTimeout(reachabilityTimeoutMs, () => {
+    let response = Buffer.alloc(0);
+    const cancelTimeout = pauseTolerantTimeout(reachabilityTimeoutMs, () => {
       resolve(`no response within ${reachabilityTimeoutMs / 1000} seconds`);
       socket.destroy();
     });
     socket.on('data', (chunk) => {
-      shown = Buffer.concat([shown, chunk]);
-      if (shown.length >= probeBytes) socket.destroy();
+      response = Buffer.concat([response, chunk]);
+      if (response.length >= probeBytes) socket.destroy();
     });
     socket.once('error', (error: NodeJS.ErrnoException) => resolve(error.code ?? error.message));
     socket.once('close', () => {
-      inTime();
-      resolve(shown);
+      cancelTimeout();
+      resolve(response);
     });
   });
 
@@ -100,13 +100,15 @@ export const requireReachable = async (
   address: string,
   probe: Uint8Array,
 ): Promise<void> => {
-  const place = hostPortFrom(address);
-  const hosts = place === undefined ? [] : await addressesOf(place.host);
+  const endpoint = parseHostPort(address);
+  const hosts = endpoint === undefined ? [] : await resolveHost(endpoint.host);
   const [host] = hosts;
-  const shown =
-    place === undefined || host === undefined ? 'host not found' : await shownAt(host, place.port);
-  if (typeof shown !== 'string' && shown.equals(probeResponse(probe))) return;
-  const reason = typeof shown === 'string' ? shown : 'another service is listening there';
+  const response =
+    endpoint === undefined || host === undefined
+      ? 'host not found'
+      : await fetchProbeResponse(host, endpoint.port);
+  if (typeof response !== 'string' && response.equals(probeResponse(probe))) return;
+  const reason = typeof response === 'string' ? response : 'another service is listening there';
   throw new CodedError('unreachable', `${name} is not reachable at ${address}: ${reason}`, {
     hint: 'Set --advertise to a host that other nodes can reach, and open the peer port in the firewall.',
   });

@@ -6,7 +6,7 @@ import { tokenAddressesMax, tokenTextBytesMax, tokenTtlMsMax } from '#cluster/li
 import { CodedError } from '#errors.ts';
 import { type ClusterId, clusterIdFromBytes, isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 
 export interface JoinToken {
   /** The only node name for which the token is valid. */
@@ -28,17 +28,17 @@ const idBytes = 16;
 const pinBytes = 32;
 const seedBytes = 32;
 const expiryBytes = 4;
-const sumBytes = 4;
+const checksumBytes = 4;
 const fixedBytes = 1 + idBytes + pinBytes + seedBytes + expiryBytes + 1;
 
 /** The checksum also covers the name, to detect typing errors there. */
-const sumOf = (name: string, content: Uint8Array): Buffer =>
+const checksumOf = (name: string, content: Uint8Array): Buffer =>
   hash('sha256', Buffer.concat([Buffer.from(`${name}\0`), content]), 'buffer').subarray(
     0,
-    sumBytes,
+    checksumBytes,
   );
 
-export const tokenText = (token: JoinToken): string => {
+export const formatJoinToken = (token: JoinToken): string => {
   invariant(token.seed.length === seedBytes, 'a seed has 32 bytes');
   invariant(
     token.addresses.length <= tokenAddressesMax,
@@ -59,47 +59,47 @@ export const tokenText = (token: JoinToken): string => {
       return [Uint8Array.of(bytes.length), bytes];
     }),
   ]);
-  const sum = sumOf(token.name, content);
-  return `${prefix}${token.name}-${base32Of(Buffer.concat([content, sum]))}`;
+  const checksum = checksumOf(token.name, content);
+  return `${prefix}${token.name}-${encodeBase32(Buffer.concat([content, checksum]))}`;
 };
 
-const notAToken = (message: string, hint: string): CodedError =>
+const invalidToken = (message: string, hint: string): CodedError =>
   new CodedError('bad_request', message, { hint });
 
-const copyAgain = 'Copy the whole line that `stockade admit` or `stockade init` printed.';
+const copyHint = 'Copy the whole line that `stockade admit` or `stockade init` printed.';
 
 /**
  * Parses a token. Errors never quote it, because they may be logged.
  * @throws CodedError `bad_request` if it is malformed, truncated or of an unsupported version
  */
-export const tokenFrom = (text: string): JoinToken => {
+export const parseJoinToken = (text: string): JoinToken => {
   const line = text.trim();
   const [, name = '', encoded = ''] = /^STK1-(.+)-([A-Z2-7]+)$/.exec(line) ?? [];
   if (!line.startsWith(prefix) || line.length > tokenTextBytesMax) {
-    throw notAToken(`this is not a join token: it must begin with ${prefix}`, copyAgain);
+    throw invalidToken(`this is not a join token: it must begin with ${prefix}`, copyHint);
   }
-  const bytes = base32From(encoded);
+  const bytes = decodeBase32(encoded);
   const isValid =
     bytes !== undefined &&
     isNodeName(name) &&
-    bytes.length > fixedBytes + sumBytes &&
-    bytes.subarray(-sumBytes).equals(sumOf(name, bytes.subarray(0, -sumBytes)));
+    bytes.length > fixedBytes + checksumBytes &&
+    bytes.subarray(-checksumBytes).equals(checksumOf(name, bytes.subarray(0, -checksumBytes)));
   if (!isValid)
-    throw notAToken('the token is mistyped or truncated: its checksum is wrong', copyAgain);
+    throw invalidToken('the token is mistyped or truncated: its checksum is wrong', copyHint);
   if (bytes[0] !== version) {
-    throw notAToken(
+    throw invalidToken(
       'the token was created by a later version of Stockade',
       'Install the version that the cluster runs.',
     );
   }
-  return contentFrom(name, bytes.subarray(1, -sumBytes));
+  return decodeContent(name, bytes.subarray(1, -checksumBytes));
 };
 
-const contentFrom = (name: NodeName, bytes: Buffer): JoinToken => {
-  let at = 0;
+const decodeContent = (name: NodeName, bytes: Buffer): JoinToken => {
+  let offset = 0;
   const take = (count: number): Buffer => {
-    at += count;
-    return bytes.subarray(at - count, at);
+    offset += count;
+    return bytes.subarray(offset - count, offset);
   };
   const cluster = clusterIdFromBytes(take(idBytes));
   const caPin = take(pinBytes).toString('hex');
@@ -107,11 +107,11 @@ const contentFrom = (name: NodeName, bytes: Buffer): JoinToken => {
   const expiresMs = take(expiryBytes).readUInt32BE() * 1000;
   const count = take(1)[0] ?? 0;
   const addresses = Array.from({ length: count }, () =>
-    take(bytes[at] === undefined ? 0 : (take(1)[0] ?? 0)).toString('latin1'),
+    take(bytes[offset] === undefined ? 0 : (take(1)[0] ?? 0)).toString('latin1'),
   );
-  const isComplete = at === bytes.length && count >= 1 && count <= tokenAddressesMax;
-  if (!isComplete || addresses.some((address) => hostPortFrom(address) === undefined)) {
-    throw notAToken('the token contains no valid addresses', copyAgain);
+  const isComplete = offset === bytes.length && count >= 1 && count <= tokenAddressesMax;
+  if (!isComplete || addresses.some((address) => parseHostPort(address) === undefined)) {
+    throw invalidToken('the token contains no valid addresses', copyHint);
   }
   return { name, cluster, caPin, seed, expiresMs, addresses };
 };
@@ -122,9 +122,9 @@ const contentFrom = (name: NodeName, bytes: Buffer): JoinToken => {
  * @throws CodedError `permission_denied` if expired, `config_invalid` if the clock is behind
  */
 export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
-  const left = token.expiresMs - nowMs;
+  const remainingMs = token.expiresMs - nowMs;
   const localTime = new Date(nowMs).toISOString();
-  if (left <= 0) {
+  if (remainingMs <= 0) {
     throw new CodedError(
       'permission_denied',
       `the token for ${token.name} expired at ${new Date(token.expiresMs).toISOString()}, and here it is ${localTime}`,
@@ -133,7 +133,7 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
       },
     );
   }
-  if (left > tokenTtlMsMax + clockSlackMs) {
+  if (remainingMs > tokenTtlMsMax + clockSkewMsMax) {
     throw new CodedError(
       'config_invalid',
       `the clock of this machine is behind: it shows ${localTime}, more than an hour before the token expires`,
@@ -143,12 +143,12 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
 };
 
 /** Tolerated clock skew. */
-const clockSlackMs = 60_000;
+const clockSkewMsMax = 60_000;
 
 // Base32 without padding (RFC 4648, 6) is easy to type and to select with a double click.
 const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
 
-export const base32Of = (bytes: Uint8Array): string => {
+export const encodeBase32 = (bytes: Uint8Array): string => {
   let text = '';
   let bits = 0;
   let value = 0;
@@ -164,9 +164,9 @@ export const base32Of = (bytes: Uint8Array): string => {
 };
 
 /** Returns undefined unless the text is canonical base32. */
-export const base32From = (text: string): Buffer | undefined => {
+export const decodeBase32 = (text: string): Buffer | undefined => {
   const bytes = Buffer.alloc(Math.floor((text.length * 5) / 8));
-  let at = 0;
+  let offset = 0;
   let bits = 0;
   let value = 0;
   for (const character of text) {
@@ -176,7 +176,7 @@ export const base32From = (text: string): Buffer | undefined => {
     bits += 5;
     if (bits < 8) continue;
     bits -= 8;
-    bytes[at++] = (value >> bits) & 0xff;
+    bytes[offset++] = (value >> bits) & 0xff;
   }
-  return base32Of(bytes) === text ? bytes : undefined;
+  return encodeBase32(bytes) === text ? bytes : undefined;
 };

@@ -5,7 +5,7 @@ import { isNodeName } from '#identity/names.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { CallReply } from '#transport/transport.ts';
 import type { LeadershipContext } from './leadership.ts';
-import { changeMsMax } from './record-changes.ts';
+import { changeTimeoutMs } from './record-changes.ts';
 
 /** The leader's commit index after the change, or its error. */
 type Outcome =
@@ -14,7 +14,7 @@ type Outcome =
 
 const pollIntervalMs = 25;
 /** Long enough to receive the leader's own timeout. */
-const forwardMsMax = changeMsMax + 2000;
+const forwardMsMax = changeTimeoutMs + 2000;
 
 /**
  * Asks the leader for a change, and waits until this node has seen its commit. Returns false if no
@@ -28,7 +28,7 @@ export const forwardChange = async (
 ): Promise<boolean> => {
   const leader = String(raft.softState.leader ?? '');
   if (!isNodeName(leader) || leader === self) return false;
-  const untilMs = monotonicMs() + forwardMsMax;
+  const deadlineMs = monotonicMs() + forwardMsMax;
   const reply = await new Promise<CallReply>((resolve) => {
     transport.call(leader, method, Buffer.from(JSON.stringify(request)), forwardMsMax, resolve);
   });
@@ -47,7 +47,7 @@ export const forwardChange = async (
   do {
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
     if (raft.commitIndex >= outcome.index) return true;
-  } while (monotonicMs() < untilMs);
+  } while (monotonicMs() < deadlineMs);
   const message = 'the change is committed, but has not reached this node yet';
   throw new CodedError('timeout', message, { applied: 'yes', hint });
 };

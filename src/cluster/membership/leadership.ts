@@ -46,7 +46,7 @@ export class Leadership {
    * Makes this node the leader.
    * @throws CodedError `not_leader` if it is not a voter, `no_leader`, `shutting_down`
    */
-  async take(untilMs: number): Promise<void> {
+  async acquire(deadlineMs: number): Promise<void> {
     const { raft, self, monotonicMs } = this.#context;
     let retryAtMs = 0;
     while (raft.softState.role !== 'leader') {
@@ -56,14 +56,14 @@ export class Leadership {
         });
       }
       if (this.#closed) throw new CodedError('shutting_down', 'this node is stopping');
-      if (monotonicMs() > untilMs) {
+      if (monotonicMs() > deadlineMs) {
         throw new CodedError('no_leader', `${self} could not take over the leadership in time`, {
           hint: 'Check that a majority of the voters are running and connected, then try again.',
         });
       }
       if (monotonicMs() >= retryAtMs) {
         retryAtMs = monotonicMs() + transferRequestMs;
-        void this.#request('', transferRequestMs);
+        void this.#requestTransfer('', transferRequestMs);
       }
       await pause();
     }
@@ -84,15 +84,16 @@ export class Leadership {
         },
       );
     }
-    const before = raft.softState.leader;
-    if (to === self) await this.take(monotonicMs() + transferMs);
-    else if (raft.softState.role === 'leader') done(await stepDown(to, transferMs));
-    else if (to !== before || to === '') {
-      const refusal = await this.#request(to === '' ? anyVoter : to, transferMs);
+    const previousLeader = raft.softState.leader;
+    if (to === self) await this.acquire(monotonicMs() + transferMs);
+    else if (raft.softState.role === 'leader') throwIfRefused(await stepDown(to, transferMs));
+    else if (to !== previousLeader || to === '') {
+      const refusal = await this.#requestTransfer(to === '' ? anyVoter : to, transferMs);
       if (refusal !== '') throw new CodedError('unreachable', refusal);
     }
-    const leads = (leader: NodeId): boolean => (to === '' ? leader !== before : leader === to);
-    const leader = await this.#leaderIn(transferMs, leads);
+    const isNewLeader = (leader: NodeId): boolean =>
+      to === '' ? leader !== previousLeader : leader === to;
+    const leader = await this.#waitForLeader(transferMs, isNewLeader);
     if (leader !== undefined) return leader;
     throw new CodedError(
       'timeout',
@@ -109,21 +110,24 @@ export class Leadership {
    */
   async resign(): Promise<NodeName> {
     const { raft, self, stepDown } = this.#context;
-    if (raft.softState.role === 'leader') done(await stepDown('', transferMs));
+    if (raft.softState.role === 'leader') throwIfRefused(await stepDown('', transferMs));
     // A former leader learns of its successor only after the election.
-    const leader = await this.#leaderIn(transferMs, (name) => name !== nodeId(self));
+    const leader = await this.#waitForLeader(transferMs, (name) => name !== nodeId(self));
     if (leader !== undefined && isNodeName(leader)) return leader;
     throw new CodedError('no_leader', 'no other node became leader');
   }
 
-  /** Waits for a leader that satisfies `fits`. Returns undefined after `waitMs`. */
-  async #leaderIn(waitMs: number, fits: (leader: NodeId) => boolean): Promise<NodeId | undefined> {
+  /** Waits for a leader that satisfies `predicate`. Returns undefined after `waitMs`. */
+  async #waitForLeader(
+    waitMs: number,
+    predicate: (leader: NodeId) => boolean,
+  ): Promise<NodeId | undefined> {
     const { raft, monotonicMs } = this.#context;
-    const untilMs = monotonicMs() + waitMs;
+    const deadlineMs = monotonicMs() + waitMs;
     for (;;) {
       const { leader } = raft.softState;
-      if (leader !== undefined && fits(leader)) return leader;
-      if (monotonicMs() > untilMs) return undefined;
+      if (leader !== undefined && predicate(leader)) return leader;
+      if (monotonicMs() > deadlineMs) return undefined;
       await pause();
     }
   }
@@ -144,20 +148,20 @@ export class Leadership {
     }
     const { stepDown, log } = this.#context;
     log.info({ to: target, requestedBy: from }, 'leadership transfer requested');
-    void stepDown(target === anyVoter ? '' : target, 0).then((given) => {
-      reply(Buffer.from(given.kind === 'done' ? '' : given.message));
+    void stepDown(target === anyVoter ? '' : target, 0).then((result) => {
+      reply(Buffer.from(result.kind === 'done' ? '' : result.message));
     });
     return true;
   }
 
   async #transferTo(to: NodeName): Promise<void> {
     const { stepDown, log } = this.#context;
-    const given = await stepDown(to, 0);
-    if (given.kind === 'done') log.info({ to }, 'transferring leadership on request');
+    const result = await stepDown(to, 0);
+    if (result.kind === 'done') log.info({ to }, 'transferring leadership on request');
   }
 
   /** Requests a transfer from the leader. Returns the error message, or '' on success. */
-  #request(target: string, waitMs: number): Promise<string> {
+  #requestTransfer(target: string, waitMs: number): Promise<string> {
     const { raft, transport } = this.#context;
     const { leader } = raft.softState;
     if (leader === undefined || !isNodeName(leader)) return Promise.resolve('there is no leader');
@@ -172,6 +176,6 @@ export class Leadership {
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
 /** Throws a refusal as a CodedError. */
-const done = (reply: { kind: 'done' } | BackendRefusal): void => {
+const throwIfRefused = (reply: { kind: 'done' } | BackendRefusal): void => {
   if (reply.kind === 'refused') throw new CodedError(reply.code, reply.message);
 };

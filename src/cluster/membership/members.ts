@@ -11,7 +11,7 @@ import type {
 import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type LoggedRecord } from '#replication/cluster-records.ts';
-import { type CertificateId, denialOf } from '#tls/deny-list.ts';
+import { type CertificateId, findDenial } from '#tls/deny-list.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
 
 /**
@@ -39,14 +39,14 @@ export class Members {
   #onDenied: (denied: readonly DeniedRecord[]) => void = () => undefined;
   #onUsers: () => void = () => undefined;
   /** Voters according to other voters, whose records may be newer. */
-  readonly #introduced = new Map<string, MemberRecord>();
+  readonly #introducedVoters = new Map<string, MemberRecord>();
   /** See {@link seed}. Undefined once the log has reached this node's admission. */
   #seeds: { readonly voters: readonly MemberRecord[]; readonly ownStoreId: string } | undefined;
   /** Addresses advertised by peers. */
-  readonly #advertised = new Map<NodeName, string>();
+  readonly #advertisedAddresses = new Map<NodeName, string>();
 
   /** The store ID of the member that each open connection was admitted as. */
-  readonly #admitted = new WeakMap<PeerKey, string>();
+  readonly #admittedStoreIds = new WeakMap<PeerKey, string>();
 
   readonly #term: () => number;
 
@@ -55,23 +55,23 @@ export class Members {
     this.#term = term;
     this.#self = self;
     this.#records = records;
-    this.#index();
+    this.#rebuildIndex();
   }
 
   /** Observes entries being appended. Returns true if the cluster record changed. */
   appended(entries: readonly Entry[]): boolean {
     const changed = this.#records.appended(entries);
-    if (changed) this.#index();
+    if (changed) this.#rebuildIndex();
     return changed;
   }
 
   /** Advances the commit index. Returns true if the committed record changed. */
   committedTo(index: LogIndex): boolean {
-    const before = this.committed.denied;
+    const previousDenied = this.committed.denied;
     const changed = this.#records.committedTo(index);
     if (!changed) return false;
     this.#forgetRemoved();
-    if (this.committed.denied !== before) this.#onDenied(this.committed.denied);
+    if (this.committed.denied !== previousDenied) this.#onDenied(this.committed.denied);
     this.#onUsers();
     return true;
   }
@@ -79,7 +79,7 @@ export class Members {
   /** Resets to the cluster record of an installed snapshot. */
   restart(index: LogIndex, encoded: Uint8Array): void {
     this.#records = new ClusterRecords(index, encoded);
-    this.#index();
+    this.#rebuildIndex();
     this.#forgetRemoved();
     this.#onDenied(this.committed.denied);
     this.#onUsers();
@@ -98,11 +98,11 @@ export class Members {
 
   /** The refusal for a node on the deny-list, or undefined if it is not denied. */
   denial(node: CertificateId & { readonly name: string }): string | undefined {
-    const denial = denialOf(this.committed.denied, node, node.name);
+    const denial = findDenial(this.committed.denied, node, node.name);
     if (denial === undefined) return undefined;
-    const what = denial.name === '' ? `certificate ${denial.serial}` : `node ${denial.name}`;
+    const subject = denial.name === '' ? `certificate ${denial.serial}` : `node ${denial.name}`;
     const reason = denial.reason === '' ? '' : ` (${denial.reason})`;
-    return `${deniedPrefix}: ${what} is on the deny-list of this cluster${reason}; to allow it again, run: stockade deny --lift`;
+    return `${deniedPrefix}: ${subject} is on the deny-list of this cluster${reason}; to allow it again, run: stockade deny --lift`;
   }
 
   /** The record in the log's newest configuration entry. */
@@ -135,7 +135,7 @@ export class Members {
   /** Trusts a voter's list of voters until this node's own record changes. */
   introduce(records: readonly MemberRecord[]): void {
     for (const record of records) {
-      if (record.readReplica !== true) this.#introduced.set(record.name, record);
+      if (record.readReplica !== true) this.#introducedVoters.set(record.name, record);
     }
   }
 
@@ -145,23 +145,23 @@ export class Members {
    */
   seed(voters: readonly MemberRecord[], ownStoreId: string): void {
     this.#seeds = { voters, ownStoreId };
-    this.#index();
+    this.#rebuildIndex();
     if (this.#byName.size === 0) this.introduce(voters);
   }
 
   /** All records. While the log is empty, the voters that were introduced instead. */
   get contacts(): readonly MemberRecord[] {
-    return this.#byName.size > 0 ? this.all : [...this.#introduced.values()];
+    return this.#byName.size > 0 ? this.all : [...this.#introducedVoters.values()];
   }
 
   /** The role of the holder of a key. {@link admit} also checks its disk and the deny-list. */
   roleOf(peer: PeerKey): PeerRole {
     const { name, keyPin } = peer;
     if (this.#tombstones.some((tombstone) => tombstone.keyPin === keyPin)) return 'removed';
-    const record = this.#knownAs(name);
+    const record = this.#findRecord(name);
     if (record === undefined) return 'non-member';
     if (!this.#hasKeyOf(peer, record)) return 'removed';
-    const introduced = this.#introduced.get(name);
+    const introduced = this.#introducedVoters.get(name);
     const isPromoted = introduced !== undefined && this.#hasKeyOf(peer, introduced);
     return record.readReplica === true && !isPromoted ? 'read-replica' : 'voter';
   }
@@ -173,16 +173,16 @@ export class Members {
   #hasKeyOf(peer: PeerKey, record: MemberRecord): boolean {
     return (
       peer.keyPin === record.keyPin ||
-      this.#admitted.get(peer) === record.storeId ||
+      this.#admittedStoreIds.get(peer) === record.storeId ||
       peer.isSuccessorOf?.(record.keyPin) === true
     );
   }
 
   /** A member keeps its role until its removal is committed (dissertation 4.2.2). */
-  #knownAs(name: string): MemberRecord | undefined {
+  #findRecord(name: string): MemberRecord | undefined {
     const known =
       this.#byName.get(name) ??
-      this.#introduced.get(name) ??
+      this.#introducedVoters.get(name) ??
       this.committed.members.find((member) => member.name === name);
     const seed = this.#seeds?.voters.find((voter) => voter.name === name);
     return seed === undefined || seed.storeId === known?.storeId ? known : seed;
@@ -194,15 +194,15 @@ export class Members {
 
   /** Records a peer's advertised address. Returns true if it changed. */
   setAddress(name: NodeName, address: string): boolean {
-    if (name === this.#self || address === '' || this.#advertised.get(name) === address)
+    if (name === this.#self || address === '' || this.#advertisedAddresses.get(name) === address)
       return false;
-    this.#advertised.set(name, address);
+    this.#advertisedAddresses.set(name, address);
     return true;
   }
 
   /** The address that a peer last advertised, if any. */
   advertisedAddress(name: NodeName): string | undefined {
-    return this.#advertised.get(name);
+    return this.#advertisedAddresses.get(name);
   }
 
   /** The addresses to dial, excluding denied nodes. Advertised addresses override the record. */
@@ -211,7 +211,7 @@ export class Members {
     for (const { name, peerAddress } of this.#byName.values()) {
       if (name !== this.#self) addresses.set(nodeNameFrom(name), peerAddress);
     }
-    for (const [name, address] of this.#advertised) addresses.set(name, address);
+    for (const [name, address] of this.#advertisedAddresses) addresses.set(name, address);
     for (const { name } of this.committed.denied) if (isNodeName(name)) addresses.delete(name);
     return addresses;
   }
@@ -224,19 +224,19 @@ export class Members {
   admit(peer: PeerIdentity): Admission {
     const denial = this.denial(peer);
     if (denial !== undefined) return { kind: 'refused', reason: denial };
-    const reason = this.#fault(peer);
+    const reason = this.#identityProblem(peer);
     if (reason !== undefined) return { kind: 'refused', reason };
-    if (this.#knownAs(peer.name) !== undefined) this.#admitted.set(peer, peer.storeId);
+    if (this.#findRecord(peer.name) !== undefined) this.#admittedStoreIds.set(peer, peer.storeId);
     return { kind: 'admitted' };
   }
 
   /** Why a node is not a member, or '' if its name, key and store ID match the record. */
   nonMemberReason(node: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): string {
     const unknown = this.#byName.has(node.name) ? '' : `${node.name} is not in the cluster record`;
-    return this.#fault(node) ?? unknown;
+    return this.#identityProblem(node) ?? unknown;
   }
 
-  #fault(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): string | undefined {
+  #identityProblem(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): string | undefined {
     const { name, keyPin, storeId } = peer;
     const removed = this.#tombstones.some(
       (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
@@ -247,7 +247,7 @@ export class Members {
     if (removed) {
       return `${removedMessage(name)}; to bring the machine back, join again with an empty directory`;
     }
-    const record = this.#knownAs(name);
+    const record = this.#findRecord(name);
     if (record === undefined) return undefined;
     if (!this.#hasKeyOf(peer, record)) {
       return `the key of ${name} is not the one the cluster has on record`;
@@ -269,8 +269,8 @@ export class Members {
       : this.committed.tombstones;
   }
 
-  #index(): void {
-    this.#introduced.clear();
+  #rebuildIndex(): void {
+    this.#introducedVoters.clear();
     const { members, tombstones } = this.latest.record;
     this.#byName = new Map(members.map((member) => [member.name, member]));
     if ([...members, ...tombstones].some(({ storeId }) => storeId === this.#seeds?.ownStoreId)) {
@@ -283,7 +283,7 @@ export class Members {
     const { members, tombstones } = this.committed;
     for (const { name } of tombstones) {
       if (!members.some((member) => member.name === name))
-        this.#advertised.delete(nodeNameFrom(name));
+        this.#advertisedAddresses.delete(nodeNameFrom(name));
     }
   }
 }

@@ -14,7 +14,7 @@ import { Leadership, type LeadershipContext } from './leadership.ts';
 import { type Members, votingNames } from './members.ts';
 import {
   asVoter,
-  type Deniable,
+  type DenyTarget,
   requireKnownName,
   withDenied,
   withGrants,
@@ -24,14 +24,14 @@ import {
   withoutMember,
 } from './membership-records.ts';
 import {
-  changeMsMax,
+  type BuildChange,
+  changeTimeoutMs,
   type LeadershipMode,
-  type MakeChange,
   RecordChanges,
 } from './record-changes.ts';
 import {
   type LeaderView,
-  ownNode,
+  ownNodeError,
   promotionProblem,
   refuseOwnDenial,
   removalProblem,
@@ -40,7 +40,7 @@ import {
 } from './safety-checks.ts';
 
 /** A learner within this many entries of the commit index has caught up. */
-const closeEntries = 256;
+const caughtUpLagMax = 256;
 
 export interface MembershipContext extends LeadershipContext {
   /** Processes the pending output of the Raft core. */
@@ -98,8 +98,8 @@ export class MembershipChanges {
   }
 
   /** See {@link RecordChanges.change}. */
-  change(make: MakeChange, mode?: LeadershipMode): Promise<void> {
-    return this.#changes.change(make, mode);
+  change(build: BuildChange, mode?: LeadershipMode): Promise<void> {
+    return this.#changes.change(build, mode);
   }
 
   /** Whether a change is in progress or queued. */
@@ -108,7 +108,7 @@ export class MembershipChanges {
   }
 
   /** The voters, and which of them are connected. */
-  get votersSeen(): VoterStatus {
+  get voterStatus(): VoterStatus {
     const { raft, self } = this.#context;
     const { voters } = raft.membership;
     const up = voters.filter((voter) => voter === nodeId(self) || this.isUp(voter));
@@ -116,7 +116,7 @@ export class MembershipChanges {
   }
 
   /** A member's replication lag and, if it is disconnected, the time since its last message. */
-  seenOf(name: string): { readonly entriesBehind?: number; readonly silentMs?: number } {
+  progressOf(name: string): { readonly entriesBehind?: number; readonly silentMs?: number } {
     const { raft, transport } = this.#context;
     const match = raft.matchOf(nodeId(name));
     const silentMs = isNodeName(name) ? transport.silentMs(name) : Number.POSITIVE_INFINITY;
@@ -131,7 +131,7 @@ export class MembershipChanges {
     const { raft } = this.#context;
     if (!this.isUp(learner)) return `${learner} does not respond`;
     const behind = raft.commitIndex - (raft.matchOf(nodeId(learner)) ?? 0);
-    return behind <= closeEntries ? undefined : `${learner} is ${behind} entries behind`;
+    return behind <= caughtUpLagMax ? undefined : `${learner} is ${behind} entries behind`;
   }
 
   /** Observes entries being appended. Returns true if peer addresses may have changed. */
@@ -263,9 +263,9 @@ export class MembershipChanges {
         from,
       });
       this.#requireRemovalReplicated(joiningNode.name);
-      const present = record.members.some(({ name }) => name === joiningNode.name);
+      const isMember = record.members.some(({ name }) => name === joiningNode.name);
       const node = nodeId(joiningNode.name);
-      return { changes: present ? [] : [{ kind: 'add-learner', node }], record: next };
+      return { changes: isMember ? [] : [{ kind: 'add-learner', node }], record: next };
     }, mode);
   }
 
@@ -282,10 +282,10 @@ export class MembershipChanges {
     if (this.#mayForward(mode) && (await this.#forward(request))) return;
     const { name, keyPin, storeId } = joiningNode;
     await this.change((record) => {
-      const same = record.members.some(
+      const isAlreadyMember = record.members.some(
         (member) => member.name === name && member.keyPin === keyPin && member.storeId === storeId,
       );
-      if (same) return { changes: [], record };
+      if (isAlreadyMember) return { changes: [], record };
       const nowMs = this.#context.wallMs();
       // The pin is a placeholder for the public key. The grant is consumed before it is visible.
       const grant = { name, publicKey: keyPin, expiresMs: nowMs, readReplica };
@@ -303,13 +303,13 @@ export class MembershipChanges {
    */
   async remove(name: string, mode: LeadershipMode = 'take'): Promise<void> {
     if (name === this.#context.self) {
-      throw ownNode(name, 'removes');
+      throw ownNodeError(name, 'removes');
     }
     this.#requireKnownName(name);
     if (this.#mayForward(mode, name) && (await this.#forward({ kind: 'remove', name }))) return;
     await this.change((record) => {
       const next = withoutMember(record, name);
-      const problem = removalProblem(this.votersSeen, name);
+      const problem = removalProblem(this.voterStatus, name);
       if (problem !== undefined) {
         throw new CodedError('not_ready', `removing ${name} would lose the quorum: ${problem}`, {
           hint: 'Start the unreachable nodes, or admit others first.',
@@ -342,7 +342,7 @@ export class MembershipChanges {
       if (this.isVoter(name)) {
         throw new CodedError('already_exists', `${name} is already a voter`);
       }
-      const problem = promotionProblem(this.votersSeen);
+      const problem = promotionProblem(this.voterStatus);
       if (problem !== undefined) {
         throw new CodedError('not_ready', `promoting ${name} would risk the quorum: ${problem}`, {
           hint: 'Start the unreachable voters, or remove them first: stockade remove NAME',
@@ -362,9 +362,9 @@ export class MembershipChanges {
   async removeOnce(name: string): Promise<void> {
     await this.remove(name).catch((error: unknown) => {
       const { latest, committed } = this.#context.members;
-      const isNamed = (one: { readonly name: string }): boolean => one.name === name;
-      const gone = error instanceof CodedError && error.code === 'not_found';
-      if (!gone || !latest.record.tombstones.some(isNamed)) throw error;
+      const isNamed = (entry: { readonly name: string }): boolean => entry.name === name;
+      const isNotFound = error instanceof CodedError && error.code === 'not_found';
+      if (!isNotFound || !latest.record.tombstones.some(isNamed)) throw error;
       if (!committed.members.some(isNamed)) return;
       const message = `the removal of ${name} is not committed yet`;
       throw new CodedError('timeout', message, { applied: 'unknown', hint: 'Try again.' });
@@ -377,12 +377,12 @@ export class MembershipChanges {
    * @throws CodedError `not_ready` if quorum would be lost, `bad_request` for this node,
    *   `not_found` for an unknown name, `queue_full`
    */
-  async deny(wanted: readonly Deniable[], reason: string): Promise<void> {
+  async deny(targets: readonly DenyTarget[], reason: string): Promise<void> {
     const { members, wallMs } = this.#context;
     // Check this first, to avoid a needless leadership transfer.
-    refuseOwnDenial(members.latest.record, wanted, this.#view);
+    refuseOwnDenial(members.latest.record, targets, this.#view);
     await this.change((record) => {
-      const denials = validateDenials(record, wanted, this.#view);
+      const denials = validateDenials(record, targets, this.#view);
       return { changes: [], record: withDenied(record, denials, { reason, nowMs: wallMs() }) };
     });
   }
@@ -391,7 +391,7 @@ export class MembershipChanges {
     const { self, transport, ownCertificate } = this.#context;
     return {
       self,
-      voters: this.votersSeen,
+      voters: this.voterStatus,
       certificatesOf: (name) => {
         if (name === self) return [ownCertificate()];
         return isNodeName(name) ? transport.certificatesOf(name) : [];
@@ -400,8 +400,8 @@ export class MembershipChanges {
   }
 
   /** Lifts denials. @throws CodedError `not_found` when one of them is not denied */
-  async lift(lifted: readonly Deniable[]): Promise<void> {
-    await this.change((record) => ({ changes: [], record: withoutDenied(record, lifted) }));
+  async lift(targets: readonly DenyTarget[]): Promise<void> {
+    await this.change((record) => ({ changes: [], record: withoutDenied(record, targets) }));
   }
 
   /**
@@ -412,7 +412,7 @@ export class MembershipChanges {
     const { self, transport } = this.#context;
     const leader = await this.leadership.resign();
     const refusal = await new Promise<string>((resolve) => {
-      transport.call(leader, peerCalls.leave, Buffer.alloc(0), changeMsMax, (reply) => {
+      transport.call(leader, peerCalls.leave, Buffer.alloc(0), changeTimeoutMs, (reply) => {
         resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
       });
     });
@@ -429,14 +429,16 @@ export class MembershipChanges {
     const { members, raft, self } = this.#context;
     const { record, index } = members.latest;
     if (!record.tombstones.some((tombstone) => tombstone.name === name)) return;
-    const late = record.members.find(
+    const laggingMember = record.members.find(
       (member) => member.name !== self && (raft.matchOf(nodeId(member.name)) ?? 0) < index,
     );
-    if (late === undefined) return;
+    if (laggingMember === undefined) return;
     throw new CodedError(
       'not_ready',
-      `the removal of the former ${name} has not reached ${late.name} yet`,
-      { hint: `Start ${late.name} or remove it, or join under a name that was never used.` },
+      `the removal of the former ${name} has not reached ${laggingMember.name} yet`,
+      {
+        hint: `Start ${laggingMember.name} or remove it, or join under a name that was never used.`,
+      },
     );
   }
 }

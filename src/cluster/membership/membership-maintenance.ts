@@ -11,9 +11,9 @@ import type { NodeEffects } from '#io/effects.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Consensus } from '#replication/consensus.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { marksOf } from '#tls/deny-list.ts';
+import { certificateIdOf } from '#tls/deny-list.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { Members } from './members.ts';
 import { MembershipChanges, type MembershipContext } from './membership-changes.ts';
@@ -44,7 +44,7 @@ export interface MembershipMaintenanceContext {
   readonly transport: Pick<Transport, 'silentMs'>;
   readonly reap: ReapSettings;
   /** Fetches a member's advertised addresses. Undefined if it does not respond. */
-  readonly addressesOf: (name: string) => Promise<AdvertisedAddresses | undefined>;
+  readonly fetchAddresses: (name: string) => Promise<AdvertisedAddresses | undefined>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
   readonly monotonicMs: () => number;
 }
@@ -57,9 +57,9 @@ export class MembershipMaintenance {
   #leadingSinceMs: number | undefined;
   #retryAtMs = 0;
   /** Unreachable voters whose refused removal has been logged. */
-  readonly #kept = new Set<string>();
+  readonly #loggedUnsafeRemovals = new Set<string>();
   /** Members whose addresses were fetched since they connected. */
-  readonly #fetched = new Set<string>();
+  readonly #addressesFetched = new Set<string>();
 
   constructor(context: MembershipMaintenanceContext) {
     this.#context = context;
@@ -74,7 +74,7 @@ export class MembershipMaintenance {
     const { raft, membership, monotonicMs, log } = this.#context;
     if (raft.softState.role !== 'leader') {
       this.#leadingSinceMs = undefined;
-      this.#fetched.clear();
+      this.#addressesFetched.clear();
       return;
     }
     this.#leadingSinceMs ??= monotonicMs();
@@ -99,7 +99,7 @@ export class MembershipMaintenance {
       if (record === undefined || record.readReplica === true) return false;
       return membership.promotionBlocker(learner) === undefined;
     });
-    if (caughtUp === undefined || promotionProblem(membership.votersSeen) !== undefined)
+    if (caughtUp === undefined || promotionProblem(membership.voterStatus) !== undefined)
       return false;
     await membership.change(
       (record) => ({
@@ -117,18 +117,18 @@ export class MembershipMaintenance {
     for (const { name } of members.all) {
       const silentMs = this.#silentMs(name);
       if (silentMs === undefined) {
-        this.#kept.delete(name);
+        this.#loggedUnsafeRemovals.delete(name);
         continue;
       }
-      const problem = reapProblem(membership.votersSeen, name);
+      const problem = reapProblem(membership.voterStatus, name);
       if (problem === undefined) {
         await membership.remove(name, 'hold');
         const seconds = Math.round(silentMs / 1000);
         log.warn({ audit: 'reaped', name, seconds }, 'removed an unreachable member');
         return true;
       }
-      if (this.#kept.has(name)) continue;
-      this.#kept.add(name);
+      if (this.#loggedUnsafeRemovals.has(name)) continue;
+      this.#loggedUnsafeRemovals.add(name);
       log.warn({ name, problem }, 'keeping an unreachable voter: removing it is not safe');
     }
     return false;
@@ -146,14 +146,15 @@ export class MembershipMaintenance {
 
   /** Fetches the addresses of newly connected members and records any change. */
   async #recordAddresses(): Promise<void> {
-    const { self, members, membership, addressesOf, log } = this.#context;
+    const { self, members, membership, fetchAddresses, log } = this.#context;
     for (const { name } of members.all) {
-      if (name !== self && !membership.isUp(name)) this.#fetched.delete(name);
-      else if (!this.#fetched.has(name)) {
-        this.#fetched.add(name);
-        const advertised = await addressesOf(name);
+      if (name !== self && !membership.isUp(name)) this.#addressesFetched.delete(name);
+      else if (!this.#addressesFetched.has(name)) {
+        this.#addressesFetched.add(name);
+        const advertised = await fetchAddresses(name);
         const record = members.record(name);
-        if (advertised === undefined || record === undefined || !areValid(advertised)) continue;
+        if (advertised === undefined || record === undefined || !areValidAddresses(advertised))
+          continue;
         if (record.peerAddress === advertised.peerAddress && record.apiUrl === advertised.apiUrl)
           continue;
         await membership.change(
@@ -168,9 +169,9 @@ export class MembershipMaintenance {
 }
 
 /** Recorded addresses are dialed and returned to clients, so they must be well formed. */
-const areValid = ({ peerAddress, apiUrl }: AdvertisedAddresses): boolean => {
+const areValidAddresses = ({ peerAddress, apiUrl }: AdvertisedAddresses): boolean => {
   const api = /^https:\/\/(.+)$/.exec(apiUrl)?.[1] ?? '';
-  return hostPortFrom(peerAddress) !== undefined && hostPortFrom(api) !== undefined;
+  return parseHostPort(peerAddress) !== undefined && parseHostPort(api) !== undefined;
 };
 
 export interface OpenMembership {
@@ -179,10 +180,10 @@ export interface OpenMembership {
 }
 
 /** The timeout for fetching a member's addresses. */
-const describeMs = 1000;
+const describeTimeoutMs = 1000;
 
 /** The Raft driver operations that membership changes need. */
-export type LoopHandles = Pick<MembershipContext, 'drain' | 'stepDown'>;
+export type DriverOperations = Pick<MembershipContext, 'drain' | 'stepDown'>;
 
 interface MembershipOptions {
   readonly config: NodeConfig;
@@ -198,7 +199,7 @@ export const openMembership = (
   { raft }: Consensus,
   members: Members,
   transport: Transport,
-  handles: LoopHandles,
+  driver: DriverOperations,
 ): OpenMembership => {
   const { clock } = effects;
   const self = identity.name;
@@ -206,19 +207,19 @@ export const openMembership = (
   const wallMs = (): number => clock.wallMs();
   const membership = new MembershipChanges({
     ...shared,
-    ...handles,
+    ...driver,
     self,
     wallMs,
-    ownCertificate: () => marksOf(new X509Certificate(material().certificate)),
+    ownCertificate: () => certificateIdOf(new X509Certificate(material().certificate)),
   });
-  const own = {
+  const ownAddresses = {
     peerAddress: addressText(config.peer.advertise),
     apiUrl: `https://${addressText(config.http.advertise)}`,
   };
-  const addressesOf = async (name: string): Promise<AdvertisedAddresses | undefined> => {
-    if (name === self) return own;
-    const caller = { self, apiUrl: own.apiUrl, transport };
-    const { description } = await describeNode(caller, name, describeMs);
+  const fetchAddresses = async (name: string): Promise<AdvertisedAddresses | undefined> => {
+    if (name === self) return ownAddresses;
+    const caller = { self, apiUrl: ownAddresses.apiUrl, transport };
+    const { description } = await describeNode(caller, name, describeTimeoutMs);
     const peerAddress = members.advertisedAddress(nodeNameFrom(name));
     if (description === undefined || peerAddress === undefined) return undefined;
     return { peerAddress, apiUrl: description.apiUrl };
@@ -231,7 +232,7 @@ export const openMembership = (
       self,
       membership,
       reap,
-      addressesOf,
+      fetchAddresses,
     }),
   };
 };

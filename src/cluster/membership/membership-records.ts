@@ -8,7 +8,7 @@ import type { ClusterRecord, DeniedRecord, GrantRecord, MemberRecord } from '#pr
 /**
  * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.
  */
-const grantMemoryMs = 24 * 3_600_000;
+const grantRetentionMs = 24 * 3_600_000;
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }): number =>
   a.name < b.name ? -1 : 1;
@@ -22,10 +22,10 @@ const memberOf = (record: ClusterRecord, name: string): MemberRecord | undefined
  */
 export const withGrants = (
   record: ClusterRecord,
-  opened: readonly GrantRecord[],
+  newGrants: readonly GrantRecord[],
   nowMs: number,
 ): ClusterRecord => {
-  const existing = opened.find(({ name }) => memberOf(record, name) !== undefined);
+  const existing = newGrants.find(({ name }) => memberOf(record, name) !== undefined);
   if (existing !== undefined) {
     throw new CodedError('already_exists', `${existing.name} is a member already`, {
       hint:
@@ -33,12 +33,12 @@ export const withGrants = (
         `Only if its disk is lost, remove it first: stockade remove ${existing.name}. A new machine takes a name of its own.`,
     });
   }
-  const kept = record.grants.filter(
+  const retainedGrants = record.grants.filter(
     ({ name, usedMs, expiresMs }) =>
-      expiresMs + grantMemoryMs > nowMs &&
-      (usedMs !== 0 || opened.every((grant) => grant.name !== name)),
+      expiresMs + grantRetentionMs > nowMs &&
+      (usedMs !== 0 || newGrants.every((grant) => grant.name !== name)),
   );
-  const grants = [...kept, ...opened];
+  const grants = [...retainedGrants, ...newGrants];
   if (grants.length > grantsMax) {
     throw new CodedError('queue_full', `the cluster stores at most ${grantsMax} join tokens`, {
       hint: 'Wait until some are a day old, or admit fewer nodes at a time.',
@@ -48,18 +48,18 @@ export const withGrants = (
 };
 
 /** The time and source of a join request. */
-export interface Applied {
+export interface JoinOrigin {
   readonly nowMs: number;
   /** ip:port */
   readonly from: string;
 }
 
-const minutesText = (ms: number): string => {
+const formatMinutes = (ms: number): string => {
   const minutes = Math.max(1, Math.round(ms / 60_000));
   return minutes === 1 ? 'a minute' : `${minutes} minutes`;
 };
 
-const noPermission = (message: string, hint: string): CodedError =>
+const permissionDenied = (message: string, hint: string): CodedError =>
   new CodedError('permission_denied', message, { hint });
 
 /**
@@ -73,19 +73,22 @@ export const withMember = (
   record: ClusterRecord,
   publicKey: string,
   joiningNode: MemberRecord,
-  { nowMs, from }: Applied,
+  { nowMs, from }: JoinOrigin,
 ): ClusterRecord => {
   const { name, storeId, keyPin } = joiningNode;
   const grant = record.grants.find((candidate) => candidate.publicKey === publicKey);
-  const again = `Create a new token on the machine with the CA key: stockade admit ${name}`;
+  const newTokenHint = `Create a new token on the machine with the CA key: stockade admit ${name}`;
   if (grant === undefined) {
-    throw noPermission(`the token for ${name} is not known to this cluster (any longer)`, again);
+    throw permissionDenied(
+      `the token for ${name} is not known to this cluster (any longer)`,
+      newTokenHint,
+    );
   }
   if (grant.name !== name) {
-    throw noPermission(`the token is for ${grant.name}, not for ${name}`, again);
+    throw permissionDenied(`the token is for ${grant.name}, not for ${name}`, newTokenHint);
   }
   if (record.denied.some((denial) => denial.name === name)) {
-    throw noPermission(
+    throw permissionDenied(
       `${name} is denied in this cluster`,
       `To allow it again, run: stockade deny --lift ${name}`,
     );
@@ -93,15 +96,15 @@ export const withMember = (
   const member = memberOf(record, name);
   if (grant.usedMs !== 0) {
     if (member?.storeId === storeId && member.keyPin === keyPin) return record;
-    const when = new Date(grant.usedMs).toISOString();
-    throw noPermission(
-      `the token for ${name} has been used, at ${when} from ${grant.usedFrom}`,
-      `If that was not you, remove the intruder: stockade remove ${name}. ${again}`,
+    const usedAt = new Date(grant.usedMs).toISOString();
+    throw permissionDenied(
+      `the token for ${name} has been used, at ${usedAt} from ${grant.usedFrom}`,
+      `If that was not you, remove the intruder: stockade remove ${name}. ${newTokenHint}`,
     );
   }
   if (nowMs > grant.expiresMs) {
-    const since = minutesText(nowMs - grant.expiresMs);
-    throw noPermission(`the token for ${name} expired ${since} ago`, again);
+    const elapsed = formatMinutes(nowMs - grant.expiresMs);
+    throw permissionDenied(`the token for ${name} expired ${elapsed} ago`, newTokenHint);
   }
   if (member !== undefined) {
     throw new CodedError('already_exists', `${name} is a member already`, {
@@ -110,7 +113,7 @@ export const withMember = (
   }
   // Otherwise removing the new node would also ban the member whose identity it copied.
   if (record.members.some((other) => other.storeId === storeId || other.keyPin === keyPin)) {
-    throw noPermission(
+    throw permissionDenied(
       `the disk or the key of ${name} is another member's`,
       'Join with an empty directory, not a copy from another node.',
     );
@@ -119,17 +122,17 @@ export const withMember = (
     (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
   );
   if (wasRemoved) {
-    throw noPermission(
+    throw permissionDenied(
       `the disk or the key of ${name} belongs to a node that was removed`,
       'Join with an empty directory and a new peer key.',
     );
   }
-  const added = grant.readReplica ? { ...joiningNode, readReplica: true } : joiningNode;
+  const newMember = grant.readReplica ? { ...joiningNode, readReplica: true } : joiningNode;
   return {
     ...record,
-    members: [...record.members, added].sort(byName),
-    grants: record.grants.map((open) =>
-      open === grant ? { ...grant, usedMs: nowMs, usedFrom: from } : open,
+    members: [...record.members, newMember].sort(byName),
+    grants: record.grants.map((candidateGrant) =>
+      candidateGrant === grant ? { ...grant, usedMs: nowMs, usedFrom: from } : candidateGrant,
     ),
   };
 };
@@ -145,8 +148,8 @@ const unknownMember = (record: ClusterRecord, name: string): CodedError =>
  * @throws CodedError `not_found` if the record does not mention the name
  */
 export const requireKnownName = (record: ClusterRecord, name: string): void => {
-  const named = [...record.members, ...record.grants, ...record.tombstones];
-  if (!named.some((one) => one.name === name)) throw unknownMember(record, name);
+  const entries = [...record.members, ...record.grants, ...record.tombstones];
+  if (!entries.some((entry) => entry.name === name)) throw unknownMember(record, name);
 };
 
 /**
@@ -156,7 +159,7 @@ export const requireKnownName = (record: ClusterRecord, name: string): void => {
 export const asVoter = (record: ClusterRecord, name: string): ClusterRecord => {
   const member = memberOf(record, name);
   if (member === undefined) throw unknownMember(record, name);
-  const { readReplica: _never, ...voter } = member;
+  const { readReplica: _readReplica, ...voter } = member;
   return {
     ...record,
     members: record.members.map((other) => (other === member ? voter : other)),
@@ -198,13 +201,16 @@ export const withKey = (
   if (member.keyPin === keyPin) return record;
   // The new key must sign too, or a member could claim another's key and ban it by leaving.
   if (!signers.includes(member.keyPin) || !signers.includes(keyPin)) {
-    throw noPermission(
+    throw permissionDenied(
       `the new key of ${name} is not signed by the key on record`,
       'Start the node with its previous key, and replace the key while it runs.',
     );
   }
   if ([...record.members, ...record.tombstones].some((other) => other.keyPin === keyPin)) {
-    throw noPermission(`the new key of ${name} belongs to another node`, 'Give each node its own.');
+    throw permissionDenied(
+      `the new key of ${name} belongs to another node`,
+      'Give each node its own.',
+    );
   }
   return {
     ...record,
@@ -229,13 +235,13 @@ export const withoutMember = (record: ClusterRecord, name: string): ClusterRecor
 };
 
 /** The subject of a denial: a node name, or a certificate's serial number and issuer. */
-export type Deniable = Pick<DeniedRecord, 'name' | 'serial' | 'issuer' | 'keyPin'>;
+export type DenyTarget = Pick<DeniedRecord, 'name' | 'serial' | 'issuer' | 'keyPin'>;
 
-const isSame = (a: Deniable, b: Deniable): boolean =>
+const isCoveredBy = (a: DenyTarget, b: DenyTarget): boolean =>
   a.name === b.name && a.serial === b.serial && (a.issuer === b.issuer || b.issuer === '');
 
 /** Whether the name belongs to a member or an unused grant. */
-const isExpected = (record: ClusterRecord, name: string): boolean =>
+const isMemberOrInvited = (record: ClusterRecord, name: string): boolean =>
   memberOf(record, name) !== undefined ||
   record.grants.some((grant) => grant.name === name && grant.usedMs === 0);
 
@@ -245,14 +251,19 @@ const isExpected = (record: ClusterRecord, name: string): boolean =>
  */
 export const withDenied = (
   record: ClusterRecord,
-  wanted: readonly Deniable[],
+  targets: readonly DenyTarget[],
   { reason, nowMs }: { readonly reason: string; readonly nowMs: number },
 ): ClusterRecord => {
-  const fresh = wanted.filter((what) => !record.denied.some((denial) => isSame(what, denial)));
-  if (fresh.length === 0) return record;
-  const unknown = fresh.find(({ name }) => name !== '' && !isExpected(record, name));
+  const newTargets = targets.filter(
+    (target) => !record.denied.some((denial) => isCoveredBy(target, denial)),
+  );
+  if (newTargets.length === 0) return record;
+  const unknown = newTargets.find(({ name }) => name !== '' && !isMemberOrInvited(record, name));
   if (unknown !== undefined) throw unknownMember(record, unknown.name);
-  const denied = [...record.denied, ...fresh.map((what) => ({ ...what, deniedMs: nowMs, reason }))];
+  const denied = [
+    ...record.denied,
+    ...newTargets.map((target) => ({ ...target, deniedMs: nowMs, reason })),
+  ];
   if (denied.length > deniedMax) {
     throw new CodedError('queue_full', `the cluster stores at most ${deniedMax} denials`, {
       hint: 'Lift those of certificates that have expired, or replace the CA: stockade-certs rotate',
@@ -264,11 +275,13 @@ export const withDenied = (
 /** Lifts denials. @throws CodedError `not_found` when one of them is not denied */
 export const withoutDenied = (
   record: ClusterRecord,
-  lifted: readonly Deniable[],
+  targets: readonly DenyTarget[],
 ): ClusterRecord => {
-  const matches = (denial: DeniedRecord, { name, serial }: Deniable): boolean =>
+  const matches = (denial: DeniedRecord, { name, serial }: DenyTarget): boolean =>
     denial.name === name && denial.serial === serial;
-  const unknown = lifted.find((what) => !record.denied.some((denial) => matches(denial, what)));
+  const unknown = targets.find(
+    (target) => !record.denied.some((denial) => matches(denial, target)),
+  );
   if (unknown !== undefined) {
     throw new CodedError('not_found', `${unknown.name || unknown.serial} is not denied`, {
       hint: 'List the entries with: stockade deny --list',
@@ -276,6 +289,6 @@ export const withoutDenied = (
   }
   return {
     ...record,
-    denied: record.denied.filter((denial) => !lifted.some((what) => matches(denial, what))),
+    denied: record.denied.filter((denial) => !targets.some((target) => matches(denial, target))),
   };
 };

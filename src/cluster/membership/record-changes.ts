@@ -12,7 +12,7 @@ import type { Leadership } from './leadership.ts';
 import type { Members } from './members.ts';
 
 /** After this time, the outcome of an uncommitted change is reported as unknown. */
-export const changeMsMax = 10_000;
+export const changeTimeoutMs = 10_000;
 const pollIntervalMs = 25;
 
 interface RecordContext {
@@ -31,14 +31,14 @@ interface Change {
 /**
  * Computes a change from the latest record. Returns a reason to retry later, or throws to abort.
  */
-export type MakeChange = (record: ClusterRecord) => Change | string;
+export type BuildChange = (record: ClusterRecord) => Change | string;
 
 /** `take` acquires leadership for the change. `hold` fails unless this node is the leader. */
 export type LeadershipMode = 'take' | 'hold';
 
 type ChangeOutcome = 'committed' | 'lost' | 'unknown';
 
-interface Proposed {
+interface PendingChange {
   readonly index: LogIndex;
   readonly term: Term;
   readonly done: (outcome: ChangeOutcome) => void;
@@ -47,10 +47,10 @@ interface Proposed {
 export class RecordChanges {
   readonly #context: RecordContext;
   readonly #leadership: Leadership;
-  #proposed: Proposed | undefined;
+  #pending: PendingChange | undefined;
   /** Settles when all queued changes have finished. */
-  #turn: Promise<unknown> = Promise.resolve();
-  #changing = 0;
+  #queueTail: Promise<unknown> = Promise.resolve();
+  #queueLength = 0;
 
   constructor(context: RecordContext, leadership: Leadership) {
     this.#context = context;
@@ -59,108 +59,108 @@ export class RecordChanges {
 
   /** Stops waiting for the pending change at shutdown. */
   close(): void {
-    this.#proposed?.done('unknown');
+    this.#pending?.done('unknown');
   }
 
   /** Whether a change is in progress or queued. */
   get busy(): boolean {
-    return this.#changing > 0;
+    return this.#queueLength > 0;
   }
 
   /** Advances the commit index. Must be called before `Members.committedTo`. */
   committed(index: LogIndex): void {
-    const proposed = this.#proposed;
+    const proposed = this.#pending;
     if (proposed === undefined || index < proposed.index) return;
-    const same = this.#context.members.termAt(proposed.index) === proposed.term;
-    proposed.done(same ? 'committed' : 'lost');
+    const isSameTerm = this.#context.members.termAt(proposed.index) === proposed.term;
+    proposed.done(isSameTerm ? 'committed' : 'lost');
   }
 
   /** Called after a snapshot is installed. The outcome of a change that it covers is unknown. */
   restarted(index: LogIndex): void {
-    if (this.#proposed !== undefined && this.#proposed.index <= index) {
-      this.#proposed.done('unknown');
+    if (this.#pending !== undefined && this.#pending.index <= index) {
+      this.#pending.done('unknown');
     }
   }
 
   /**
    * Queues a change and waits for its commit.
-   * @throws CodedError from `make`, `not_leader`, `no_leader`, `not_ready`, or `timeout` if the
+   * @throws CodedError from `build`, `not_leader`, `no_leader`, `not_ready`, or `timeout` if the
    *   outcome is unknown
    */
-  change(make: MakeChange, mode: LeadershipMode = 'take'): Promise<void> {
-    this.#changing += 1;
-    const turn = this.#turn.then(() => this.#attempt(make, mode));
-    this.#turn = turn
+  change(build: BuildChange, mode: LeadershipMode = 'take'): Promise<void> {
+    this.#queueLength += 1;
+    const result = this.#queueTail.then(() => this.#attempt(build, mode));
+    this.#queueTail = result
       .catch(() => undefined)
       .then(() => {
-        this.#changing -= 1;
+        this.#queueLength -= 1;
       });
-    return turn;
+    return result;
   }
 
-  async #attempt(make: MakeChange, mode: LeadershipMode): Promise<void> {
+  async #attempt(build: BuildChange, mode: LeadershipMode): Promise<void> {
     const { raft, members, drain, monotonicMs } = this.#context;
-    const untilMs = monotonicMs() + changeMsMax;
+    const deadlineMs = monotonicMs() + changeTimeoutMs;
     for (;;) {
-      if (mode === 'take') await this.#leadership.take(untilMs);
-      else if (raft.softState.role !== 'leader') throw noLeadership();
-      const created = make(members.latest.record);
-      if (typeof created === 'string') {
-        if (monotonicMs() > untilMs) throw notYet(created);
+      if (mode === 'take') await this.#leadership.acquire(deadlineMs);
+      else if (raft.softState.role !== 'leader') throw notLeaderError();
+      const change = build(members.latest.record);
+      if (typeof change === 'string') {
+        if (monotonicMs() > deadlineMs) throw notReadyError(change);
         await pause();
         continue;
       }
-      const { changes, record } = created;
+      const { changes, record } = change;
       // For example, a repeated join request.
       if (changes.length === 0 && record === members.committed) return;
       const proposed = raft.proposeConfiguration(changes, encodeClusterRecord(record));
       drain();
       if (proposed.kind === 'accepted') {
-        const outcome = await this.#outcomeOf(proposed.index, proposed.term, untilMs);
+        const outcome = await this.#waitForOutcome(proposed.index, proposed.term, deadlineMs);
         if (outcome === 'committed') return;
-        if (outcome === 'unknown') throw uncertain();
-      } else if (proposed.refusal.kind === 'invalid' || monotonicMs() > untilMs) {
-        throw notNow(proposed.refusal);
+        if (outcome === 'unknown') throw unknownOutcomeError();
+      } else if (proposed.refusal.kind === 'invalid' || monotonicMs() > deadlineMs) {
+        throw refusalError(proposed.refusal);
       } else {
         await pause();
       }
     }
   }
 
-  #outcomeOf(index: LogIndex, term: Term, untilMs: number): Promise<ChangeOutcome> {
+  #waitForOutcome(index: LogIndex, term: Term, deadlineMs: number): Promise<ChangeOutcome> {
     return new Promise((resolve) => {
       const timer = setTimeout(
-        () => this.#proposed?.done('unknown'),
-        untilMs - this.#context.monotonicMs(),
+        () => this.#pending?.done('unknown'),
+        deadlineMs - this.#context.monotonicMs(),
       );
       const done = (outcome: ChangeOutcome): void => {
         clearTimeout(timer);
-        this.#proposed = undefined;
+        this.#pending = undefined;
         resolve(outcome);
       };
       // In a single-node cluster the entry may already be committed.
       if (this.#context.raft.commitIndex >= index) {
         done(this.#context.members.termAt(index) === term ? 'committed' : 'lost');
-      } else this.#proposed = { index, term, done };
+      } else this.#pending = { index, term, done };
     });
   }
 }
 
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
-const uncertain = (): CodedError =>
+const unknownOutcomeError = (): CodedError =>
   new CodedError('timeout', 'the outcome of the change is unknown: no quorum in time', {
     applied: 'unknown',
     hint: 'Check `stockade nodes` when a majority is reachable again.',
   });
 
-const noLeadership = (): CodedError =>
+const notLeaderError = (): CodedError =>
   new CodedError('not_leader', 'this node is no longer the leader');
 
-const notYet = (reason: string): CodedError =>
+const notReadyError = (reason: string): CodedError =>
   new CodedError('not_ready', reason, { applied: 'no', hint: 'Try again when it has caught up.' });
 
-const notNow = (refusal: Refusal): CodedError =>
+const refusalError = (refusal: Refusal): CodedError =>
   new CodedError('not_ready', `the cluster cannot be changed now (${refusal.kind})`, {
     applied: 'no',
     hint: 'Another change is in progress, or the leader is new; try again.',

@@ -3,7 +3,7 @@
 import { CodedError } from '#errors.ts';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
 import { type CertificateId, isDeniedBy } from '#tls/deny-list.ts';
-import type { Deniable } from './membership-records.ts';
+import type { DenyTarget } from './membership-records.ts';
 
 /** The voters, and those that are reachable, including the leader. */
 export interface VoterStatus {
@@ -16,13 +16,13 @@ const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
 /** Why a voter cannot be removed now, or undefined. */
 export const removalProblem = ({ voters, up }: VoterStatus, name: string): string | undefined => {
   if (!voters.includes(name)) return undefined;
-  const rest = voters.filter((voter) => voter !== name);
-  if (rest.length === 0) return `${name} is the last voter`;
-  const reachable = rest.filter((voter) => up.includes(voter));
-  const needed = majorityOf(rest.length);
-  if (reachable.length >= needed) return undefined;
-  const dead = rest.filter((voter) => !up.includes(voter));
-  return `of the ${rest.length} voters that would be left, ${needed} must respond and ${dead.join(' and ')} ${dead.length === 1 ? 'does' : 'do'} not`;
+  const remaining = voters.filter((voter) => voter !== name);
+  if (remaining.length === 0) return `${name} is the last voter`;
+  const reachable = remaining.filter((voter) => up.includes(voter));
+  const quorum = majorityOf(remaining.length);
+  if (reachable.length >= quorum) return undefined;
+  const unreachable = remaining.filter((voter) => !up.includes(voter));
+  return `of the ${remaining.length} voters that would be left, ${quorum} must respond and ${unreachable.join(' and ')} ${unreachable.length === 1 ? 'does' : 'do'} not`;
 };
 
 /**
@@ -31,16 +31,16 @@ export const removalProblem = ({ voters, up }: VoterStatus, name: string): strin
  */
 export const denialProblem = (
   { voters, up }: VoterStatus,
-  wanted: readonly string[],
+  targets: readonly string[],
   denied: readonly string[],
 ): string | undefined => {
-  if (!wanted.some((name) => voters.includes(name) && !denied.includes(name))) return undefined;
-  const out = new Set([...wanted, ...denied]);
-  const reachable = voters.filter((voter) => !out.has(voter) && up.includes(voter)).length;
-  const needed = majorityOf(voters.length);
-  if (reachable >= needed) return undefined;
-  const without = wanted.length === 1 ? 'it' : 'them';
-  return `of the ${voters.length} voters ${needed} must respond, and without ${without} only ${reachable} would`;
+  if (!targets.some((name) => voters.includes(name) && !denied.includes(name))) return undefined;
+  const excluded = new Set([...targets, ...denied]);
+  const reachable = voters.filter((voter) => !excluded.has(voter) && up.includes(voter)).length;
+  const quorum = majorityOf(voters.length);
+  if (reachable >= quorum) return undefined;
+  const pronoun = targets.length === 1 ? 'it' : 'them';
+  return `of the ${voters.length} voters ${quorum} must respond, and without ${pronoun} only ${reachable} would`;
 };
 
 /**
@@ -49,10 +49,10 @@ export const denialProblem = (
  */
 export const promotionProblem = ({ voters, up }: VoterStatus): string | undefined => {
   if (voters.length <= 1) return undefined;
-  const needed = majorityOf(voters.length + 1);
+  const quorum = majorityOf(voters.length + 1);
   const reachable = voters.filter((voter) => up.includes(voter));
-  if (reachable.length >= needed) return undefined;
-  return `with one more voter ${needed} must respond, and only ${reachable.length} of the current voters do`;
+  if (reachable.length >= quorum) return undefined;
+  return `with one more voter ${quorum} must respond, and only ${reachable.length} of the current voters do`;
 };
 
 /**
@@ -62,12 +62,12 @@ export const promotionProblem = ({ voters, up }: VoterStatus): string | undefine
 const reapVotersMin = 3;
 
 /** Why an unreachable member cannot be removed automatically, or undefined. */
-export const reapProblem = (seen: VoterStatus, name: string): string | undefined => {
-  if (!seen.voters.includes(name)) return undefined;
-  if (seen.voters.length - 1 < reapVotersMin) {
+export const reapProblem = (status: VoterStatus, name: string): string | undefined => {
+  if (!status.voters.includes(name)) return undefined;
+  if (status.voters.length - 1 < reapVotersMin) {
     return `fewer than ${reapVotersMin} voters would be left`;
   }
-  return removalProblem(seen, name);
+  return removalProblem(status, name);
 };
 
 /** The leader's view of the members. */
@@ -79,17 +79,17 @@ export interface LeaderView {
 }
 
 const presentsDenied = (
-  denial: Deniable,
+  denial: DenyTarget,
   { name }: MemberRecord,
   { certificatesOf }: LeaderView,
-): boolean => certificatesOf(name).some((marks) => isDeniedBy(denial, marks, name));
+): boolean => certificatesOf(name).some((certificateId) => isDeniedBy(denial, certificateId, name));
 
 /**
  * The member affected by a denial, if any. A certificate is matched by key pin if available, and
  * otherwise by the serial numbers on open connections.
  */
-const memberOf = (
-  denial: Deniable,
+const affectedMember = (
+  denial: DenyTarget,
   { members }: ClusterRecord,
   view: LeaderView,
 ): MemberRecord | undefined =>
@@ -110,15 +110,15 @@ const blockedMembers = (record: ClusterRecord, view: LeaderView): readonly strin
     .map(({ name }) => name);
 
 /** Pairs each denial, in its stored form, with the affected member. */
-const resolveDenials = (record: ClusterRecord, wanted: readonly Deniable[], view: LeaderView) =>
-  wanted.map(({ name, serial, issuer, ...shown }) => {
-    const member = memberOf({ name, serial, issuer, ...shown }, record, view);
-    const of = name === '' && member !== undefined ? { keyPin: member.keyPin } : {};
-    return { member: member?.name, denial: { name, serial, issuer, ...of } };
+const resolveDenials = (record: ClusterRecord, targets: readonly DenyTarget[], view: LeaderView) =>
+  targets.map(({ name, serial, issuer, ...targetKey }) => {
+    const member = affectedMember({ name, serial, issuer, ...targetKey }, record, view);
+    const memberKey = name === '' && member !== undefined ? { keyPin: member.keyPin } : {};
+    return { member: member?.name, denial: { name, serial, issuer, ...memberKey } };
   });
 
-const refuseSelf = (all: ReturnType<typeof resolveDenials>, { self }: LeaderView): void => {
-  if (all.some(({ member }) => member === self)) throw ownNode(self, 'denies');
+const refuseSelf = (denials: ReturnType<typeof resolveDenials>, { self }: LeaderView): void => {
+  if (denials.some(({ member }) => member === self)) throw ownNodeError(self, 'denies');
 };
 
 /**
@@ -127,9 +127,9 @@ const refuseSelf = (all: ReturnType<typeof resolveDenials>, { self }: LeaderView
  */
 export const refuseOwnDenial = (
   record: ClusterRecord,
-  wanted: readonly Deniable[],
+  targets: readonly DenyTarget[],
   view: LeaderView,
-): void => refuseSelf(resolveDenials(record, wanted, view), view);
+): void => refuseSelf(resolveDenials(record, targets, view), view);
 
 /**
  * Validates denials and returns their stored form, which has a key pin only for a member's
@@ -138,12 +138,12 @@ export const refuseOwnDenial = (
  */
 export const validateDenials = (
   record: ClusterRecord,
-  wanted: readonly Deniable[],
+  targets: readonly DenyTarget[],
   view: LeaderView,
-): readonly Deniable[] => {
-  const all = resolveDenials(record, wanted, view);
-  refuseSelf(all, view);
-  const members = [...new Set(all.flatMap(({ member }) => member ?? []))];
+): readonly DenyTarget[] => {
+  const denials = resolveDenials(record, targets, view);
+  refuseSelf(denials, view);
+  const members = [...new Set(denials.flatMap(({ member }) => member ?? []))];
   const problem = denialProblem(view.voters, members, blockedMembers(record, view));
   if (problem !== undefined) {
     const names = members.join(' and ');
@@ -151,11 +151,11 @@ export const validateDenials = (
       hint: `Remove ${members.length === 1 ? 'it' : 'them one by one'} instead (stockade remove NAME), or start the unreachable nodes.`,
     });
   }
-  return all.map(({ denial }) => denial);
+  return denials.map(({ denial }) => denial);
 };
 
 /** The error for an attempt to remove or deny the local node. */
-export const ownNode = (name: string, verb: string): CodedError =>
+export const ownNodeError = (name: string, verb: string): CodedError =>
   new CodedError('bad_request', `${name} is this node itself`, {
     hint: `Run the command on another member: it takes over the leadership, if need be, and ${verb} this one.`,
   });

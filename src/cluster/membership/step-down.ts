@@ -30,20 +30,20 @@ export const stepDown = async (
   if (refusal !== undefined) return refusalOf(refusal);
   driver.drain();
   if (waitMs === 0) return { kind: 'done' };
-  const begunMs = clock.monotonicMs();
+  const startMs = clock.monotonicMs();
   for (;;) {
     const { role, leader } = raft.softState;
     if (role !== 'leader' && leader !== undefined) return { kind: 'done' };
-    const passedMs = clock.monotonicMs() - begunMs;
-    if (role === 'leader' && passedMs > electionsMax * electionMs) {
+    const elapsedMs = clock.monotonicMs() - startMs;
+    if (role === 'leader' && elapsedMs > electionsMax * electionMs) {
       return refused('unreachable', `${successor} did not take over`);
     }
-    if (passedMs > waitMs) return tooLate;
+    if (elapsedMs > waitMs) return timeoutRefusal;
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 };
 
-const tooLate: BackendRefusal = {
+const timeoutRefusal: BackendRefusal = {
   ...refused('timeout', 'no other node has become leader yet'),
   applied: 'unknown',
 };
@@ -54,8 +54,8 @@ const resolveTarget = (context: TransferContext, to: string): NodeId | BackendRe
   if (to === self) return refused('bad_request', 'cannot step down to the current Leader');
   const voter = raft.membership.voters.find((name) => name === to);
   if (voter === undefined || !isNodeName(voter)) {
-    const known = raft.membership.learners.some((name) => name === to);
-    return refused('bad_request', known ? `${to} is not a voter` : 'node not found in cluster');
+    const isLearner = raft.membership.learners.some((name) => name === to);
+    return refused('bad_request', isLearner ? `${to} is not a voter` : 'node not found in cluster');
   }
   return transport.isUp(voter) ? voter : refused('unreachable', `${to} cannot be reached`);
 };
@@ -79,19 +79,19 @@ export interface TransferContext {
 
 /**
  * Returns the reachable voter with the longest log whose database is not stalled, if any.
- * @param isWanted excludes further voters
+ * @param isEligible excludes further voters
  */
 export const transferTarget = (
   context: Pick<TransferContext, 'transport'> & {
     readonly raft: Pick<Raft, 'membership' | 'followers'>;
   },
-  isWanted: (name: NodeId) => boolean = () => true,
+  isEligible: (name: NodeId) => boolean = () => true,
 ): NodeId | undefined => {
   const { raft, transport } = context;
   const isConnected = (name: NodeId): boolean => isNodeName(name) && transport.isUp(name);
   const candidates = raft.followers
     .filter(({ node, isStalled }) => raft.membership.voters.includes(node) && !isStalled)
-    .filter(({ node }) => isConnected(node) && isWanted(node))
+    .filter(({ node }) => isConnected(node) && isEligible(node))
     .sort((left, right) => right.match - left.match);
   return candidates[0]?.node;
 };
@@ -103,8 +103,8 @@ export const transferBeforeShutdown = async (context: TransferContext): Promise<
   const successor = transferTarget(context);
   if (successor === undefined || raft.transferLeadership(successor) !== undefined) return;
   driver.drain();
-  const until = clock.monotonicMs() + transferTimeoutMs;
-  while (raft.softState.role === 'leader' && clock.monotonicMs() < until) {
+  const deadlineMs = clock.monotonicMs() + transferTimeoutMs;
+  while (raft.softState.role === 'leader' && clock.monotonicMs() < deadlineMs) {
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 };

@@ -31,7 +31,7 @@ export class Introductions {
   }
 
   /** The other voters that are connected. */
-  get known(): readonly NodeName[] {
+  get connectedVoters(): readonly NodeName[] {
     const { self, members, transport } = this.#context;
     return members.contacts.flatMap(({ name, keyPin }) => {
       if (!isNodeName(name) || name === self || transport()?.isUp(name) !== true) return [];
@@ -46,12 +46,12 @@ export class Introductions {
     const nowMs = this.#context.monotonicMs();
     if (nowMs - this.#requestedMs < requestIntervalMs) return;
     this.#requestedMs = nowMs;
-    for (const name of this.known) {
-      const nothing = Buffer.alloc(0);
+    for (const name of this.connectedVoters) {
+      const emptyPayload = Buffer.alloc(0);
       this.#context
         .transport()
-        ?.call(name, peerCalls.introduce, nothing, responseTimeoutMs, (reply) => {
-          if (reply.kind === 'reply') this.#take(reply.payload);
+        ?.call(name, peerCalls.introduce, emptyPayload, responseTimeoutMs, (reply) => {
+          if (reply.kind === 'reply') this.#applyMemberList(reply.payload);
         });
     }
   }
@@ -75,20 +75,22 @@ export class Introductions {
   };
 
   /** Updates only the address. The node there must still match the recorded key and store ID. */
-  #hasMoved({ name, peerAddress }: MemberRecord): boolean {
+  #updateAddress({ name, peerAddress }: MemberRecord): boolean {
     const { members, transport } = this.#context;
-    const known = members.record(name);
-    const isNews = known !== undefined && known.peerAddress !== peerAddress;
-    const who = nodeNameFrom(name);
-    return isNews && transport()?.isUp(who) !== true && members.setAddress(who, peerAddress);
+    const record = members.record(name);
+    const hasMoved = record !== undefined && record.peerAddress !== peerAddress;
+    const nodeName = nodeNameFrom(name);
+    return (
+      hasMoved && transport()?.isUp(nodeName) !== true && members.setAddress(nodeName, peerAddress)
+    );
   }
 
-  #take(payload: Buffer): void {
+  #applyMemberList(payload: Buffer): void {
     const { members, transport } = this.#context;
     try {
       const introduced = decodeClusterRecord(payload).members;
       members.introduce(introduced);
-      if (introduced.filter((member) => this.#hasMoved(member)).length > 0)
+      if (introduced.filter((member) => this.#updateAddress(member)).length > 0)
         this.#context.onAddressChanged();
     } catch (error) {
       // Ignore a malformed response, or one from a later version.

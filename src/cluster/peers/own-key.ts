@@ -87,7 +87,7 @@ export class OwnKey {
   #read(): KeyFile | undefined {
     const { files } = this.#effects;
     if (files.status(this.#path) === undefined) return undefined;
-    const file = keyFileFrom(readPrivateText(this.#path, files));
+    const file = parseKeyFile(readPrivateText(this.#path, files));
     if (file !== undefined) return file;
     throw new CodedError('data_directory_foreign', `${this.#path} cannot be read`, {
       hint: 'Delete it, and start the node with the peer key that it last used.',
@@ -100,13 +100,18 @@ export class OwnKey {
       publicKeyEncoding: { type: 'spki', format: 'der' },
       privateKeyEncoding: { type: 'pkcs8', format: 'pem' },
     });
-    const signed = withKeyChange(history, this.#name, material.key, hash('sha256', publicKey));
+    const renewalHistory = withKeyChange(
+      history,
+      this.#name,
+      material.key,
+      hash('sha256', publicKey),
+    );
     const file: KeyFile = {
       version: formatVersion,
       keyPin: pinOf(material),
       history: history.toString('base64'),
       renewalKey: privateKey,
-      renewalHistory: signed.toString('base64'),
+      renewalHistory: renewalHistory.toString('base64'),
     };
     try {
       const content = Buffer.from(JSON.stringify(file));
@@ -121,11 +126,12 @@ export class OwnKey {
   }
 }
 
-const keyFileFrom = (text: string): KeyFile | undefined => {
+const parseKeyFile = (text: string): KeyFile | undefined => {
   try {
     const file = JSON.parse(text) as KeyFile;
     const texts = [file.keyPin, file.history, file.renewalKey, file.renewalHistory];
-    const isValid = file.version === formatVersion && texts.every((one) => typeof one === 'string');
+    const isValid =
+      file.version === formatVersion && texts.every((field) => typeof field === 'string');
     return isValid ? file : undefined;
   } catch {
     return undefined;

@@ -35,10 +35,10 @@ export const peerCalls = {
   changeMembers: 25,
 } as const;
 
-const readIndexMs = 5000;
+const readIndexTimeoutMs = 5000;
 
 /** The response is ignored. This only limits how long the call stays pending. */
-const abandonMs = 1000;
+const abandonTimeoutMs = 1000;
 /** Longer than any request ID. */
 const idBytesMax = 256;
 const descriptionBytesMax = 4096;
@@ -76,7 +76,7 @@ export const forwardToLeader = (
   }
   context.transport.call(leader, peerCalls.forward, request, deadlineMs, (reply) => {
     if (reply.kind === 'reply') done({ kind: 'reply', bytes: reply.payload });
-    else done(notForwarded(leader, reply.reason, reply.sent));
+    else done(forwardFailure(leader, reply.reason, reply.sent));
   });
 };
 
@@ -84,11 +84,11 @@ export const forwardToLeader = (
 export const abandonAtLeader = ({ raft, transport, self }: PeerCallsContext, id: string): void => {
   const { leader } = raft.softState;
   if (leader === undefined || !isNodeName(leader) || leader === self) return;
-  transport.call(leader, peerCalls.abandon, Buffer.from(id), abandonMs, () => undefined);
+  transport.call(leader, peerCalls.abandon, Buffer.from(id), abandonTimeoutMs, () => undefined);
 };
 
 /** Requests the index that this follower must apply before serving a linearizable read. */
-export const leaderReadIndex = (
+export const requestLeaderReadIndex = (
   context: PeerCallsContext,
   done: (reply: ReadIndexReply) => void,
 ): void => {
@@ -97,8 +97,8 @@ export const leaderReadIndex = (
     done(noLeader);
     return;
   }
-  const nothing = Buffer.alloc(0);
-  context.transport.call(leader, peerCalls.readIndex, nothing, readIndexMs, (reply) => {
+  const emptyPayload = Buffer.alloc(0);
+  context.transport.call(leader, peerCalls.readIndex, emptyPayload, readIndexTimeoutMs, (reply) => {
     if (reply.kind === 'failed') {
       done(
         refused(
@@ -106,12 +106,12 @@ export const leaderReadIndex = (
           `the read index request to the leader ${leader} failed: ${reply.reason}`,
         ),
       );
-    } else done(readIndexFrom(reply.payload));
+    } else done(decodeReadIndex(reply.payload));
   });
 };
 
 /** Eight bytes; anything else is a refusal. */
-const readIndexFrom = (payload: Buffer): ReadIndexReply => {
+const decodeReadIndex = (payload: Buffer): ReadIndexReply => {
   const index = payload.length === 8 ? Number(payload.readBigUInt64LE()) : Number.NaN;
   return Number.isSafeInteger(index)
     ? { kind: 'index', index }
@@ -125,7 +125,7 @@ const encodeReadIndex = (reply: ReadIndexReply): Buffer => {
   return payload;
 };
 
-const notForwarded = (leader: string, reason: string, sent: boolean): BackendRefusal => ({
+const forwardFailure = (leader: string, reason: string, sent: boolean): BackendRefusal => ({
   kind: 'refused',
   code: 'unreachable',
   message: sent
@@ -137,14 +137,14 @@ const notForwarded = (leader: string, reason: string, sent: boolean): BackendRef
 /** Reports each member's reachability, version and response time. */
 export const probeMembers = async (
   context: PeerCallsContext,
-  replicas: boolean,
+  includeReplicas: boolean,
   timeoutMs: number,
 ): Promise<readonly ClusterNode[]> => {
   const voting = votingNames(context.raft.membership);
-  const wanted = context.members.all.filter(({ name }) => replicas || voting.has(name));
-  const probed = await Promise.all(
-    wanted.map(async ({ name, apiUrl, peerAddress }) => {
-      const since = context.now();
+  const members = context.members.all.filter(({ name }) => includeReplicas || voting.has(name));
+  const nodes = await Promise.all(
+    members.map(async ({ name, apiUrl, peerAddress }) => {
+      const startMs = context.now();
       const response = await describeNode(context, name, timeoutMs);
       return {
         name,
@@ -153,17 +153,17 @@ export const probeMembers = async (
         voter: voting.has(name),
         version: response.description?.version ?? '',
         reachable: response.description !== undefined,
-        seconds: (context.now() - since) / 1000,
+        seconds: (context.now() - startMs) / 1000,
         error: response.error,
       };
     }),
   );
   // Read last, because the leader may have changed during the probes.
   const { leader } = context.raft.softState;
-  return probed.map((node) => ({ ...node, leader: node.name === leader }));
+  return nodes.map((node) => ({ ...node, leader: node.name === leader }));
 };
 
-interface Described {
+interface DescribeResult {
   readonly description: NodeDescription | undefined;
   readonly error: string;
 }
@@ -175,7 +175,7 @@ export const describeNode = (
   },
   name: string,
   timeoutMs: number,
-): Promise<Described> => {
+): Promise<DescribeResult> => {
   if (name === context.self) {
     return Promise.resolve({ description: ownDescription(context.apiUrl), error: '' });
   }
@@ -183,7 +183,7 @@ export const describeNode = (
     const to = nodeNameFrom(name);
     context.transport.call(to, peerCalls.describe, Buffer.alloc(0), timeoutMs, (reply) => {
       if (reply.kind === 'failed') resolve({ description: undefined, error: reply.reason });
-      else resolve({ description: descriptionFrom(reply.payload), error: '' });
+      else resolve({ description: decodeDescription(reply.payload), error: '' });
     });
   });
 };
@@ -193,7 +193,7 @@ const ownDescription = (apiUrl: string): NodeDescription => ({
   apiUrl,
 });
 
-const descriptionFrom = (payload: Buffer): NodeDescription => {
+const decodeDescription = (payload: Buffer): NodeDescription => {
   let fields: unknown;
   try {
     if (payload.length <= descriptionBytesMax) fields = JSON.parse(payload.toString('utf8'));

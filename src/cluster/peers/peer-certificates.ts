@@ -11,8 +11,8 @@ import {
 import {
   MaterialWatch,
   materialPollIntervalMs,
-  type Reload,
   type ReloadableMaterial,
+  type ReloadResult,
 } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { OwnKey } from './own-key.ts';
@@ -27,12 +27,12 @@ export interface PeerCertificatesOptions {
   /** Called after each poll until the key in use is on record. */
   readonly registerKey: (key: KeyRegistration) => Promise<void>;
   /** Called after a reload, so that open connections can be checked again. */
-  readonly onReloaded: (ends: readonly CertificateExpiry[]) => void;
+  readonly onReloaded: (expiries: readonly CertificateExpiry[]) => void;
 }
 
 export interface PeerCertificates {
   /** Checks the files now. */
-  reload(): Reload;
+  reload(): ReloadResult;
   stop(): void;
 }
 
@@ -50,8 +50,8 @@ const maybeRegisterKey = async (options: PeerCertificatesOptions): Promise<void>
 /** Polls the certificate files until `stop` is called. */
 export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCertificates => {
   const { material, log, wallMs, onReloaded } = options;
-  const ends = (): readonly CertificateExpiry[] => peerExpiries(material.current());
-  const expiryMonitor = new ExpiryMonitor(ends, log, wallMs);
+  const expiries = (): readonly CertificateExpiry[] => peerExpiries(material.current());
+  const expiryMonitor = new ExpiryMonitor(expiries, log, wallMs);
   const watch = new MaterialWatch({
     material,
     what: 'peer',
@@ -59,11 +59,11 @@ export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCer
     accept: (loaded) => options.ownKey.replace(material.current(), loaded),
     onReloaded: () => {
       expiryMonitor.poll();
-      onReloaded(ends());
+      onReloaded(expiries());
     },
   });
   expiryMonitor.poll();
-  const reload = (): Reload => {
+  const reload = (): ReloadResult => {
     const result = watch.poll();
     void maybeRegisterKey(options);
     return result;

@@ -21,7 +21,7 @@ import type { Introductions } from './introductions.ts';
 import { peerCalls } from './peer-calls.ts';
 import { framesWhileIsolated, peerPermissions } from './peer-permissions.ts';
 import { RemovalNotices } from './removal-notice.ts';
-import type { Engines } from './sqlite-versions.ts';
+import type { EngineFingerprints } from './sqlite-versions.ts';
 
 /** Several redial intervals, so that a restart or a dropped connection is not isolation. */
 export const isolatedAfterMs = 10_000;
@@ -38,7 +38,7 @@ export interface PeerGateOptions {
   readonly self: NodeName;
   readonly raft: Pick<Raft, 'softState' | 'lastTerm'>;
   readonly members: Members;
-  readonly engines: Engines;
+  readonly engines: EngineFingerprints;
   /** `insecure.trustedVoters`: peers that may lead this node while no known voter is reachable. */
   readonly trustedVoters: readonly NodeName[];
   readonly introductions: Pick<Introductions, 'refresh'>;
@@ -139,17 +139,17 @@ export class PeerGate implements PeerPolicy {
     // A voter that has really removed this node keeps no connection to it.
     if (transport()?.isUp(peer.name) === true) return;
     this.removal.refused(peer.name, reason);
-    this.reviewAlarms();
+    this.updateAlarms();
   }
 
   /** A peer is connected, which withdraws any refusal made under its name. */
   onConnected(name: NodeName): void {
     this.removal.accepted(name);
-    this.reviewAlarms();
+    this.updateAlarms();
   }
 
   /** Updates the alarms. Call it periodically and when the membership changes. */
-  reviewAlarms(): void {
+  updateAlarms(): void {
     if (this.removal.removed) this.#alarms?.raise('removed', this.removal.advice);
     else this.#alarms?.clear('removed');
     if (this.#impossibleTerm === undefined) return;

@@ -13,9 +13,9 @@ export const healthPollIntervalMs = 1000;
 /** A slower response is too imprecise for comparing clocks. */
 const roundTripMsMax = 1000;
 /** How long a response stays valid. */
-const freshMs = 5000;
+const reportTtlMs = 5000;
 /** A clock this far from the median raises an alarm. */
-const offMsMax = 2000;
+const skewMsMax = 2000;
 /** A leader this far ahead of the median steps down. */
 const aheadMsMax = 10_000;
 /** A voter whose database has stalled this long is not chosen for a leadership transfer. */
@@ -47,7 +47,7 @@ interface HealthReport {
 
 export class PeerHealth {
   readonly #context: PeerHealthContext;
-  readonly #known = new Map<string, HealthReport>();
+  readonly #reports = new Map<string, HealthReport>();
 
   constructor(context: PeerHealthContext) {
     this.#context = context;
@@ -57,7 +57,7 @@ export class PeerHealth {
   poll(): void {
     const { raft, transport, alarms, self, disk } = this.#context;
     if (raft.softState.role !== 'leader') {
-      this.#known.clear();
+      this.#reports.clear();
       alarms.clear('clock_differs');
       disk.setFullVoters([]);
       return;
@@ -88,7 +88,7 @@ export class PeerHealth {
       if (reply.kind === 'failed' || reply.payload.length < replyBytes) return;
       const atMs = monotonicMs();
       const halfWayMs = wallMs() - (atMs - requestedMs) / 2;
-      this.#known.set(name, {
+      this.#reports.set(name, {
         offsetMs: Number(reply.payload.readBigUInt64LE(0)) - halfWayMs,
         atMs,
         isFull: reply.payload[16] === 1,
@@ -98,9 +98,9 @@ export class PeerHealth {
     });
   }
 
-  #fresh(name: string): HealthReport | undefined {
-    const health = this.#known.get(name);
-    return health !== undefined && this.#context.monotonicMs() - health.atMs <= freshMs
+  #recentReport(name: string): HealthReport | undefined {
+    const health = this.#reports.get(name);
+    return health !== undefined && this.#context.monotonicMs() - health.atMs <= reportTtlMs
       ? health
       : undefined;
   }
@@ -111,12 +111,13 @@ export class PeerHealth {
   #checkDisks(): void {
     const { raft, self, disk, transport } = this.#context;
     const { voters } = raft.membership;
-    const full = voters.filter((name) => this.#fresh(name)?.isFull === true);
-    const able = voters.filter(
+    const fullVoters = voters.filter((name) => this.#recentReport(name)?.isFull === true);
+    const writableVoters = voters.filter(
       (name) =>
-        name === nodeId(self) || (isNodeName(name) && transport.isUp(name) && !full.includes(name)),
+        name === nodeId(self) ||
+        (isNodeName(name) && transport.isUp(name) && !fullVoters.includes(name)),
     );
-    disk.setFullVoters(able.length * 2 > voters.length ? [] : full);
+    disk.setFullVoters(writableVoters.length * 2 > voters.length ? [] : fullVoters);
   }
 
   /** Needs readings from a quorum of voters. */
@@ -125,14 +126,16 @@ export class PeerHealth {
     const { voters } = raft.membership;
     const offsets = new Map<string, number>();
     for (const name of voters) {
-      const offsetMs = name === nodeId(self) ? 0 : this.#fresh(name)?.offsetMs;
+      const offsetMs = name === nodeId(self) ? 0 : this.#recentReport(name)?.offsetMs;
       if (offsetMs !== undefined) offsets.set(name, offsetMs);
     }
     if (offsets.size * 2 <= voters.length) return;
     const median = medianOf([...offsets.values()]);
-    const off = [...offsets].filter(([, offsetMs]) => Math.abs(offsetMs - median) > offMsMax);
-    if (off.length === 0) alarms.clear('clock_differs');
-    else alarms.raise('clock_differs', describeSkew(off, median));
+    const skewedClocks = [...offsets].filter(
+      ([, offsetMs]) => Math.abs(offsetMs - median) > skewMsMax,
+    );
+    if (skewedClocks.length === 0) alarms.clear('clock_differs');
+    else alarms.raise('clock_differs', describeSkew(skewedClocks, median));
     if ((offsets.get(self) ?? median) - median > aheadMsMax) giveUpLeadership();
   }
 }
@@ -144,8 +147,11 @@ const medianOf = (values: readonly number[]): number => {
 };
 
 /** Rounds to seconds, so that jitter does not change the alarm text. */
-const describeSkew = (off: readonly (readonly [string, number])[], median: number): string => {
-  const parts = off.map(([name, offsetMs]) => {
+const describeSkew = (
+  skewedClocks: readonly (readonly [string, number])[],
+  median: number,
+): string => {
+  const parts = skewedClocks.map(([name, offsetMs]) => {
     const seconds = Math.round(Math.abs(offsetMs - median) / 1000);
     return `the clock of ${name} is about ${seconds} s ${offsetMs > median ? 'ahead of' : 'behind'}`;
   });

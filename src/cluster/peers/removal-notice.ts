@@ -7,24 +7,24 @@ import type { NodeName } from '#identity/names.ts';
 
 export class RemovalNotices {
   readonly #self: NodeName;
-  readonly #otherVoters: () => number;
+  readonly #otherVoterCount: () => number;
   readonly #removedBy = new Set<NodeName>();
   readonly #recoveredBy = new Set<NodeName>();
 
-  /** @param otherVoters how many voters this node knows besides itself */
-  constructor(self: NodeName, otherVoters: () => number) {
+  /** @param otherVoterCount how many voters this node knows besides itself */
+  constructor(self: NodeName, otherVoterCount: () => number) {
     this.#self = self;
-    this.#otherVoters = otherVoters;
+    this.#otherVoterCount = otherVoterCount;
   }
 
   /** Whether this node must stop serving and campaigning. */
   get removed(): boolean {
     const { size } = this.#removedBy;
-    return this.leftBehind || (size > 0 && size * 2 > this.#otherVoters());
+    return this.excludedByRecovery || (size > 0 && size * 2 > this.#otherVoterCount());
   }
 
   /** Whether a recovery excluded this node. It must then ignore the other excluded nodes too. */
-  get leftBehind(): boolean {
+  get excludedByRecovery(): boolean {
     return this.#recoveredBy.size > 0;
   }
 
@@ -35,15 +35,15 @@ export class RemovalNotices {
   }
 
   /** Whether Raft gets ticks. A removed leader needs them to notice that it has no quorum. */
-  shouldTick(leads: boolean): boolean {
-    return leads || !this.removed;
+  shouldTick(isLeader: boolean): boolean {
+    return isLeader || !this.removed;
   }
 
   /** A voter refused a connection from this node. */
   refused(voter: NodeName, reason: string): void {
-    const [sentence] = reason.split(';');
-    if (sentence === removedMessage(this.#self)) this.#removedBy.add(voter);
-    if (sentence === recoveredMessage(this.#self)) this.#recoveredBy.add(voter);
+    const [prefix] = reason.split(';');
+    if (prefix === removedMessage(this.#self)) this.#removedBy.add(voter);
+    if (prefix === recoveredMessage(this.#self)) this.#recoveredBy.add(voter);
   }
 
   accepted(voter: NodeName): void {

@@ -8,8 +8,8 @@ const requiredEqual = ['arch', 'floats'] as const;
 const parseFingerprint = (engine: string): ReadonlyMap<string, string> =>
   new Map(
     engine.split(' ').map((pair) => {
-      const at = pair.indexOf('=');
-      return [pair.slice(0, at), pair.slice(at + 1)] as const;
+      const separator = pair.indexOf('=');
+      return [pair.slice(0, separator), pair.slice(separator + 1)] as const;
     }),
   );
 
@@ -17,15 +17,15 @@ const parseFingerprint = (engine: string): ReadonlyMap<string, string> =>
 export const engineRefusal = (own: string, other: string): string | undefined => {
   const [ours, theirs] = [parseFingerprint(own), parseFingerprint(other)];
   for (const name of requiredEqual) {
-    const [here, there] = [ours.get(name), theirs.get(name)];
-    if (here === undefined || there === undefined || here === there) continue;
-    return `its engine has ${name} ${there}, this node's ${here}: they would compute different data`;
+    const [ownValue, peerValue] = [ours.get(name), theirs.get(name)];
+    if (ownValue === undefined || peerValue === undefined || ownValue === peerValue) continue;
+    return `its engine has ${name} ${peerValue}, this node's ${ownValue}: they would compute different data`;
   }
   return undefined;
 };
 
 /** The engine fingerprints of this node and its peers. */
-export class Engines {
+export class EngineFingerprints {
   readonly own: string;
   readonly #peers = new Map<string, string>();
 

@@ -137,7 +137,7 @@ export class Leader {
       statements: 0,
       reads: 0,
       bytes: 0,
-      startedCpuMs: this.#clock.processorMs(),
+      startedCpuMs: this.#clock.cpuMs(),
     };
   }
 
@@ -232,7 +232,7 @@ export class Leader {
         this.#entries.push({ ...position, kind: 'command', data, render });
         return { kind: 'executed', data, outcome: noBytes };
       }
-      const startedCpuMs = this.#clock.processorMs();
+      const startedCpuMs = this.#clock.cpuMs();
       const job = machine.commands.createJob(proposal);
       const { schemaIndex } = machine.txState.position;
       // A load takes its lock in a batch of its own, so one check serves a whole batch.
@@ -331,7 +331,7 @@ export class Leader {
   ): ExecutedRequest {
     const execution: Execution = {
       digest: this.#machine.txState.chain.digest(),
-      cpuMs: Math.round(this.#clock.processorMs() - startedCpuMs),
+      cpuMs: Math.round(this.#clock.cpuMs() - startedCpuMs),
       foreignKeys: job.foreignKeys,
       failures: Array.from(job.failures, ([statement, error]) => ({ ...error, statement })),
       stored: job.stored,

@@ -18,7 +18,7 @@ import { invariant } from '#invariant.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { isLoadStep } from '#protocol/load-step.ts';
-import { isMaintenance, maintenanceFrom } from '#protocol/maintenance-codec.ts';
+import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/wire.ts';
@@ -279,7 +279,7 @@ export class StateMachine {
 
   #maintain(entry: CommittedEntry, proposal: Proposal): Outcome {
     const { txState } = this;
-    const kind = maintenanceFrom(proposal.command);
+    const kind = decodeMaintenance(proposal.command);
     if (kind === undefined) throw malformedMessage('maintenance of an unknown kind');
     if (kind === 'optimize')
       this.execute(this.commands.createJob(proposal, analyzeCommand), entry, 0);

@@ -118,6 +118,6 @@ const describeMembers = ({ self, members, membership }: AdminContext): readonly 
       role: membership.isVoter(name) ? 'voter' : readReplica === true ? 'read-replica' : 'learner',
       up,
       ...(denied ? { denied } : {}),
-      ...(name === self ? {} : membership.seenOf(name)),
+      ...(name === self ? {} : membership.progressOf(name)),
     };
   });

@@ -11,7 +11,7 @@ import { CodedError } from '#errors.ts';
 import { type ApiServer, createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
-import { keepCodeCache } from '#io/code-cache.ts';
+import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readTextFile } from '#io/file-streams.ts';
 import { collectLessOften, collectYoung, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
@@ -30,7 +30,7 @@ import {
   expiryCheckIntervalMs,
   httpsExpiries,
 } from '#tls/certificate-expiry.ts';
-import { denialOf } from '#tls/deny-list.ts';
+import { findDenial } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
@@ -131,7 +131,7 @@ const openApiServer = async (
     certificates: {
       identify: (socket) =>
         identifyUser(socket, clusterIdFrom(start.cluster), start.certificateUser),
-      denied: (certificate) => denialOf(denied, certificate) !== undefined,
+      denied: (certificate) => findDenial(denied, certificate) !== undefined,
       wallMs: () => systemClock.wallMs(),
     },
     certificateEnds: () => [...peerExpiries, ...getHttpsExpiries()],
@@ -253,7 +253,7 @@ channel.on(pushCertificates, (expiries) => {
 });
 
 channel.serve(startApiServer, (start, reply) => {
-  keepCodeCache();
+  scheduleCodeCacheWrite();
   collectLessOften();
   shrinkHeapWhenIdle();
   const log = createLogger(start.logLevel, start.logFormat, {

@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
 import { invariant } from '#invariant.ts';
-import { closingOnFailure } from '#io/file-system.ts';
+import { closeOnFailure } from '#io/file-system.ts';
 import type { Channel, ChannelEvent } from '#ipc/channel.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -65,7 +65,7 @@ export class ApiServers {
   static async start(options: ApiServersOptions): Promise<ApiServers> {
     const apiServers = new ApiServers(options);
     const children = apiServers.#running.map(spawnApiServer);
-    await closingOnFailure(
+    await closeOnFailure(
       async () => {
         await apiServers.stop(0);
         // `stop` knows only the servers that have finished starting.

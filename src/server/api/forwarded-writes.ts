@@ -7,7 +7,7 @@ import { codedBody, errorResponse } from '#http/error-response.ts';
 import type { NodeName } from '#identity/names.ts';
 import { encodeForwardReply, forwardKinds } from '#protocol/forward.ts';
 import type { CallResponse } from '#transport/transport.ts';
-import { decoded, WireFields } from '#transport/wire-fields.ts';
+import { tryDecode, WireFields } from '#transport/wire-fields.ts';
 
 /** Users recorded by name, per node and interval. A hostile node can invent any number. */
 const usersMax = 16;
@@ -50,7 +50,7 @@ export class ForwardedWrites {
   check(from: NodeName, request: Buffer): CallResponse | undefined {
     // Skips the statements, and rejects duplicate fields that the API server might read
     // differently.
-    const header = decoded(() => new WireFields(request, fieldTypes, 1));
+    const header = tryDecode(() => new WireFields(request, fieldTypes, 1));
     if (header.kind === 'broken') return 'declined';
     const kind = forwardKinds[header.value.varint(field.kind) - 1];
     if (kind === undefined) return 'declined';

@@ -3,8 +3,8 @@
 import {
   abandonAtLeader,
   forwardToLeader,
-  leaderReadIndex,
   probeMembers,
+  requestLeaderReadIndex,
 } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
@@ -58,7 +58,7 @@ export const serveApiServer = (channel: Channel, node: RaftNode, permits: Permit
     };
     if (kind === 'strong') sequencer.submitBarrier(onConfirmed);
     else if (node.isLeader) rounds.request(onConfirmed);
-    else leaderReadIndex(calls, reply);
+    else requestLeaderReadIndex(calls, reply);
   });
   channel.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
   channel.on(abandonQuery, ({ id }) => abandonAtLeader(calls, id));

@@ -10,7 +10,7 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { closingOnFailure } from '#io/file-system.ts';
+import { closeOnFailure } from '#io/file-system.ts';
 import type { DurableLog, LogAppend } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
@@ -130,7 +130,7 @@ export const openStoppedNode = async (
   const identity = readDirectoryIdentity(directory, effects.files);
   const lock = acquireNodeLock(directory, effects.files);
   const release = async (): Promise<void> => lock.release();
-  const node = await closingOnFailure(release, () => openLocked(directory, identity, effects));
+  const node = await closeOnFailure(release, () => openLocked(directory, identity, effects));
   return { ...node, close: () => node.close().finally(() => lock.release()) };
 };
 

@@ -7,7 +7,7 @@ import { openReader } from '#db/reader/sqlite-reader.ts';
 import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { prepareSpillDirectory } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
-import { keepCodeCache } from '#io/code-cache.ts';
+import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { collectGarbage } from '#io/garbage-collector.ts';
 import { Channel } from '#ipc/channel.ts';
@@ -66,7 +66,7 @@ const neverBatch = (): boolean => {
 };
 
 channel.serve(startReader, (start, reply) => {
-  keepCodeCache();
+  scheduleCodeCacheWrite();
   try {
     ({ doubleQuotedStrings, directory } = start);
     setTempDirectory(prepareSpillDirectory(directory, systemEffects.files));

@@ -169,7 +169,7 @@ const isOccupiedBy = ({ inFlight }: PooledReader, user: string): boolean =>
 
 /** Never join another user's batch: a job that looks fast may be slow on purpose. */
 const isBatchingFor = ({ process, backlogMs, inFlight }: PooledReader, user: string): boolean =>
-  process.channel.isCollecting &&
+  process.channel.hasQueuedMessages &&
   backlogMs < batchMs &&
   inFlight.every(({ job }) => job.user === user);
 

@@ -12,7 +12,7 @@ import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
-import { keepCodeCache } from '#io/code-cache.ts';
+import { scheduleCodeCacheWrite } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { isDiskFull, systemErrorText } from '#io/file-system.ts';
 import { collectGarbage, shrinkHeapWhenIdle } from '#io/garbage-collector.ts';
@@ -129,7 +129,7 @@ const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'chan
 };
 
 channel.serve(startWriter, (start, reply) => {
-  keepCodeCache();
+  scheduleCodeCacheWrite();
   shrinkHeapWhenIdle();
   try {
     setTempDirectory(prepareSpillDirectory(start.directory, systemEffects.files));

@@ -7,7 +7,7 @@ import { Marker } from '#db/writer/marker.ts';
 import type { ReapResult } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { processorMsOf, residentBytesOf } from '#io/proc.ts';
+import { processCpuMs, residentBytesOf } from '#io/proc.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -95,7 +95,7 @@ export class WriterSupervisor {
   usage(): WriterUsage {
     return {
       ticket: this.#marker?.read() ?? 0,
-      cpuMs: processorMsOf(this.pid, systemFiles),
+      cpuMs: processCpuMs(this.pid, systemFiles),
       residentBytes: residentBytesOf(this.pid, systemFiles),
     };
   }

@@ -17,23 +17,23 @@ import {
 import type { LocatedContact } from '#cluster/bootstrap/introduction-exchange.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 
-const initialMember = (at: number): InitialMember => ({
-  name: `n${at}`,
-  storeId: String(at).repeat(32),
-  keyPin: `pin ${at}`,
-  peerAddress: `192.0.2.${at}:4002`,
-  apiUrl: `https://192.0.2.${at}:4001`,
+const initialMember = (ordinal: number): InitialMember => ({
+  name: `n${ordinal}`,
+  storeId: String(ordinal).repeat(32),
+  keyPin: `pin ${ordinal}`,
+  peerAddress: `192.0.2.${ordinal}:4002`,
+  apiUrl: `https://192.0.2.${ordinal}:4001`,
 });
 const three = [1, 2, 3].map(initialMember);
 const digest = configurationDigest(three);
 
-const introduction = (at: number, changes: Partial<Introduction> = {}): Introduction => {
-  const { storeId, peerAddress, apiUrl } = initialMember(at);
+const introduction = (ordinal: number, changes: Partial<Introduction> = {}): Introduction => {
+  const { storeId, peerAddress, apiUrl } = initialMember(ordinal);
   return {
     storeId,
     peerAddress,
     apiUrl,
-    run: `run ${at}`,
+    run: `run ${ordinal}`,
     stage: 'forming',
     expect: 3,
     seen: three,
@@ -46,12 +46,16 @@ const introduction = (at: number, changes: Partial<Introduction> = {}): Introduc
   };
 };
 
-const met = (at: number, changes: Partial<Introduction> = {}, name = `n${at}`): LocatedContact => ({
+const contact = (
+  ordinal: number,
+  changes: Partial<Introduction> = {},
+  name = `n${ordinal}`,
+): LocatedContact => ({
   name: nodeNameFrom(name),
-  keyPin: initialMember(at).keyPin,
-  introduction: introduction(at, changes),
-  address: `n${at}.lan:4002`,
-  at: { host: `192.0.2.${at}`, port: 4002 },
+  keyPin: initialMember(ordinal).keyPin,
+  introduction: introduction(ordinal, changes),
+  address: `n${ordinal}.lan:4002`,
+  resolvedAddress: { host: `192.0.2.${ordinal}`, port: 4002 },
 });
 
 /** What node `self` sees: itself, at its own address too, and the others. */
@@ -63,7 +67,7 @@ const viewOf = (
   self: initialMember(self),
   run: `run ${self}`,
   expect: 3,
-  met: [met(self), ...others],
+  contacts: [contact(self), ...others],
   failures: [],
   commitment: undefined,
   ...changes,
@@ -75,27 +79,41 @@ const reasonOf = (view: View): string => {
 };
 
 test('the node with the smallest name creates the cluster and the others agree', () => {
-  const first = decide(viewOf(1, [met(2), met(3)]));
+  const first = decide(viewOf(1, [contact(2), contact(3)]));
   assert.deepEqual(first, { kind: 'create', initialMembers: three, digest });
-  const second = decide(viewOf(2, [met(3), met(1)]));
+  const second = decide(viewOf(2, [contact(3), contact(1)]));
   assert.deepEqual(second, { kind: 'agree', creator: initialMember(1), digest });
 });
 
 test('a node that responds at two addresses counts once', () => {
-  assert.equal(decide(viewOf(1, [met(2), met(2), met(3)])).kind, 'create');
+  assert.equal(decide(viewOf(1, [contact(2), contact(2), contact(3)])).kind, 'create');
 });
 
 test('bootstrap waits for missing nodes, unresponsive addresses and differing views', () => {
-  assert.match(reasonOf(viewOf(1, [met(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
-  const left = viewOf(1, [met(2), met(3)], { failures: ['n4.lan:4002: ECONNREFUSED'] });
-  assert.match(reasonOf(left), /^wait: found 3 nodes, but an address is still unchecked: n4\.lan/);
-  assert.match(obstacleText(left), /an address is still unchecked/);
-  const apart = viewOf(1, [met(2, { seen: [initialMember(1), initialMember(2)] }), met(3)]);
-  assert.match(reasonOf(apart), /^wait: n2 has found different nodes than n1 so far/);
-  assert.equal(obstacleText(apart), '');
-  const blocked = viewOf(1, [met(2, { obstacle: 'an address is still unchecked' }), met(3)]);
+  assert.match(reasonOf(viewOf(1, [contact(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
+  const unresponsive = viewOf(1, [contact(2), contact(3)], {
+    failures: ['n4.lan:4002: ECONNREFUSED'],
+  });
+  assert.match(
+    reasonOf(unresponsive),
+    /^wait: found 3 nodes, but an address is still unchecked: n4\.lan/,
+  );
+  assert.match(obstacleText(unresponsive), /an address is still unchecked/);
+  const differing = viewOf(1, [
+    contact(2, { seen: [initialMember(1), initialMember(2)] }),
+    contact(3),
+  ]);
+  assert.match(reasonOf(differing), /^wait: n2 has found different nodes than n1 so far/);
+  assert.equal(obstacleText(differing), '');
+  const blocked = viewOf(1, [
+    contact(2, { obstacle: 'an address is still unchecked' }),
+    contact(3),
+  ]);
   assert.match(reasonOf(blocked), /^wait: n2 waits: an address is still unchecked/);
-  assert.match(reasonOf(viewOf(1, [met(2, { stage: 'joining' }), met(3)])), /^wait: n2 waits for/);
+  assert.match(
+    reasonOf(viewOf(1, [contact(2, { stage: 'joining' }), contact(3)])),
+    /^wait: n2 waits for/,
+  );
 });
 
 test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpect', () => {
@@ -103,25 +121,31 @@ test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpe
     reasonOf(
       viewOf(
         1,
-        [2, 3, 4].map((at) => met(at)),
+        [2, 3, 4].map((ordinal) => contact(ordinal)),
       ),
     ),
     /^refuse: found 4 nodes/,
   );
-  assert.match(reasonOf(viewOf(1, [met(2), met(3, {}, 'n2')])), /^refuse: two processes are n2/);
-  assert.match(reasonOf(viewOf(1, [met(2, {}, 'n1')])), /^refuse: another process is n1 too/);
   assert.match(
-    reasonOf(viewOf(1, [met(2, { expect: 5 })])),
+    reasonOf(viewOf(1, [contact(2), contact(3, {}, 'n2')])),
+    /^refuse: two processes are n2/,
+  );
+  assert.match(reasonOf(viewOf(1, [contact(2, {}, 'n1')])), /^refuse: another process is n1 too/);
+  assert.match(
+    reasonOf(viewOf(1, [contact(2, { expect: 5 })])),
     /^refuse: n2 expects 5 .* n1 expects 3/,
   );
 });
 
 test('an existing cluster is joined by its members and never bootstrapped again', () => {
-  const host = met(3, { stage: 'member' });
-  const rejecting = met(2, { stage: 'member', nonMemberReason: 'n1 is not in the cluster record' });
-  assert.deepEqual(decide(viewOf(1, [rejecting, host])), { kind: 'follow', by: 'n3' });
+  const accepting = contact(3, { stage: 'member' });
+  const rejecting = contact(2, {
+    stage: 'member',
+    nonMemberReason: 'n1 is not in the cluster record',
+  });
+  assert.deepEqual(decide(viewOf(1, [rejecting, accepting])), { kind: 'follow', by: 'n3' });
   assert.match(
-    reasonOf(viewOf(1, [rejecting, met(3)])),
+    reasonOf(viewOf(1, [rejecting, contact(3)])),
     /^refuse: n2 .* member of a cluster already/,
   );
 });
@@ -129,23 +153,28 @@ test('an existing cluster is joined by its members and never bootstrapped again'
 const commitment = { proposal: digest, creator: 'n1', creatorStoreId: initialMember(1).storeId };
 
 test('a commitment blocks other configurations, both locally and at their creator', () => {
-  assert.equal(decide(viewOf(2, [met(1), met(3)], { commitment })).kind, 'agree');
+  assert.equal(decide(viewOf(2, [contact(1), contact(3)], { commitment })).kind, 'agree');
   const others = [initialMember(2), initialMember(3), initialMember(4)];
-  const view = viewOf(2, [met(3, { seen: others }), met(4, { seen: others })], { commitment });
+  const view = viewOf(2, [contact(3, { seen: others }), contact(4, { seen: others })], {
+    commitment,
+  });
   assert.match(
     reasonOf(view),
     /^wait: this node committed to a different initial configuration from n1/,
   );
-  const bound = viewOf(1, [met(2, { commitment: 'another' }), met(3)]);
-  assert.match(reasonOf(bound), /^wait: n2 committed to a different initial configuration/);
+  const committedElsewhere = viewOf(1, [contact(2, { commitment: 'another' }), contact(3)]);
+  assert.match(
+    reasonOf(committedElsewhere),
+    /^wait: n2 committed to a different initial configuration/,
+  );
 });
 
 test('only its creator, with the same store ID and still bootstrapping, releases a commitment', () => {
-  assert.equal(isReleased(commitment, [met(1)]), true);
-  assert.equal(isReleased(commitment, [met(1, { proposal: digest })]), false);
-  assert.equal(isReleased(commitment, [met(1, { storeId: 'f'.repeat(32) })]), false);
-  assert.equal(isReleased(commitment, [met(1, { stage: 'member' })]), false);
-  assert.equal(isReleased(commitment, [met(2), met(3)]), false);
+  assert.equal(isReleased(commitment, [contact(1)]), true);
+  assert.equal(isReleased(commitment, [contact(1, { proposal: digest })]), false);
+  assert.equal(isReleased(commitment, [contact(1, { storeId: 'f'.repeat(32) })]), false);
+  assert.equal(isReleased(commitment, [contact(1, { stage: 'member' })]), false);
+  assert.equal(isReleased(commitment, [contact(2), contact(3)]), false);
 });
 
 test('the configuration digest ignores order and covers store IDs and keys', () => {
@@ -159,9 +188,9 @@ test('the configuration digest ignores order and covers store IDs and keys', () 
 });
 
 test('an introduction round-trips and malformed ones are rejected', () => {
-  const isValid = introduction(1);
-  assert.deepEqual(decodeIntroduction(encodeIntroduction(isValid)), isValid);
-  const wrong: readonly Readonly<Record<string, unknown>>[] = [
+  const valid = introduction(1);
+  assert.deepEqual(decodeIntroduction(encodeIntroduction(valid)), valid);
+  const invalidFields: readonly Readonly<Record<string, unknown>>[] = [
     { version: 2 },
     { storeId: 'x' },
     { peerAddress: 'n1' },
@@ -175,8 +204,8 @@ test('an introduction round-trips and malformed ones are rejected', () => {
     { nonMemberReason: undefined },
     { seen: Array.from({ length: 65 }, () => initialMember(1)) },
   ];
-  for (const change of wrong) {
-    const text = JSON.stringify({ version: 1, ...isValid, ...change });
+  for (const change of invalidFields) {
+    const text = JSON.stringify({ version: 1, ...valid, ...change });
     assert.equal(decodeIntroduction(Buffer.from(text)), undefined, JSON.stringify(change));
   }
   for (const text of ['', '{', '[]', 'null']) {

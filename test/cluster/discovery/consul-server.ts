@@ -4,12 +4,12 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-interface Kept {
+interface StoredValue {
   readonly value: string;
   session: string;
 }
 
-const textOf = async (request: IncomingMessage): Promise<string> => {
+const readBody = async (request: IncomingMessage): Promise<string> => {
   let text = '';
   for await (const chunk of request) text += String(chunk);
   return text;
@@ -18,7 +18,7 @@ const textOf = async (request: IncomingMessage): Promise<string> => {
 export class ConsulServer {
   readonly #server = createServer((request, response) => void this.#respond(request, response));
   readonly #sessions = new Map<string, { readonly ttl: string; readonly behavior: string }>();
-  readonly keys = new Map<string, Kept>();
+  readonly keys = new Map<string, StoredValue>();
   readonly token: string;
   /** Requests that Consul would have rejected. */
   readonly refused: string[] = [];
@@ -46,7 +46,7 @@ export class ConsulServer {
 
   /** Simulates session expiry. */
   expireSessions(): void {
-    for (const id of [...this.#sessions.keys()]) this.#end(id);
+    for (const id of [...this.#sessions.keys()]) this.#destroySession(id);
   }
 
   close(): void {
@@ -54,15 +54,15 @@ export class ConsulServer {
     this.#server.close();
   }
 
-  #end(id: string): void {
+  #destroySession(id: string): void {
     const session = this.#sessions.get(id);
     this.#sessions.delete(id);
     if (session?.behavior !== 'delete') return;
-    for (const [key, kept] of this.keys) if (kept.session === id) this.keys.delete(key);
+    for (const [key, stored] of this.keys) if (stored.session === id) this.keys.delete(key);
   }
 
   async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const body = await textOf(request);
+    const body = await readBody(request);
     const url = new URL(request.url ?? '/', 'http://consul');
     const refuse = (status: number, reason: string): void => {
       this.refused.push(reason);
@@ -112,7 +112,7 @@ export class ConsulServer {
       if (this.#sessions.has(id)) response.end(JSON.stringify([{ ID: id }]));
       else response.writeHead(404).end(`Session id '${id}' not found`);
     } else if (verb === 'destroy') {
-      this.#end(id);
+      this.#destroySession(id);
       response.end('true');
     } else refuse(404, `no session ${verb}`);
   }
@@ -136,12 +136,12 @@ export class ConsulServer {
   }
 
   #get(key: string, url: URL, response: ServerResponse): void {
-    const wanted = url.searchParams.has('recurse')
+    const matches = url.searchParams.has('recurse')
       ? [...this.keys].filter(([name]) => name.startsWith(key))
       : [...this.keys].filter(([name]) => name === key);
-    if (wanted.length === 0) response.writeHead(404).end();
+    if (matches.length === 0) response.writeHead(404).end();
     else {
-      const rows = wanted.map(([Key, { value }]) => ({
+      const rows = matches.map(([Key, { value }]) => ({
         Key,
         Value: Buffer.from(value).toString('base64'),
       }));

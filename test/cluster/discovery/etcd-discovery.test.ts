@@ -36,7 +36,7 @@ after(async () => {
   if (hasEtcd()) await etcd.stop();
 });
 
-const nodeAt = (name: string, secret = password): Discovery =>
+const createDiscovery = (name: string, secret = password): Discovery =>
   etcdDiscovery({
     prefix: 'db/stockade',
     name,
@@ -46,43 +46,47 @@ const nodeAt = (name: string, secret = password): Discovery =>
     access,
   });
 
-const textsOf = async (discovery: Discovery) => (await discovery.targets()).map(({ text }) => text);
+const discoverAddresses = async (discovery: Discovery) =>
+  (await discovery.targets()).map(({ text }) => text);
 
 test('nodes register in etcd over TLS, renew their lease and deregister on close', {
   skip,
 }, async () => {
-  const [first, second] = [nodeAt('n1'), nodeAt('n2')];
-  assert.deepEqual(await textsOf(first), ['192.0.2.1:4002']);
-  assert.deepEqual(await textsOf(second), ['192.0.2.1:4002', '192.0.2.2:4002']);
-  assert.deepEqual(await textsOf(first), ['192.0.2.1:4002', '192.0.2.2:4002']);
+  const [first, second] = [createDiscovery('n1'), createDiscovery('n2')];
+  assert.deepEqual(await discoverAddresses(first), ['192.0.2.1:4002']);
+  assert.deepEqual(await discoverAddresses(second), ['192.0.2.1:4002', '192.0.2.2:4002']);
+  assert.deepEqual(await discoverAddresses(first), ['192.0.2.1:4002', '192.0.2.2:4002']);
   await first.close();
-  assert.deepEqual(await textsOf(second), ['192.0.2.2:4002']);
+  assert.deepEqual(await discoverAddresses(second), ['192.0.2.2:4002']);
   await second.close();
 });
 
 test('a lost lease is replaced', { skip }, async () => {
-  const [node, again] = [nodeAt('n3'), nodeAt('n3')];
-  await textsOf(node);
+  const [node, again] = [createDiscovery('n3'), createDiscovery('n3')];
+  await discoverAddresses(node);
   // Revoke the lease externally.
   await node.close();
-  assert.deepEqual(await textsOf(node), ['192.0.2.3:4002']);
+  assert.deepEqual(await discoverAddresses(node), ['192.0.2.3:4002']);
   await again.close();
   await node.close();
 });
 
 test('the bootstrap key is written once in etcd and later claims read it', { skip }, async () => {
-  assert.equal(await nodeAt('n1').claim('one'), 'one');
-  assert.equal(await nodeAt('n1').claim('one'), 'one');
-  assert.equal(await nodeAt('n2').claim('another'), 'one');
+  assert.equal(await createDiscovery('n1').claim('one'), 'one');
+  assert.equal(await createDiscovery('n1').claim('one'), 'one');
+  assert.equal(await createDiscovery('n2').claim('another'), 'one');
 });
 
 test('a wrong password is reported and a certificate from another CA is rejected', {
   skip,
 }, async () => {
-  await assert.rejects(nodeAt('n1', 'wrong').targets(), /etcd authentication failed for user root/);
+  await assert.rejects(
+    createDiscovery('n1', 'wrong').targets(),
+    /etcd authentication failed for user root/,
+  );
   const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
   const ca = createAuthority({ kind: 'client', cluster }).certificate;
-  const nonMemberReason = etcdDiscovery({
+  const withOtherCa = etcdDiscovery({
     prefix: 'p',
     name: 'n1',
     address: '192.0.2.1:4002',
@@ -90,5 +94,5 @@ test('a wrong password is reported and a certificate from another CA is rejected
     password: '',
     access: { ...access, ca },
   });
-  await assert.rejects(nonMemberReason.targets(), /certificate|unable to verify/);
+  await assert.rejects(withOtherCa.targets(), /certificate|unable to verify/);
 });

@@ -50,7 +50,7 @@ export class EtcdServer {
     const [certificate, key] = [file('etcd.crt', pair.certificate), file('etcd.key', pair.key)];
     const url = `https://127.0.0.1:${await freePort()}`;
     const peers = `http://127.0.0.1:${await freePort()}`;
-    const words = [
+    const args = [
       '--data-dir',
       join(directory, 'data'),
       '--log-level',
@@ -70,16 +70,16 @@ export class EtcdServer {
       '--key-file',
       key,
     ];
-    const child = spawn(program, words, { stdio: 'ignore', env: { PATH: '/usr/bin:/bin' } });
+    const child = spawn(program, args, { stdio: 'ignore', env: { PATH: '/usr/bin:/bin' } });
     const etcd = new EtcdServer(directory, url, ca, child);
     await eventually('etcd responds', () => etcd.#responds());
     return etcd;
   }
 
   async stop(): Promise<void> {
-    const ended = new Promise((resolve) => this.#child.once('exit', resolve));
+    const exited = new Promise((resolve) => this.#child.once('exit', resolve));
     this.#child.kill();
-    await ended;
+    await exited;
     rmSync(this.#directory, { recursive: true, force: true });
   }
 

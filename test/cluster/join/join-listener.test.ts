@@ -22,7 +22,7 @@ const pair = issueNode({ authority, cluster, name, hosts: ['127.0.0.1'] });
 const material = { certificate: pair.certificate, key: pair.key, ca: authority.certificate };
 
 const { key } = newKeyPair();
-const own = {
+const joinerMaterial = {
   key,
   certificate: selfSignedCertificate({
     identity: { kind: 'node', cluster, name: nodeNameFrom('n2') },
@@ -34,7 +34,7 @@ const own = {
 };
 
 let listener: JoinListener;
-let requested = 0;
+let admitCalls = 0;
 
 before(async () => {
   listener = await openJoinListener({
@@ -42,7 +42,7 @@ before(async () => {
     port: 0,
     material: () => material,
     admit: () => {
-      requested += 1;
+      admitCalls += 1;
       return Promise.reject(new CodedError('permission_denied', 'admission refused'));
     },
     onRefused: () => undefined,
@@ -51,7 +51,7 @@ before(async () => {
 after(() => listener.close());
 
 /** Reads until the connection closes. */
-const delivered = (socket: Socket, output: Uint8Array = Buffer.alloc(0)): Promise<Buffer> =>
+const sendAndReadAll = (socket: Socket, output: Uint8Array = Buffer.alloc(0)): Promise<Buffer> =>
   new Promise((resolve) => {
     const chunks: Buffer[] = [];
     socket.on('data', (chunk) => chunks.push(chunk));
@@ -60,21 +60,24 @@ const delivered = (socket: Socket, output: Uint8Array = Buffer.alloc(0)): Promis
     socket.write(output);
   });
 
-const place = () => ({ host: '127.0.0.1', port: listener.port });
+const endpoint = () => ({ host: '127.0.0.1', port: listener.port });
 
 const dial = (options: ConnectionOptions, output?: Uint8Array): Promise<Buffer> =>
-  delivered(connect({ ...options, ...place() }), output);
+  sendAndReadAll(connect({ ...options, ...endpoint() }), output);
 
 test('a client without a certificate receives only the CA and never reaches admission', async () => {
   const bytes = await dial(joinFetchOptions(), frameOf(joinFrame.request, Buffer.from('0801')));
   assert.equal(bytes[4], joinFrame.offer);
   const offer = decodeOffer(bytes.subarray(5));
   assert.deepEqual(offer, { kind: 'ok', value: authority.certificate });
-  assert.equal(requested, 0);
+  assert.equal(admitCalls, 0);
 });
 
 test('LST-01 TLS-01 TLS-03 TLS-09 plain TCP, TLS 1.2 and a wrong or missing ALPN protocol receive no application data', async () => {
-  const plain = await delivered(connectPlain(place()), Buffer.from('GET / HTTP/1.1\r\n\r\n'));
+  const plain = await sendAndReadAll(
+    connectPlain(endpoint()),
+    Buffer.from('GET / HTTP/1.1\r\n\r\n'),
+  );
   // At most a TLS alert.
   assert.ok(plain.length === 0 || plain[0] === 21);
   for (const wrong of [
@@ -83,10 +86,10 @@ test('LST-01 TLS-01 TLS-03 TLS-09 plain TCP, TLS 1.2 and a wrong or missing ALPN
     { ALPNProtocols: ['stockade-peer/1'] },
     { ALPNProtocols: ['http/1.1'] },
   ] as const) {
-    const options = { ...joinDialOptions(own), ...wrong } as ConnectionOptions;
+    const options = { ...joinDialOptions(joinerMaterial), ...wrong } as ConnectionOptions;
     assert.equal((await dial(options)).length, 0, JSON.stringify(wrong));
   }
-  assert.equal(requested, 0);
+  assert.equal(admitCalls, 0);
 });
 
 test('FRM-01 FRM-05 an oversized, unexpected or malformed frame closes the connection before admission', async () => {
@@ -97,32 +100,35 @@ test('FRM-01 FRM-05 an oversized, unexpected or malformed frame closes the conne
     frameOf(joinFrame.response, Buffer.from('0801', 'hex')),
     frameOf(joinFrame.request, Buffer.from('garbage')),
   ]) {
-    assert.equal((await dial(joinDialOptions(own), output)).length, 0);
+    assert.equal((await dial(joinDialOptions(joinerMaterial), output)).length, 0);
   }
-  assert.equal(requested, 0);
+  assert.equal(admitCalls, 0);
 });
 
 test('a second request on the same connection is ignored', async () => {
   const request = frameOf(joinFrame.request, Buffer.from('0801', 'hex'));
-  const bytes = await dial(joinDialOptions(own), Buffer.concat([request, request]));
+  const bytes = await dial(joinDialOptions(joinerMaterial), Buffer.concat([request, request]));
   assert.equal(bytes[4], joinFrame.refusal);
   assert.equal(bytes.readUInt32LE(0) + 4, bytes.length);
-  assert.equal(requested, 1);
+  assert.equal(admitCalls, 1);
 });
 
 test('JOIN-01 the reachability check passes only at the address that serves the probe', async (t) => {
   const probe = Buffer.alloc(16, 3);
-  const taken = { host: '127.0.0.1', port: listener.port, what: 'peer port', option: '--x' };
-  await assert.rejects(serveProbe(taken, probe), { code: 'address_in_use', message: /peer port/ });
+  const addressInUse = { host: '127.0.0.1', port: listener.port, what: 'peer port', option: '--x' };
+  await assert.rejects(serveProbe(addressInUse, probe), {
+    code: 'address_in_use',
+    message: /peer port/,
+  });
 
-  let shown = probeResponse(probe);
-  const server = createServer((socket) => socket.end(shown));
+  let greeting = probeResponse(probe);
+  const server = createServer((socket) => socket.end(greeting));
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   t.after(() => server.close());
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   await requireReachable('n2', address, probe);
   // The greeting of another service, which the applicant has chosen as its probe.
-  shown = probe;
+  greeting = probe;
   await assert.rejects(requireReachable('n2', address, probe), {
     code: 'unreachable',
     message: `n2 is not reachable at ${address}: another service is listening there`,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, toBinary } from '@bufbuild/protobuf';
-import { grantKeyFrom, grantSigned } from '#cluster/join/grant-key.ts';
+import { deriveGrantKey, verifyGrantSignature } from '#cluster/join/grant-key.ts';
 import {
   decodeOffer,
   decodeRefusal,
@@ -13,7 +13,7 @@ import {
   encodeRequest,
   encodeResponse,
   type JoinRequest,
-  proofOf,
+  joinProofDigest,
 } from '#cluster/join/join-messages.ts';
 import {
   JoinOfferSchema,
@@ -69,8 +69,9 @@ test('join messages match join.proto and round-trip', () => {
 });
 
 test('FRM-06 corrupt or random input is reported as malformed and never throws', () => {
-  const whole = encodeRequest(request);
-  for (let cut = 0; cut < whole.length; cut++) decodeRequest(whole.subarray(0, cut));
+  const encoded = encodeRequest(request);
+  for (let length = 0; length < encoded.length; length++)
+    decodeRequest(encoded.subarray(0, length));
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (input) => {
       for (const decode of [decodeRequest, decodeResponse, decodeRefusal, decodeOffer]) {
@@ -95,24 +96,42 @@ test('a refusal contains only printable ASCII', () => {
 });
 
 test('a signature is bound to its grant, claim, key and connection', () => {
-  const key = grantKeyFrom(Buffer.alloc(32, 7));
+  const key = deriveGrantKey(Buffer.alloc(32, 7));
   const binding = Buffer.alloc(32, 9);
-  const signature = key.sign(proofOf(request, 'pin', binding));
-  assert.ok(grantSigned(key.publicKey, proofOf(request, 'pin', binding), signature));
+  const signature = key.sign(joinProofDigest(request, 'pin', binding));
+  assert.ok(
+    verifyGrantSignature(key.publicKey, joinProofDigest(request, 'pin', binding), signature),
+  );
 
-  const other = grantKeyFrom(Buffer.alloc(32, 8));
-  assert.ok(!grantSigned(other.publicKey, proofOf(request, 'pin', binding), signature));
-  assert.ok(!grantSigned('no key', proofOf(request, 'pin', binding), signature));
-  assert.ok(!grantSigned(key.publicKey, proofOf(request, 'pin', Buffer.alloc(32)), signature));
-  assert.ok(!grantSigned(key.publicKey, proofOf(request, 'another', binding), signature));
+  const other = deriveGrantKey(Buffer.alloc(32, 8));
+  assert.ok(
+    !verifyGrantSignature(other.publicKey, joinProofDigest(request, 'pin', binding), signature),
+  );
+  assert.ok(!verifyGrantSignature('no key', joinProofDigest(request, 'pin', binding), signature));
+  assert.ok(
+    !verifyGrantSignature(
+      key.publicKey,
+      joinProofDigest(request, 'pin', Buffer.alloc(32)),
+      signature,
+    ),
+  );
+  assert.ok(
+    !verifyGrantSignature(key.publicKey, joinProofDigest(request, 'another', binding), signature),
+  );
   for (const field of Object.keys(request)) {
     if (field === 'signature') continue;
     const changed = { ...request, [field]: field === 'probe' ? Buffer.alloc(16) : 'changed' };
-    assert.ok(!grantSigned(key.publicKey, proofOf(changed, 'pin', binding), signature), field);
+    assert.ok(
+      !verifyGrantSignature(key.publicKey, joinProofDigest(changed, 'pin', binding), signature),
+      field,
+    );
   }
   // Moving a byte from one field to its neighbour is a change, too.
   const shifted = { ...request, cluster: `${request.cluster}n`, name: '2' };
-  assert.notDeepEqual(proofOf(shifted, 'pin', binding), proofOf(request, 'pin', binding));
+  assert.notDeepEqual(
+    joinProofDigest(shifted, 'pin', binding),
+    joinProofDigest(request, 'pin', binding),
+  );
 });
 
 test('key derivation matches the RFC 8032 test vector', () => {
@@ -121,7 +140,7 @@ test('key derivation matches the RFC 8032 test vector', () => {
     '9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60',
     'hex',
   );
-  const key = grantKeyFrom(seed);
+  const key = deriveGrantKey(seed);
   assert.equal(key.publicKey, 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a');
   assert.match(key.sign(Buffer.alloc(0)).toString('hex'), /^e5564300c360ac72/);
 });

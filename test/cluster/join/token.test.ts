@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  base32From,
-  base32Of,
+  decodeBase32,
+  encodeBase32,
+  formatJoinToken,
   type JoinToken,
+  parseJoinToken,
   requireUnexpired,
-  tokenFrom,
-  tokenText,
 } from '#cluster/join/token.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { fc } from '#test/seeded-fast-check.ts';
@@ -20,13 +20,13 @@ const token: JoinToken = {
   expiresMs: 1_800_000_000_000,
   addresses: ['n1.lan:4003', '[::1]:4003'],
 };
-const text = tokenText(token);
+const text = formatJoinToken(token);
 
 const refusal = (message: RegExp) => ({ name: 'CodedError', code: 'bad_request', message });
 
 test('a token round-trips, ignoring surrounding whitespace', () => {
   assert.match(text, /^STK1-n2-b-[A-Z2-7]+$/);
-  assert.deepEqual(tokenFrom(`  ${text}\r\n`), token);
+  assert.deepEqual(parseJoinToken(`  ${text}\r\n`), token);
 });
 
 test('any single wrong, missing or doubled character is detected, including in the name', () => {
@@ -38,19 +38,22 @@ test('any single wrong, missing or doubled character is detected, including in t
       `${text.slice(0, at)}B${text.slice(at)}`,
     ];
     for (const wrong of broken) {
-      assert.throws(() => tokenFrom(wrong), refusal(/mistyped or truncated/), wrong);
+      assert.throws(() => parseJoinToken(wrong), refusal(/mistyped or truncated/), wrong);
     }
   }
-  assert.throws(() => tokenFrom(text.replace('n2-b', 'n3-b')), refusal(/mistyped or truncated/));
+  assert.throws(
+    () => parseJoinToken(text.replace('n2-b', 'n3-b')),
+    refusal(/mistyped or truncated/),
+  );
 });
 
 test('text that is not a token has its own error, which does not quote it', () => {
   const secret = 'hunter2hunter2';
   for (const wrong of ['', secret, `STK2${text.slice(4)}`, text.repeat(40)]) {
-    assert.throws(() => tokenFrom(wrong), refusal(/must begin with STK1-/));
+    assert.throws(() => parseJoinToken(wrong), refusal(/must begin with STK1-/));
   }
   assert.throws(
-    () => tokenFrom(`${text}A`),
+    () => parseJoinToken(`${text}A`),
     (error: Error) => !error.message.includes(text.slice(12)),
   );
 });
@@ -60,7 +63,7 @@ test('arbitrary text fails only with the expected errors', () => {
     fc.property(
       fc.oneof(fc.string(), fc.stringMatching(/^STK1-[a-z0-9-]{1,9}-[A-Z2-7]{0,200}$/)),
       (wrong) => {
-        assert.throws(() => tokenFrom(wrong), { name: 'CodedError', code: 'bad_request' });
+        assert.throws(() => parseJoinToken(wrong), { name: 'CodedError', code: 'bad_request' });
       },
     ),
   );
@@ -82,12 +85,12 @@ test('an expired token is distinguished from a local clock that is behind', () =
 test('base32 round-trips and rejects non-canonical text', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
-      assert.deepEqual(base32From(base32Of(bytes)), Buffer.from(bytes));
+      assert.deepEqual(decodeBase32(encodeBase32(bytes)), Buffer.from(bytes));
     }),
   );
   // RFC 4648, 10.
-  assert.equal(base32Of(Buffer.from('foobar')), 'MZXW6YTBOI');
+  assert.equal(encodeBase32(Buffer.from('foobar')), 'MZXW6YTBOI');
   for (const wrong of ['mzxw', 'MZX1', 'M', 'MZ=', 'MZXW6YTBOJ']) {
-    assert.equal(base32From(wrong), undefined, wrong);
+    assert.equal(decodeBase32(wrong), undefined, wrong);
   }
 });

@@ -31,7 +31,7 @@ const membershipOf = (voters: readonly string[]) =>
   membershipFrom({ voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false });
 
 /** n1 is the leader of n1, n2 and n3 in term 2. Disk writes complete immediately. */
-const leader = (context: TestContext) => {
+const createLeader = (context: TestContext) => {
   assert.ok(self !== undefined && other !== undefined && third !== undefined);
   const raft = createRaft(
     {
@@ -115,9 +115,9 @@ const leader = (context: TestContext) => {
     acknowledge,
     envelope,
     /** Another leader sends a snapshot at `index`, whose database holds this record. */
-    install: (index: number, holds: ClusterRecord): void => {
-      snapshot = encodeClusterRecord(holds);
-      const voters = holds.members.map(({ name }) => name);
+    install: (index: number, snapshotRecord: ClusterRecord): void => {
+      snapshot = encodeClusterRecord(snapshotRecord);
+      const voters = snapshotRecord.members.map(({ name }) => name);
       receive({
         kind: 'snapshot',
         ...envelope(5),
@@ -130,8 +130,8 @@ const leader = (context: TestContext) => {
 };
 
 /** A removal of n3 that is proposed, as entry 3, and not yet committed. */
-const removing = async (context: TestContext) => {
-  const node = leader(context);
+const startRemoval = async (context: TestContext) => {
+  const node = createLeader(context);
   const removal = node.changes.remove('n3');
   removal.catch(() => undefined);
   await new Promise((resolve) => setImmediate(resolve));
@@ -139,25 +139,25 @@ const removing = async (context: TestContext) => {
   return { ...node, removal };
 };
 
-const unknown = (error: unknown): boolean =>
+const isUnknownOutcome = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'timeout' && error.details.applied === 'unknown';
 
 test('a committed change succeeds', async (context) => {
-  const { acknowledge, removal } = await removing(context);
+  const { acknowledge, removal } = await startRemoval(context);
   acknowledge(3);
   await removal;
 });
 
 test('a change overtaken by a snapshot has an unknown outcome, whether or not it is included', async (context) => {
-  for (const holds of [record, withoutMember(record, 'n3')]) {
-    const { install, removal } = await removing(context);
-    install(9, holds);
-    await assert.rejects(removal, unknown);
+  for (const snapshotRecord of [record, withoutMember(record, 'n3')]) {
+    const { install, removal } = await startRemoval(context);
+    install(9, snapshotRecord);
+    await assert.rejects(removal, isUnknownOutcome);
   }
 });
 
 test('a change overwritten by another leader is retried once this node is leader again', async (context) => {
-  const { receive, envelope, raft, removal } = await removing(context);
+  const { receive, envelope, raft, removal } = await startRemoval(context);
   const replacement = {
     index: logIndex(3),
     term: term(5),
@@ -191,7 +191,7 @@ test('a change overwritten by another leader is retried once this node is leader
 });
 
 test('removing an unknown name on a follower does not transfer leadership', async (context) => {
-  const { changes, install } = leader(context);
+  const { changes, install } = createLeader(context);
   install(9, record);
   const removal = changes.remove('n9');
   assert.equal(changes.busy, false, 'a change begins with taking the leadership');
@@ -199,7 +199,7 @@ test('removing an unknown name on a follower does not transfer leadership', asyn
 });
 
 test('promoting an unknown name on a follower does not transfer leadership', async (context) => {
-  const { changes, install } = leader(context);
+  const { changes, install } = createLeader(context);
   install(9, record);
   const promotion = changes.promote('n9');
   assert.equal(changes.busy, false, 'a change begins with taking the leadership');
@@ -207,10 +207,10 @@ test('promoting an unknown name on a follower does not transfer leadership', asy
 });
 
 test('a repeated removal does not succeed before the first is committed', async (context) => {
-  const { changes, acknowledge } = await removing(context);
+  const { changes, acknowledge } = await startRemoval(context);
   // As after a timeout: the latest record already lacks the member.
   changes.remove = () => Promise.reject(new CodedError('not_found', 'gone'));
-  await assert.rejects(changes.removeOnce('n3'), unknown);
+  await assert.rejects(changes.removeOnce('n3'), isUnknownOutcome);
   acknowledge(3);
   await changes.removeOnce('n3');
 });

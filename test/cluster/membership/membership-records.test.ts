@@ -34,8 +34,8 @@ const memberOf = (name: string) => ({
   apiUrl: `https://${name}.lan:4001`,
 });
 
-const one: ClusterRecord = { ...noClusterRecord, members: [memberOf('n1')] };
-const granted = withGrants(one, [grantOf('n2')], nowMs);
+const singleNode: ClusterRecord = { ...noClusterRecord, members: [memberOf('n1')] };
+const granted = withGrants(singleNode, [grantOf('n2')], nowMs);
 const joined = withMember(granted, 'key of n2', memberOf('n2'), at);
 
 const denied = (message: RegExp) => ({ code: 'permission_denied', message });
@@ -113,19 +113,19 @@ test("a joining node with another member's store ID or key is refused", () => {
 test('a new grant replaces the previous one, and a member cannot get one', () => {
   const twice = withGrants(granted, [grantOf('n2', { publicKey: 'second' })], nowMs);
   assert.throws(() => withMember(twice, 'key of n2', memberOf('n2'), at), denied(/not known/));
-  assert.throws(() => withGrants(one, [grantOf('n1')], nowMs), { code: 'already_exists' });
+  assert.throws(() => withGrants(singleNode, [grantOf('n1')], nowMs), { code: 'already_exists' });
 });
 
 test('grants are limited in number and dropped a day after expiry', () => {
   const many = Array.from({ length: grantsMax }, (_, at) => grantOf(`m${at}`));
-  const full = withGrants(one, many, nowMs);
+  const full = withGrants(singleNode, many, nowMs);
   assert.throws(() => withGrants(full, [grantOf('n2')], nowMs), { code: 'queue_full' });
   const later = withGrants(full, [grantOf('n2')], nowMs + 60_000 + 24 * 3_600_000);
   assert.deepEqual(later.grants, [grantOf('n2')]);
 });
 
 test('the read replica flag is copied from the grant', () => {
-  const record = withGrants(one, [grantOf('n2', { readReplica: true })], nowMs);
+  const record = withGrants(singleNode, [grantOf('n2', { readReplica: true })], nowMs);
   const { members } = withMember(record, 'key of n2', memberOf('n2'), at);
   assert.equal(members[1]?.readReplica, true);
 });
@@ -143,23 +143,28 @@ test('the oldest tombstone is dropped at the limit', () => {
 });
 
 test('promotion clears the read replica flag and fails for an unknown name', () => {
-  const replicas = { ...one, members: [memberOf('n1'), { ...memberOf('r1'), readReplica: true }] };
+  const replicas = {
+    ...singleNode,
+    members: [memberOf('n1'), { ...memberOf('r1'), readReplica: true }],
+  };
   assert.deepEqual(asVoter(replicas, 'r1').members, [memberOf('n1'), memberOf('r1')]);
   assert.throws(() => asVoter(replicas, 'r2'), { code: 'not_found', message: /no member r2/ });
 });
 
 test('an address update changes only the address and is idempotent', () => {
   const moved = { peerAddress: '192.0.2.9:4002', apiUrl: 'https://192.0.2.9:4001' };
-  assert.deepEqual(withAddresses(one, 'n1', moved).members, [{ ...memberOf('n1'), ...moved }]);
-  assert.equal(withAddresses(one, 'n1', memberOf('n1')), one);
-  assert.throws(() => withAddresses(one, 'n2', moved), { code: 'not_found' });
+  assert.deepEqual(withAddresses(singleNode, 'n1', moved).members, [
+    { ...memberOf('n1'), ...moved },
+  ]);
+  assert.equal(withAddresses(singleNode, 'n1', memberOf('n1')), singleNode);
+  assert.throws(() => withAddresses(singleNode, 'n2', moved), { code: 'not_found' });
 });
 
-const unknown = { name: '', serial: '', issuer: '' };
+const emptyTarget = { name: '', serial: '', issuer: '' };
 
 test('REV-01 denials are deduplicated, keep their reason and can be lifted', () => {
-  const n2 = { ...unknown, name: 'n2' };
-  const leaf = { ...unknown, serial: 'A1', issuer: 'ca' };
+  const n2 = { ...emptyTarget, name: 'n2' };
+  const leaf = { ...emptyTarget, serial: 'A1', issuer: 'ca' };
   const record = withDenied(joined, [n2, leaf], { reason: 'stolen', nowMs });
   assert.deepEqual(record.denied, [
     { ...n2, deniedMs: nowMs, reason: 'stolen' },
@@ -177,23 +182,23 @@ test('REV-01 denials are deduplicated, keep their reason and can be lifted', () 
 });
 
 test('denying a name that has no membership or grant is an error', () => {
-  const nope = [{ ...unknown, name: 'nope' }];
-  assert.throws(() => withDenied(joined, nope, { reason: '', nowMs }), {
+  const targets = [{ ...emptyTarget, name: 'nope' }];
+  assert.throws(() => withDenied(joined, targets, { reason: '', nowMs }), {
     code: 'not_found',
     message: 'there is no member nope',
   });
 });
 
 test('REV-07 REV-08 a full deny-list rejects new entries and never evicts old ones', () => {
-  const many = Array.from({ length: deniedMax }, (_, at) => ({ ...unknown, serial: `A${at}` }));
-  const full = withDenied(one, many, { reason: '', nowMs });
+  const many = Array.from({ length: deniedMax }, (_, at) => ({ ...emptyTarget, serial: `A${at}` }));
+  const full = withDenied(singleNode, many, { reason: '', nowMs });
   assert.equal(full.denied.length, deniedMax);
-  const more = [{ ...unknown, serial: 'B1' }];
+  const more = [{ ...emptyTarget, serial: 'B1' }];
   assert.throws(() => withDenied(full, more, { reason: '', nowMs }), { code: 'queue_full' });
 });
 
 test('ID-04 a denied name cannot join with any token', () => {
-  const record = withDenied(granted, [{ ...unknown, name: 'n2' }], { reason: '', nowMs });
+  const record = withDenied(granted, [{ ...emptyTarget, name: 'n2' }], { reason: '', nowMs });
   assert.throws(
     () => withMember(record, 'key of n2', memberOf('n2'), at),
     denied(/n2 is denied in this cluster/),

@@ -1,7 +1,7 @@
 // Membership changes that would lose the quorum are refused.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Deniable, withDenied } from '#cluster/membership/membership-records.ts';
+import { type DenyTarget, withDenied } from '#cluster/membership/membership-records.ts';
 import {
   denialProblem,
   type LeaderView,
@@ -18,9 +18,9 @@ test('the last voter cannot be removed, but a learner always can', () => {
 });
 
 test('a voter can be removed only if a majority of the rest is reachable', () => {
-  const seen = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
-  assert.equal(removalProblem(seen, 'c'), undefined);
-  assert.match(removalProblem(seen, 'b') ?? '', /2 must respond and c does not/);
+  const status = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
+  assert.equal(removalProblem(status, 'c'), undefined);
+  assert.match(removalProblem(status, 'b') ?? '', /2 must respond and c does not/);
   assert.equal(removalProblem({ voters: ['a', 'b'], up: ['a'] }, 'b'), undefined);
 });
 
@@ -43,8 +43,8 @@ test('automatic removal needs three remaining voters with a reachable majority',
 
 test('a denial needs a majority of all voters that is reachable and not denied', () => {
   const three = ['a', 'b', 'c'];
-  const seen = { voters: three, up: three };
-  assert.equal(denialProblem(seen, ['c'], []), undefined);
+  const status = { voters: three, up: three };
+  assert.equal(denialProblem(status, ['c'], []), undefined);
   assert.equal(denialProblem({ voters: three, up: ['a', 'b'] }, ['c'], []), undefined);
   const two = { voters: three, up: ['a', 'b'] };
   assert.match(denialProblem(two, ['b'], []) ?? '', /without it only 1 would/);
@@ -52,9 +52,9 @@ test('a denial needs a majority of all voters that is reachable and not denied',
   assert.match(denialProblem(pair, ['b'], []) ?? '', /2 must respond/);
   assert.equal(denialProblem({ voters: three, up: ['a'] }, ['learner'], []), undefined);
   // Denials in one call add up, as do earlier denials of members that are still connected.
-  assert.match(denialProblem(seen, ['b', 'c'], []) ?? '', /without them only 1 would/);
-  assert.match(denialProblem(seen, ['b'], ['c']) ?? '', /without it only 1 would/);
-  assert.equal(denialProblem(seen, ['c', 'learner'], ['c']), undefined);
+  assert.match(denialProblem(status, ['b', 'c'], []) ?? '', /without them only 1 would/);
+  assert.match(denialProblem(status, ['b'], ['c']) ?? '', /without it only 1 would/);
+  assert.equal(denialProblem(status, ['c', 'learner'], ['c']), undefined);
 });
 
 const names = ['n1', 'n2', 'n3'];
@@ -73,36 +73,36 @@ const view: LeaderView = {
   voters: { voters: names, up: names },
   certificatesOf: (name) => [{ serial: `SERIAL ${name}`, issuer: 'ca' }],
 };
-const byName = (name: string): Deniable => ({ name, serial: '', issuer: '' });
-const bySerial = (serial: string): Deniable => ({ name: '', serial, issuer: '' });
+const byName = (name: string): DenyTarget => ({ name, serial: '', issuer: '' });
+const bySerial = (serial: string): DenyTarget => ({ name: '', serial, issuer: '' });
 /** A certificate with a member's key that is not in use on any connection. */
-const byKey = (name: string): Deniable => ({ ...bySerial('OTHER'), keyPin: `pin of ${name}` });
-const ways = [byName, byKey, (name: string) => bySerial(`SERIAL ${name}`)];
-const when = { reason: '', nowMs: 1 };
-const lost = { code: 'not_ready', message: /would lose the quorum/ };
+const byKey = (name: string): DenyTarget => ({ ...bySerial('OTHER'), keyPin: `pin of ${name}` });
+const identifiers = [byName, byKey, (name: string) => bySerial(`SERIAL ${name}`)];
+const details = { reason: '', nowMs: 1 };
+const quorumError = { code: 'not_ready', message: /would lose the quorum/ };
 
 test('REV-01 two of three voters cannot be denied, together or in turn, by any identifier', () => {
-  for (const second of ways) {
-    for (const third of ways) {
+  for (const second of identifiers) {
+    for (const third of identifiers) {
       assert.throws(() => validateDenials(record, [second('n2'), third('n3')], view), {
-        ...lost,
+        ...quorumError,
         message: /denying n2 and n3 would lose the quorum/,
       });
       const denials = validateDenials(record, [second('n2')], view);
-      const before = withDenied(record, denials, when);
+      const before = withDenied(record, denials, details);
       // Its connections are closed by the next sweep.
       for (const up of second === byKey ? [['n1', 'n3']] : [names, ['n1', 'n3']]) {
-        const seen = { ...view, voters: { voters: names, up } };
-        assert.throws(() => validateDenials(before, [third('n3')], seen), lost);
-        assert.doesNotThrow(() => validateDenials(before, [third('n2'), bySerial('A1')], seen));
+        const status = { ...view, voters: { voters: names, up } };
+        assert.throws(() => validateDenials(before, [third('n3')], status), quorumError);
+        assert.doesNotThrow(() => validateDenials(before, [third('n2'), bySerial('A1')], status));
       }
     }
   }
 });
 
 test('a node cannot deny itself by name, certificate or serial number', () => {
-  for (const way of ways) {
-    assert.throws(() => validateDenials(record, [way('n1')], view), { code: 'bad_request' });
+  for (const identify of identifiers) {
+    assert.throws(() => validateDenials(record, [identify('n1')], view), { code: 'bad_request' });
   }
   assert.doesNotThrow(() => validateDenials(record, [byKey('n4'), bySerial('A1')], view));
 });
@@ -110,13 +110,13 @@ test('a node cannot deny itself by name, certificate or serial number', () => {
 test("a denial affects neither another CA's serial number nor a member's new certificate", () => {
   const foreign = { ...bySerial('SERIAL n1'), issuer: 'other ca' };
   assert.deepEqual(validateDenials(record, [foreign], view), [foreign]);
-  const before = withDenied(record, validateDenials(record, [byKey('n2')], view), when);
+  const before = withDenied(record, validateDenials(record, [byKey('n2')], view), details);
   assert.doesNotThrow(() => validateDenials(before, [byName('n3')], view));
 });
 
 test("only a denial of a member's certificate stores a key pin", () => {
-  const wanted = [bySerial('SERIAL n2'), byKey('n2'), byKey('n4'), byName('n2')];
-  assert.deepEqual(validateDenials(record, wanted, view), [
+  const targets = [bySerial('SERIAL n2'), byKey('n2'), byKey('n4'), byName('n2')];
+  assert.deepEqual(validateDenials(record, targets, view), [
     { ...bySerial('SERIAL n2'), keyPin: 'pin of n2' },
     byKey('n2'),
     bySerial('OTHER'),

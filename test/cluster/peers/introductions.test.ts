@@ -8,7 +8,7 @@ import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
 import { logIndex } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
-import { closeAll, connectAll, openNode, still, until } from '#test/transport/nodes.ts';
+import { closeAll, connectAll, frozenClock, openNode, until } from '#test/transport/nodes.ts';
 import type { Transport } from '#transport/transport.ts';
 
 const recordOf = (name: string): MemberRecord => ({
@@ -41,27 +41,27 @@ test('a new node that replays the log accepts a voter whose name had an earlier 
 });
 
 test('a node that was down learns of a new member from a known one', async () => {
-  const slept = membersOf('n1', ['n1', 'n2']);
-  const awake = membersOf('n2', ['n1', 'n2', 'n3']);
+  const staleMembers = membersOf('n1', ['n1', 'n2']);
+  const currentMembers = membersOf('n2', ['n1', 'n2', 'n3']);
   const isIntroduced = (name: string): boolean =>
-    slept.roleOf({ name: nodeNameFrom(name), keyPin: 'key' }) === 'voter';
+    staleMembers.roleOf({ name: nodeNameFrom(name), keyPin: 'key' }) === 'voter';
   let nowMs = 0;
   const base = { monotonicMs: () => nowMs, onAddressChanged: () => undefined };
   const responder = new Introductions({
     ...base,
     self: nodeNameFrom('n2'),
-    members: awake,
+    members: currentMembers,
     transport: () => undefined,
   });
-  let requested = 0;
+  let requestCount = 0;
   const nodes = [
-    await openNode('n1', still),
+    await openNode('n1', frozenClock),
     await openNode('n2', {
-      ...still,
+      ...frozenClock,
       onCall: (_from, method, _payload, reply) => {
-        requested += 1;
+        requestCount += 1;
         // The first response is malformed.
-        if (requested === 1) reply(Buffer.from('ffff', 'hex'));
+        if (requestCount === 1) reply(Buffer.from('ffff', 'hex'));
         else assert.ok(responder.handleCall(method, reply));
       },
     }),
@@ -71,18 +71,18 @@ test('a node that was down learns of a new member from a known one', async () =>
     const caller = new Introductions({
       ...base,
       self: nodeNameFrom('n1'),
-      members: slept,
+      members: staleMembers,
       transport: () => nodes[0].transport,
     });
-    assert.deepEqual(caller.known, ['n2']);
+    assert.deepEqual(caller.connectedVoters, ['n2']);
     caller.refresh();
     caller.refresh();
-    await until('it is asked', () => requested === 1);
+    await until('it is asked', () => requestCount === 1);
     assert.equal(isIntroduced('n3'), false);
     nowMs += 1000;
     caller.refresh();
     await until('n3 is introduced', () => isIntroduced('n3'));
-    assert.equal(requested, 2, 'concurrent requests are coalesced');
+    assert.equal(requestCount, 2, 'concurrent requests are coalesced');
     assert.equal(isIntroduced('n7'), false);
   } finally {
     await closeAll(nodes);
@@ -90,32 +90,33 @@ test('a node that was down learns of a new member from a known one', async () =>
 });
 
 test('the response updates the addresses of disconnected members only', () => {
-  const awake = membersOf('n2', ['n1', 'n2', 'n3', 'n4']);
-  const slept = membersOf('n1', ['n1', 'n2', 'n3', 'n4']);
-  for (const name of ['n3', 'n4']) awake.setAddress(nodeNameFrom(name), `${name}.new:4002`);
+  const currentMembers = membersOf('n2', ['n1', 'n2', 'n3', 'n4']);
+  const staleMembers = membersOf('n1', ['n1', 'n2', 'n3', 'n4']);
+  for (const name of ['n3', 'n4'])
+    currentMembers.setAddress(nodeNameFrom(name), `${name}.new:4002`);
   /** A transport with fixed connections and a fixed call handler. */
-  const wired = (up: readonly string[], called?: Introductions) => () => ({
+  const fakeTransport = (up: readonly string[], callee?: Introductions) => () => ({
     isUp: (name: string) => up.includes(name),
     sweep: () => undefined,
     call: (...[, method, , , done]: Parameters<Transport['call']>) => {
-      called?.handleCall(method, (payload) =>
+      callee?.handleCall(method, (payload) =>
         done({ kind: 'reply', payload: Buffer.from(payload) }),
       );
     },
   });
-  let reported = 0;
-  const base = { monotonicMs: () => 0, onAddressChanged: () => (reported += 1) };
+  let addressChanges = 0;
+  const base = { monotonicMs: () => 0, onAddressChanged: () => (addressChanges += 1) };
   const self = nodeNameFrom('n2');
-  const transport = wired(['n1', 'n3']);
-  const responder = new Introductions({ ...base, self, members: awake, transport });
+  const transport = fakeTransport(['n1', 'n3']);
+  const responder = new Introductions({ ...base, self, members: currentMembers, transport });
   new Introductions({
     ...base,
     self: nodeNameFrom('n1'),
-    members: slept,
-    transport: wired(['n2'], responder),
+    members: staleMembers,
+    transport: fakeTransport(['n2'], responder),
   }).refresh();
-  assert.equal(slept.addresses().get(nodeNameFrom('n3')), 'n3.new:4002');
+  assert.equal(staleMembers.addresses().get(nodeNameFrom('n3')), 'n3.new:4002');
   // The responding node cannot reach n4 at its advertised address either.
-  assert.equal(slept.addresses().get(nodeNameFrom('n4')), 'n4.lan:4002');
-  assert.equal(reported, 1);
+  assert.equal(staleMembers.addresses().get(nodeNameFrom('n4')), 'n4.lan:4002');
+  assert.equal(addressChanges, 1);
 });

@@ -20,10 +20,10 @@ interface Peer {
 }
 
 /** The leader n1 with the given peers. */
-const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
+const createLeader = (peers: Readonly<Record<string, Peer>>) => {
   const names = ['n1', ...Object.keys(peers)];
   const stalled = new Set<string>();
-  const state = { nowMs: 1000, role: 'leader' as Role, alarm: '', givenUp: 0, full: '' };
+  const state = { nowMs: 1000, role: 'leader' as Role, alarm: '', stepDowns: 0, full: '' };
   const wallMs = (): number => 1_700_000_000_000 + Math.round(state.nowMs);
   const membership = membershipFrom({
     voters: names,
@@ -69,7 +69,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
       },
     },
     giveUpLeadership: () => {
-      state.givenUp += 1;
+      state.stepDowns += 1;
     },
   };
   const isUp = (name: NodeName): boolean => peers[name]?.isUp !== false;
@@ -80,7 +80,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     wallMs,
     transport: {
       isUp,
-      call: (to, method, _question, _deadlineMs, done) => {
+      call: (to, method, _payload, _deadlineMs, done) => {
         const { offsetMs = 0, stalledMs = 0, tripMs = 0 } = peers[to] ?? {};
         // The peer responds halfway through the round trip.
         const other = new PeerHealth({
@@ -114,7 +114,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
 };
 
 test('skew under two seconds raises no alarm, regardless of round-trip time', () => {
-  const { poll, state } = leaderOf({
+  const { poll, state } = createLeader({
     n2: { offsetMs: 1900, tripMs: 900 },
     n3: { offsetMs: -1900, tripMs: 10 },
   });
@@ -124,33 +124,33 @@ test('skew under two seconds raises no alarm, regardless of round-trip time', ()
 
 test('larger skew raises an alarm that names the node, until it is corrected', () => {
   const n3 = { offsetMs: -7000 };
-  const { poll, state } = leaderOf({ n2: { offsetMs: 100 }, n3 });
+  const { poll, state } = createLeader({ n2: { offsetMs: 100 }, n3 });
   poll();
   assert.match(state.alarm, /^the clock of n3 is about 7 s behind the median/);
-  assert.equal(state.givenUp, 0);
+  assert.equal(state.stepDowns, 0);
   n3.offsetMs = 0;
   poll();
   assert.equal(state.alarm, '');
 });
 
 test('a leader ten seconds ahead steps down, but one that is behind does not', () => {
-  const ahead = leaderOf({ n2: { offsetMs: -10_500 }, n3: { offsetMs: -10_400 } });
+  const ahead = createLeader({ n2: { offsetMs: -10_500 }, n3: { offsetMs: -10_400 } });
   ahead.poll();
-  assert.ok(ahead.state.givenUp > 0);
+  assert.ok(ahead.state.stepDowns > 0);
   assert.match(ahead.state.alarm, /the clock of n1 is about 10 s ahead/);
-  const behind = leaderOf({ n2: { offsetMs: 60_000 }, n3: { offsetMs: 60_000 } });
+  const behind = createLeader({ n2: { offsetMs: 60_000 }, n3: { offsetMs: 60_000 } });
   behind.poll();
-  assert.equal(behind.state.givenUp, 0);
+  assert.equal(behind.state.stepDowns, 0);
   assert.match(behind.state.alarm, /the clock of n1 is about 60 s behind/);
 });
 
 test('stale readings and fewer than a quorum of readings are ignored', () => {
   const far = { offsetMs: 60_000 };
-  const alone = leaderOf({ n2: far, n3: { ...far, isUp: false }, n4: { ...far, isUp: false } });
+  const alone = createLeader({ n2: far, n3: { ...far, isUp: false }, n4: { ...far, isUp: false } });
   alone.poll();
   assert.equal(alone.state.alarm, '');
   const peers = { n2: { ...far, isUp: true }, n3: { ...far, isUp: true } };
-  const late = leaderOf(peers);
+  const late = createLeader(peers);
   late.health.poll();
   peers.n2.isUp = false;
   peers.n3.isUp = false;
@@ -160,7 +160,7 @@ test('stale readings and fewer than a quorum of readings are ignored', () => {
 });
 
 test('a follower neither polls nor raises the clock alarm', () => {
-  const { poll, state, raft } = leaderOf({
+  const { poll, state, raft } = createLeader({
     n2: { offsetMs: 9000 },
     n3: { offsetMs: 0 },
   });
@@ -178,7 +178,7 @@ test('a follower neither polls nor raises the clock alarm', () => {
 
 test('the transfer target is neither stalled nor excluded by the caller', () => {
   const n2: Peer = { offsetMs: 0, stalledMs: 1000 };
-  const { poll, raft, isUp } = leaderOf({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
+  const { poll, raft, isUp } = createLeader({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
   poll();
   const context = { raft, transport: { isUp } };
   assert.equal(transferTarget(context), 'n3');
@@ -201,7 +201,7 @@ test('peer call numbers are unique', () => {
 
 test('voters with full disks are reported if the quorum depends on them', () => {
   const [n2, n3]: [Peer, Peer] = [{ offsetMs: 0, isFull: true }, { offsetMs: 0 }];
-  const { poll, state } = leaderOf({ n2, n3 });
+  const { poll, state } = createLeader({ n2, n3 });
   const seen = [{}, { isFull: true }, { isFull: false }, { isUp: false }].map((change) => {
     Object.assign(n3, change);
     poll();

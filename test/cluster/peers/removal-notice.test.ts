@@ -19,7 +19,7 @@ test('a node believes its removal when a majority of the other voters report it'
   notices.refused(b, reason);
   assert.deepEqual([notices.removed, notices.shouldTick(false)], [false, true]);
   notices.refused(c, reason);
-  assert.deepEqual([notices.removed, notices.leftBehind], [true, false]);
+  assert.deepEqual([notices.removed, notices.excludedByRecovery], [true, false]);
   assert.equal(notices.shouldTick(false), false, 'it does not campaign');
   assert.equal(notices.shouldTick(true), true, 'a leader notices the loss of its quorum');
 });
@@ -34,5 +34,5 @@ test('a refusal that names another node is ignored', () => {
 test('one voter is enough to report a recovery without this node', () => {
   const notices = new RemovalNotices(self, () => 2);
   notices.refused(a, recoveredMessage(self));
-  assert.deepEqual([notices.removed, notices.leftBehind], [true, true]);
+  assert.deepEqual([notices.removed, notices.excludedByRecovery], [true, true]);
 });

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Engines, engineRefusal } from '#cluster/peers/sqlite-versions.ts';
+import { EngineFingerprints, engineRefusal } from '#cluster/peers/sqlite-versions.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import type { PeerIdentity } from '#transport/transport.ts';
 
@@ -19,7 +19,7 @@ const peer = (engine: string): PeerIdentity => ({
   address: '',
 });
 
-const delivered = { kind: 'admitted' } as const;
+const admitted = { kind: 'admitted' } as const;
 
 test('a different architecture or arithmetic is refused, but a different version is not', () => {
   const refusal = engineRefusal(own, own.replace('x64', 'arm64')) ?? '';
@@ -36,13 +36,13 @@ test('a peer with an empty or unrecognized fingerprint is admitted', () => {
 });
 
 test('differing engines are listed and other refusals are preserved', () => {
-  const engines = new Engines(own);
-  assert.equal(engines.admit(peer(own), delivered), delivered);
+  const engines = new EngineFingerprints(own);
+  assert.equal(engines.admit(peer(own), admitted), admitted);
   assert.deepEqual([...engines.others], []);
   const newer = own.replace('3.54.1', '3.55.0');
-  assert.equal(engines.admit(peer(newer), delivered), delivered);
+  assert.equal(engines.admit(peer(newer), admitted), admitted);
   assert.deepEqual([...engines.others], [['n2', newer]]);
   const refused = { kind: 'refused', reason: 'removed' } as const;
   assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), refused), refused);
-  assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), delivered).kind, 'refused');
+  assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), admitted).kind, 'refused');
 });

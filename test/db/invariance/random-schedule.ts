@@ -47,7 +47,7 @@ const interruptingClock = (reads: number): Clock => {
       return 1;
     },
     wallMs: () => 0,
-    processorMs: () => 0,
+    cpuMs: () => 0,
   };
 };
 

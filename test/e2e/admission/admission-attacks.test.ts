@@ -21,7 +21,7 @@ import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
 import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
-import { type JoinToken, tokenFrom, tokenText } from '#cluster/join/token.ts';
+import { formatJoinToken, type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
@@ -44,7 +44,7 @@ let ca = '';
 before(async () => {
   cluster = await FormedCluster.prepare();
   [tokenLine = ''] = await cluster.init(['n2'], ['--ttl', '60m']);
-  token = tokenFrom(tokenLine);
+  token = parseJoinToken(tokenLine);
   ca = readFileSync(join(cluster.data(0), 'certs', 'peer-ca.crt'), 'utf8');
 });
 after(() => cluster.remove());
@@ -102,7 +102,11 @@ const startImpostor = async (material: PeerMaterial) => {
     onRefused: () => undefined,
   });
   const addresses = [`127.0.0.1:${listener.port}`];
-  return { line: tokenText({ ...token, addresses }), received, close: () => listener.close() };
+  return {
+    line: formatJoinToken({ ...token, addresses }),
+    received,
+    close: () => listener.close(),
+  };
 };
 
 /** A forged CA with the same subject, and a node certificate issued by it. */
@@ -163,7 +167,7 @@ test("a proof made with a different key than the handshake's is refused", async 
 
 test('ID-05 a token with an altered name is rejected', async () => {
   const changed = { ...token, name: nodeNameFrom('n9') };
-  const { code, stderr } = await tryToJoin(tokenText(changed));
+  const { code, stderr } = await tryToJoin(formatJoinToken(changed));
   assert.equal(code, 3);
   assert.match(stderr, /the token is for n2, not for n9/);
 });
@@ -249,15 +253,15 @@ test('ID-05 a used token is refused, also after a restart of the node and on ano
   const elsewhere = await eventually('n2 admits', () =>
     cluster.admit(1, ['n8']).catch(() => undefined),
   );
-  const { addresses } = tokenFrom(elsewhere.tokens[0] ?? '');
-  await assertUsed(tokenText({ ...token, addresses }));
+  const { addresses } = parseJoinToken(elsewhere.tokens[0] ?? '');
+  await assertUsed(formatJoinToken({ ...token, addresses }));
   await elsewhere.run.stop();
 });
 
 test('two concurrent admit commands on one node both print their tokens', async () => {
   const both = await Promise.all([cluster.admit(0, ['n10']), cluster.admit(0, ['n11'])]);
   assert.deepEqual(
-    both.map(({ tokens }) => tokenFrom(tokens[0] ?? '').name),
+    both.map(({ tokens }) => parseJoinToken(tokens[0] ?? '').name),
     ['n10', 'n11'],
   );
   await Promise.all(both.map(({ run }) => run.stop()));
@@ -265,15 +269,15 @@ test('two concurrent admit commands on one node both print their tokens', async 
 
 test('ID-05 the cluster rejects an expired token even if its expiry field is altered', async () => {
   const short = await cluster.admit(0, ['n5'], ['--ttl', '1s']);
-  const expired = tokenFrom(short.tokens[0] ?? '');
+  const expired = parseJoinToken(short.tokens[0] ?? '');
   assert.equal(await short.run.waitForExit(), 4);
   assert.match(short.run.stderr, /n5 did not join in time/);
-  const honest = await tryToJoin(tokenText(expired));
+  const honest = await tryToJoin(formatJoinToken(expired));
   assert.equal(honest.code, 3);
   assert.match(honest.stderr, /the token for n5 expired at .*Z, and here it is/);
 
   const waiting = await cluster.admit(0, ['n6']);
-  const prolonged = tokenText({ ...expired, expiresMs: expired.expiresMs + 600_000 });
+  const prolonged = formatJoinToken({ ...expired, expiresMs: expired.expiresMs + 600_000 });
   const { code, stderr } = await tryToJoin(prolonged);
   assert.equal(code, 3);
   assert.match(stderr, /the token for n5 expired (?:a minute|\d+ minutes) ago/);
@@ -426,7 +430,7 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
 
 test('a join whose response was lost can be repeated, but only with the same key and not after removal', async (t) => {
   const { tokens, run } = await cluster.admit(0, ['n5']);
-  const n5Token = tokenFrom(tokens[0] ?? '');
+  const n5Token = parseJoinToken(tokens[0] ?? '');
   const port = cluster.portBase + 59;
   const probe = await probeListenerAt(port);
   t.after(() => probe.close());

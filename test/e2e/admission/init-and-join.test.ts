@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { tokenFrom } from '#cluster/join/token.ts';
+import { parseJoinToken } from '#cluster/join/token.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -80,7 +80,7 @@ test('every key is in one directory only, secrets are 0600, a joined node holds 
 
 test('neither a token nor its seed is written to any file or log', () => {
   const secrets = tokens.flatMap((token) => {
-    const seed = Buffer.from(tokenFrom(token).seed);
+    const seed = Buffer.from(parseJoinToken(token).seed);
     return [token, seed.toString('latin1'), seed.toString('hex'), seed.toString('base64')];
   });
   for (const path of [0, 1, 2].flatMap((at) => listFiles(cluster.data(at)))) {

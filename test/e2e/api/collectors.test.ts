@@ -10,7 +10,7 @@ import { after, before, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { issueUser } from '#certs-tool/pki/authority.ts';
 import { clusterIdFrom, userNameFrom } from '#identity/names.ts';
-import { parseYaml, yamlFrom } from '#io/yaml-text.ts';
+import { formatYaml, parseYaml } from '#io/yaml-text.ts';
 import { families } from '#telemetry/families.ts';
 import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
 
@@ -179,7 +179,7 @@ const configurationText = (directory: string, influxPort: number): string => {
   };
   const targets = cluster.file.nodes.map(({ url }) => new URL(url).host);
   const common = { ...job, tls_config: tls, static_configs: [{ targets }] };
-  return yamlFrom({
+  return formatYaml({
     // This also limits each scrape, and handshakes are slow on a busy machine.
     global: { scrape_interval: '5s' },
     remote_write: [{ url: `http://127.0.0.1:${influxPort}/api/v1/prom/write?db=stockade` }],

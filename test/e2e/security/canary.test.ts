@@ -5,7 +5,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { tokenFrom, tokenText } from '#cluster/join/token.ts';
+import { formatJoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
@@ -66,7 +66,7 @@ const encodingsOf = (secret: Buffer | string): readonly string[] => {
 
 /** The values that must not leak. */
 const secrets = (): readonly string[] => [
-  ...encodingsOf(Buffer.from(tokenFrom(token).seed)),
+  ...encodingsOf(Buffer.from(parseJoinToken(token).seed)),
   token,
   ...encodingsOf(password()),
   ...encodingsOf(`admin:${password()}`),
@@ -82,7 +82,7 @@ before(async () => {
   cluster = await FormedCluster.prepare();
   [token = ''] = await cluster.init(['n2']);
   const { proxy, address } = await proxyTo(cluster.portBase + 2);
-  const proxiedToken = tokenText({ ...tokenFrom(token), addresses: [address] });
+  const proxiedToken = formatJoinToken({ ...parseJoinToken(token), addresses: [address] });
   await cluster.join(1, proxiedToken).waitForOutput(/n2 is a member/);
   assert.ok(proxy.bytes.length > 1000, 'the join passed through the proxy');
   await cluster.stopAll();

@@ -12,7 +12,7 @@ import { signingAuthority } from '#certs-tool/ca/directory.ts';
 import { issueNode } from '#certs-tool/pki/authority.ts';
 import { authorityMachine, noPassphrase, openAuthority } from '#cli/admission/authority.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
-import { type JoinToken, tokenFrom } from '#cluster/join/token.ts';
+import { type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { recoveredMessage } from '#cluster/membership/members.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
@@ -57,7 +57,7 @@ before(async () => {
   [tokenLine = ''] = (
     await cluster.admit(0, ['r1'], ['--read-replica', '--hosts', 'lb.example.com'])
   ).tokens;
-  token = tokenFrom(tokenLine);
+  token = parseJoinToken(tokenLine);
   await cluster.execute(0, 'CREATE TABLE t (a)');
 });
 after(() => cluster.remove());

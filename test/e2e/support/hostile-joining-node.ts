@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
 import { createRequest } from '#certs-tool/pki/csr.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
-import { grantKeyFrom } from '#cluster/join/grant-key.ts';
+import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import {
   bindingBytes,
   bindingLabel,
@@ -13,14 +13,14 @@ import {
   type JoinClaim,
   type JoinRequest,
   joinFrame,
-  proofOf,
+  joinProofDigest,
 } from '#cluster/join/join-messages.ts';
 import type { JoinToken } from '#cluster/join/token.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { joinDialOptions } from '#tls/tls-options.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { hostPortFrom } from '#transport/peer-address.ts';
+import { parseHostPort } from '#transport/peer-address.ts';
 
 /** The attacker's key and self-signed certificate. */
 export interface HostileKey {
@@ -72,7 +72,7 @@ export const openHostileConnection = (
   ca: string,
 ): Promise<HostileConnection> =>
   new Promise((resolve, reject) => {
-    const address = hostPortFrom(token.addresses[0] ?? '');
+    const address = parseHostPort(token.addresses[0] ?? '');
     const socket = connect({ ...joinDialOptions({ key, certificate, ca }), ...address });
     socket.once('error', reject);
     socket.once('secureConnect', () => {
@@ -109,5 +109,5 @@ export const signClaim = (
   binding: Uint8Array,
 ): JoinRequest => ({
   ...claim,
-  signature: grantKeyFrom(token.seed).sign(proofOf(claim, keyPin, binding)),
+  signature: deriveGrantKey(token.seed).sign(joinProofDigest(claim, keyPin, binding)),
 });

@@ -1,6 +1,6 @@
 // The sequencer decides what the writer does. On the leader a write is executed first, in an open
 // SQLite transaction, and proposed only when it has finished. COMMIT follows Raft's commit. A write
-// that never ends therefore never enters the log. See "A write" in docs/internals/architecture.md.
+// that hangs therefore never enters the log. See "A write" in docs/internals/architecture.md.
 //
 //   following -> executing -> replicating -> following
 //       |            ^
@@ -140,7 +140,7 @@ type State = Following | Executing | Holding | Replicating;
 
 const following: Following = { kind: 'following' };
 const noOutcome = new Uint8Array(0);
-const expireEveryMs = 100;
+const expiryIntervalMs = 100;
 /** Sampling the writer costs more than a small write, and most batches end within this time. */
 const unwatchedMs = 5;
 const barriersMax = 16_384;
@@ -150,7 +150,7 @@ const deposedGraceMs = 100;
 
 const queueFull = refused('queue_full', 'too many writes are waiting; try again');
 const waitedTooLong = refused('timeout', 'the writer was busy for too long; try again');
-const writerDied = refused('not_ready', 'the writer process of the leader ended; try again');
+const writerDied = refused('not_ready', 'the writer process of the leader exited; try again');
 const crashedTwice = refused(
   'statement_too_expensive',
   'the writer process died twice while executing this write, probably for lack of memory; split it',
@@ -171,7 +171,7 @@ export class Sequencer {
   #appliedIndex: number | undefined;
   #commitIndex = logIndex(0);
   #nextTicket = 1;
-  #expiredMs = 0;
+  #lastExpiryMs = 0;
   /** The user whose request killed the last writer is also charged for the restart. */
   #recovery: { readonly user: string; readonly sinceMs: number } | undefined;
   /** A VACUUM or scheduled ANALYZE that is in the log. It does its work when it is applied. */
@@ -191,8 +191,9 @@ export class Sequencer {
   /** The number of pending requests, including the held transaction. At 0, `tick` is a no-op. */
   get size(): number {
     const state = this.#state;
-    const open = state.kind === 'executing' ? state.writes.length : state === following ? 0 : 1;
-    return this.#queue.size + this.#barriers.length + this.#proposed.size + open;
+    const activeCount =
+      state.kind === 'executing' ? state.writes.length : state === following ? 0 : 1;
+    return this.#queue.size + this.#barriers.length + this.#proposed.size + activeCount;
   }
 
   /** The request that the writer was executing at the last tick. */
@@ -225,7 +226,7 @@ export class Sequencer {
 
   /** Executes statements in the held transaction. Their limit applies to all its steps together. */
   runHeld(request: WriteRequest, respond: Respond): void {
-    const state = this.#pausedHold();
+    const state = this.#requireIdleHold();
     const blocked = this.#queue.blocked(request, this.#now());
     if (blocked !== undefined) {
       respond(blocked);
@@ -236,7 +237,7 @@ export class Sequencer {
 
   /** Proposes the held transaction as one entry. This ends it, whatever the reply. */
   commitHeld(request: WriteRequest, respond: Respond): void {
-    const state = this.#pausedHold();
+    const state = this.#requireIdleHold();
     const nowMs = this.#now();
     this.#queue.charge(request.user, nowMs - state.sinceMs, nowMs);
     this.#execute([{ request, respond, queuedMs: nowMs }], state.term, state.baseIndex, true);
@@ -277,7 +278,7 @@ export class Sequencer {
   readableIndex(index: number): number {
     const state = this.#state;
     const unproposed = state.kind === 'executing' || state.kind === 'holding';
-    return unproposed && this.#leadsIn(state.term) ? Math.min(index, state.baseIndex) : index;
+    return unproposed && this.#isLeaderIn(state.term) ? Math.min(index, state.baseIndex) : index;
   }
 
   /** `renderBits` for an entry that is applied from the log; 0 if its outcome is not needed. */
@@ -329,7 +330,7 @@ export class Sequencer {
     if (state.kind === 'holding') this.#endHold(state, fault ?? writerDied);
     else if (state.kind !== 'executing') this.#follow();
     else {
-      const write = this.#runningIn(state, this.#writer.usage());
+      const write = this.#findRunningWrite(state, this.#writer.usage());
       if (fault !== undefined || state.held) {
         this.#abortBatch(state, write ?? state.writes[0], fault ?? writerDied);
       } else if (write?.crashed === true) {
@@ -364,11 +365,11 @@ export class Sequencer {
     const state = this.#state;
     if (state.kind === 'executing') this.#watchBatch(state, nowMs);
     else if (state.kind === 'holding') this.#watchHold(state, nowMs);
-    if (nowMs - this.#expiredMs >= expireEveryMs) {
-      this.#expiredMs = nowMs;
+    if (nowMs - this.#lastExpiryMs >= expiryIntervalMs) {
+      this.#lastExpiryMs = nowMs;
       this.#proposed.expire(nowMs);
-      const late = this.#queue.expire(nowMs, this.#runningMs(nowMs));
-      for (const { respond } of late) respond(waitedTooLong);
+      const expired = this.#queue.expire(nowMs, this.#runningMs(nowMs));
+      for (const { respond } of expired) respond(waitedTooLong);
     }
     if (this.#state === following && this.#queue.size > 0) this.#options.wake();
   }
@@ -427,15 +428,15 @@ export class Sequencer {
     const requests = writes.map(({ request }) => request);
     const batch = { term, firstIndex: baseIndex + 1, firstTicket, requests };
     const done = (executions: readonly Execution[]): void => {
-      if (this.#state === state) this.#executed(state, executions);
+      if (this.#state === state) this.#onExecuted(state, executions);
     };
     if (held) this.#writer.finish(batch, done);
     else this.#writer.execute(batch, done);
   }
 
-  #executed(state: Executing, executions: readonly Execution[]): void {
+  #onExecuted(state: Executing, executions: readonly Execution[]): void {
     const { term, writes } = state;
-    if (!this.#leadsIn(term)) {
+    if (!this.#isLeaderIn(term)) {
       this.#rollBack();
       for (const { respond } of writes) respond(notLeader);
       return;
@@ -449,9 +450,9 @@ export class Sequencer {
     }
     this.#queue.putBack(writes.slice(executions.length));
     const nowMs = this.#now();
-    const finished: Finished[] = [];
-    for (const [at, execution] of executions.entries()) {
-      const write = writes[at];
+    const finished: ExecutedWrite[] = [];
+    for (const [offset, execution] of executions.entries()) {
+      const write = writes[offset];
       invariant(write !== undefined, 'the writer must execute only the requests it was sent');
       this.#queue.charge(write.request.user, execution.wallMs, nowMs);
       if (execution.kind === 'unlogged') write.respond(execution.reply);
@@ -465,7 +466,7 @@ export class Sequencer {
   }
 
   /** Appends all of the entries, or none and refuses their requests. */
-  #propose(finished: readonly Finished[]): readonly Entry[] {
+  #propose(finished: readonly ExecutedWrite[]): readonly Entry[] {
     const proposed = this.#raft.proposeAll(finished.map(({ data }) => data));
     this.#options.wake();
     if (proposed.kind === 'refused') {
@@ -474,10 +475,10 @@ export class Sequencer {
     }
     const { term } = proposed;
     const nowMs = this.#now();
-    const entries = finished.map(({ write, data, outcome }, at): Entry => {
+    const entries = finished.map(({ write, data, outcome }, offset): Entry => {
       const { request } = write;
       const respond = isMaintenance(request.command) ? this.#timeMaintenance(write) : write.respond;
-      const index = logIndex(proposed.index + at);
+      const index = logIndex(proposed.index + offset);
       const expiresMs = nowMs + request.deadlineMs;
       this.#proposed.add({ index, term, respond, outcome, render: request.render, expiresMs });
       return { index, term, kind: 'command', data };
@@ -507,14 +508,14 @@ export class Sequencer {
   }
 
   /** Undefined if the writer has not begun the batch: it may still be at a checkpoint. */
-  #runningIn(state: Executing, { ticket }: WriterUsage): QueuedWrite | undefined {
+  #findRunningWrite(state: Executing, { ticket }: WriterUsage): QueuedWrite | undefined {
     return state.writes[state.held ? 0 : ticket - state.firstTicket];
   }
 
   #watchBatch(state: Executing, nowMs: number): void {
     if (nowMs - state.sinceMs < unwatchedMs) return;
     const usage = this.#writer.usage();
-    const running = this.#runningIn(state, usage);
+    const running = this.#findRunningWrite(state, usage);
     if (running !== state.running) {
       state.running = running;
       state.sinceMs = nowMs;
@@ -529,7 +530,7 @@ export class Sequencer {
       running === undefined
         ? checkWallTime(wallMs, write.request.limit)
         : state.watchdog.check(usage, wallMs, write.request.limit);
-    if (!this.#leadsIn(state.term) && wallMs > deposedGraceMs) reason ??= notLeader;
+    if (!this.#isLeaderIn(state.term) && wallMs > deposedGraceMs) reason ??= notLeader;
     if (reason === undefined) return;
     this.#killWriter(write.request, reason);
     this.#abortBatch(state, write, reason);
@@ -575,7 +576,7 @@ export class Sequencer {
     this.#writer.begin(holder.request, this.#beginStep(state, holder));
   }
 
-  #pausedHold(): Holding {
+  #requireIdleHold(): Holding {
     const state = this.#state;
     invariant(
       state.kind === 'holding' && state.step === undefined,
@@ -626,17 +627,17 @@ export class Sequencer {
     step?.respond(reason);
   }
 
-  /** A batch that is executing ends in `#executed` or `#watchBatch`. */
+  /** A batch that is executing ends in `#onExecuted` or `#watchBatch`. */
   #checkLeadership(): void {
     const state = this.#state;
-    if (state.kind === 'replicating' && !this.#leadsIn(state.term)) this.#rollBack();
-    if (state.kind === 'holding' && !this.#leadsIn(state.term)) this.rollBackHeld(notLeader);
+    if (state.kind === 'replicating' && !this.#isLeaderIn(state.term)) this.#rollBack();
+    if (state.kind === 'holding' && !this.#isLeaderIn(state.term)) this.rollBackHeld(notLeader);
     if (this.#raft.softState.role === 'leader' || this.size === 0) return;
     for (const { respond } of this.#queue.remove(() => true)) respond(notLeader);
     this.#refuseBarriers(notLeader);
   }
 
-  #leadsIn(term: number): boolean {
+  #isLeaderIn(term: number): boolean {
     const { softState } = this.#raft;
     return softState.role === 'leader' && softState.term === term;
   }
@@ -658,7 +659,7 @@ export class Sequencer {
 }
 
 /** A request with the data of its entry. */
-interface Finished {
+interface ExecutedWrite {
   readonly write: QueuedWrite;
   readonly data: Uint8Array;
   readonly outcome: Uint8Array | undefined;

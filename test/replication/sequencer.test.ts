@@ -40,7 +40,7 @@ const openLeader = () => {
   });
   const last = () => ({ index: raft.lastIndex, term: raft.softState.term });
   sequencer.writerReady(last());
-  const pass = (seconds: number): void => {
+  const advanceClock = (seconds: number): void => {
     for (let second = 0; second < seconds; second++) {
       nowMs += 1000;
       sequencer.tick();
@@ -55,24 +55,24 @@ const openLeader = () => {
   /** Runs the next request. */
   const run = (executeSeconds = 0, applySeconds = 0): void => {
     sequencer.advance();
-    pass(executeSeconds);
+    advanceClock(executeSeconds);
     finishExecuting();
     sequencer.committed(logIndex(raft.lastIndex));
-    pass(applySeconds);
+    advanceClock(applySeconds);
     sequencer.applied([last()], []);
   };
-  return { replies, pass, submit, run };
+  return { replies, advanceClock, submit, run };
 };
 
 const vacuum = encodeMaintenance('vacuum');
 
 test('a user who repeats VACUUM waits while others write', () => {
-  const { replies, pass, submit, run } = openLeader();
+  const { replies, advanceClock, submit, run } = openLeader();
   for (const user of ['vacuum', 'vacuum']) submit(user, vacuum);
   for (const user of ['app', 'app', 'app']) submit(user);
   run(0, 2);
   for (let turn = 0; turn < 3; turn++) run();
-  pass(6);
+  advanceClock(6);
   run();
   assert.deepEqual(replies, ['vacuum', 'app', 'app', 'app', 'vacuum']);
 });

@@ -2,7 +2,7 @@
 
 /** By name: a text that occurs once in src/replication/sequencer.ts, and its replacement. */
 export const sequencerMutations: Readonly<Record<string, readonly [string, string]>> = {
-  'proposing without checking the term': ['if (!this.#leadsIn(term)) {', 'if (false) {'],
+  'proposing without checking the term': ['if (!this.#isLeaderIn(term)) {', 'if (false) {'],
   'proposing without checking the index': ['this.#raft.lastIndex !== state.baseIndex', 'false'],
   'executing before the log is applied': [
     'this.#appliedIndex !== lastIndex',
@@ -10,7 +10,7 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
   ],
   'COMMIT before the quorum': ['index >= state.lastIndex', 'true'],
   'COMMIT after stepping down': [
-    "state.kind === 'replicating' && !this.#leadsIn(state.term)",
+    "state.kind === 'replicating' && !this.#isLeaderIn(state.term)",
     'false',
   ],
   'returning an SQL error without logging it': [

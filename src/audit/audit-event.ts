@@ -23,7 +23,7 @@ export interface AuditEvent {
   /** ISO 8601. Defaults to the time of writing. */
   readonly time?: string;
   readonly requestId?: string;
-  /** An existing user. Without `by`, the client only claimed to be this user. */
+  /** An existing user. Without `delta`, the client only claimed to be this user. */
   readonly user?: string;
   /** The credential: `password`, `token ID`, `certificate SERIAL`, `socket` or `nothing`. */
   readonly by?: string;
@@ -49,7 +49,7 @@ const keysMax = 10_000;
 const keysPerGroupMax = 20;
 const actionCharactersMax = 200;
 
-interface Repeated {
+interface Aggregate {
   readonly event: AuditEvent;
   readonly group: string | undefined;
   readonly sinceMs: number;
@@ -64,10 +64,10 @@ const groupOf = (event: AuditEvent): string | undefined => {
 };
 
 /** Writes the first of several similar events at once, and their count ten seconds later. */
-export class Repeats {
+export class EventAggregator {
   readonly #nowMs: () => number;
   readonly #write: (event: AuditEvent) => void;
-  readonly #seen = new Map<string, Repeated>();
+  readonly #aggregates = new Map<string, Aggregate>();
   readonly #groupSizes = new Map<string, number>();
 
   /** @param nowMs a monotonic clock */
@@ -80,7 +80,7 @@ export class Repeats {
   add(key: string, event: AuditEvent): void {
     const group = groupOf(event);
     const isFull = group !== undefined && (this.#groupSizes.get(group) ?? 0) >= keysPerGroupMax;
-    if (isFull && !this.#seen.has(key)) {
+    if (isFull && !this.#aggregates.has(key)) {
       this.#count(
         group,
         { ...event, detail: 'repeats include other addresses and actions' },
@@ -92,36 +92,37 @@ export class Repeats {
   /** Writes the counts whose window has ended. Call it about once a second. */
   flush(all = false): void {
     const nowMs = this.#nowMs();
-    for (const [key, seen] of this.#seen) {
-      if (!all && nowMs - seen.sinceMs < windowMs) return;
-      this.#end(key, seen);
+    for (const [key, aggregate] of this.#aggregates) {
+      if (!all && nowMs - aggregate.sinceMs < windowMs) return;
+      this.#flushOne(key, aggregate);
     }
   }
 
-  #count(key: string, whole: AuditEvent, group: string | undefined): void {
-    const seen = this.#seen.get(key);
-    if (seen !== undefined) {
-      seen.count += 1;
+  #count(key: string, original: AuditEvent, group: string | undefined): void {
+    const aggregate = this.#aggregates.get(key);
+    if (aggregate !== undefined) {
+      aggregate.count += 1;
       return;
     }
-    const action = whole.action?.slice(0, actionCharactersMax);
-    const event = action === undefined ? whole : { ...whole, action };
-    this.#seen.set(key, { event, group, sinceMs: this.#nowMs(), count: 0 });
-    this.#resize(group, 1);
+    const action = original.action?.slice(0, actionCharactersMax);
+    const event = action === undefined ? original : { ...original, action };
+    this.#aggregates.set(key, { event, group, sinceMs: this.#nowMs(), count: 0 });
+    this.#adjustGroupSize(group, 1);
     this.#write(event);
-    const [oldest] = this.#seen;
-    if (oldest !== undefined && this.#seen.size > keysMax) this.#end(...oldest);
+    const [oldest] = this.#aggregates;
+    if (oldest !== undefined && this.#aggregates.size > keysMax) this.#flushOne(...oldest);
   }
 
-  #end(key: string, { event, group, count }: Repeated): void {
-    this.#seen.delete(key);
-    this.#resize(group, -1);
+  #flushOne(key: string, { event, group, count }: Aggregate): void {
+    this.#aggregates.delete(key);
+    this.#adjustGroupSize(group, -1);
     if (count === 0) return;
     const { requestId: _first, ...common } = event;
     this.#write({ ...common, repeated: count });
   }
 
-  #resize(group: string | undefined, by: number): void {
-    if (group !== undefined) this.#groupSizes.set(group, (this.#groupSizes.get(group) ?? 0) + by);
+  #adjustGroupSize(group: string | undefined, delta: number): void {
+    if (group !== undefined)
+      this.#groupSizes.set(group, (this.#groupSizes.get(group) ?? 0) + delta);
   }
 }

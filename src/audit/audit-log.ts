@@ -9,12 +9,12 @@ import type { AuditPosition } from './audit-writer.ts';
 import { type ChainHead, emptyHead } from './chain.ts';
 
 /** The `workerData` of the thread. */
-export interface AuditThreadStart {
+export interface AuditThreadOptions {
   readonly path: string;
   readonly node: string;
   readonly fileBytes: number;
   readonly filesMax: number;
-  /** What the previous thread left, if there was one. */
+  /** The final state of the previous thread, if there was one. */
   readonly previous?: { readonly position: AuditPosition | undefined; readonly lost: number };
 }
 
@@ -25,8 +25,8 @@ export interface AuditBatch {
 }
 
 /** The result of all batches up to the given one. They are durable if `fault` is empty. */
-export interface AuditWritten {
-  readonly upTo: number;
+export interface AuditWriteResult {
+  readonly lastBatch: number;
   readonly fault: string;
   readonly head: ChainHead;
   /** Absent after a fault. */
@@ -34,7 +34,7 @@ export interface AuditWritten {
   /** Events dropped since startup. */
   readonly lost: number;
   /** How often another program has removed or changed the file. */
-  readonly disturbances: number;
+  readonly externalChanges: number;
 }
 
 /** The status of the audit log. */
@@ -52,50 +52,50 @@ export interface AuditState {
 }
 
 /** How often the head of the chain is copied to the node's log. */
-const headEveryMs = 3_600_000;
+const headLogIntervalMs = 3_600_000;
 /** With more unacknowledged batches than this, the thread is considered stuck. */
 const batchesMax = 20_000;
 
-const changedByOthers =
+const externalChangeMessage =
   'another program has removed or changed the audit log; run stockade audit verify, and see docs/guides/monitoring.md';
 
-interface Waiting {
+interface PendingBatch {
   readonly batch: number;
   readonly events: number;
   readonly done: (durable: boolean) => void;
 }
 
 export class AuditLog {
-  readonly #start: AuditThreadStart;
+  readonly #options: AuditThreadOptions;
   readonly #thread = new OnDemandThread<AuditBatch>(
     () => this.#startThread(),
     // After a fault, the thread holds the events that it will retry.
-    () => this.#waiting.length > 0 || this.#fault !== '',
+    () => this.#pendingBatches.length > 0 || this.#fault !== '',
   );
   /** Events recorded before {@link begin}. Undefined afterwards. */
-  #early: AuditBatch[] | undefined = [];
+  #earlyBatches: AuditBatch[] | undefined = [];
   #position: AuditPosition | undefined;
   readonly #log: Logger;
   readonly #timer: NodeJS.Timeout;
-  #waiting: Waiting[] = [];
-  #batches = 0;
+  #pendingBatches: PendingBatch[] = [];
+  #lastBatchNumber = 0;
   #fault = '';
   #head: ChainHead | undefined;
   #lost = 0;
-  #disturbances = 0;
+  #externalChanges = 0;
   #alarms: Pick<Alarms, 'raise' | 'clear'> | undefined;
 
-  constructor(start: AuditThreadStart, log: Logger) {
-    this.#start = start;
+  constructor(options: AuditThreadOptions, log: Logger) {
+    this.#options = options;
     this.#log = log;
-    this.#timer = setInterval(() => this.#logHead(), headEveryMs);
+    this.#timer = setInterval(() => this.#logHead(), headLogIntervalMs);
     this.#timer.unref();
   }
 
   /** Starts writing, beginning with the events recorded so far. */
   begin(): void {
-    for (const batch of this.#early ?? []) this.#thread.post(batch);
-    this.#early = undefined;
+    for (const batch of this.#earlyBatches ?? []) this.#thread.post(batch);
+    this.#earlyBatches = undefined;
   }
 
   /** Raises alarms for failures from now on. */
@@ -105,29 +105,29 @@ export class AuditLog {
 
   get state(): AuditState {
     const { sequence: lines, hash } = this.#head ?? emptyHead;
-    const waiting = this.#waiting.length;
+    const waiting = this.#pendingBatches.length;
     return { fault: this.#fault, lines, hash, waiting, lost: this.#lost };
   }
 
   /** Records events. Calls `done` once, with whether they are durable. */
   record(events: readonly AuditEvent[], done: (durable: boolean) => void = () => {}): void {
-    if (this.#waiting.length >= batchesMax) {
-      this.#failed('its thread does not respond');
+    if (this.#pendingBatches.length >= batchesMax) {
+      this.#reportFailure('its thread does not respond');
       done(false);
       return;
     }
-    this.#batches += 1;
-    const batch: AuditBatch = { batch: this.#batches, events };
-    this.#waiting.push({ batch: batch.batch, events: events.length, done });
-    if (this.#early === undefined) this.#thread.post(batch);
-    else this.#early.push(batch);
+    this.#lastBatchNumber += 1;
+    const batch: AuditBatch = { batch: this.#lastBatchNumber, events };
+    this.#pendingBatches.push({ batch: batch.batch, events: events.length, done });
+    if (this.#earlyBatches === undefined) this.#thread.post(batch);
+    else this.#earlyBatches.push(batch);
   }
 
   /** Resolves when the remaining events have been written or have failed. */
-  async close(last: AuditEvent): Promise<void> {
+  async close(finalEvent: AuditEvent): Promise<void> {
     clearInterval(this.#timer);
     this.begin();
-    await new Promise<boolean>((resolve) => this.record([last], resolve));
+    await new Promise<boolean>((resolve) => this.record([finalEvent], resolve));
     this.#logHead();
     await this.#thread.stop();
   }
@@ -136,40 +136,48 @@ export class AuditLog {
     const previous = { position: this.#position, lost: this.#lost };
     const worker = startThread(new URL('./audit-thread.ts', import.meta.url), {
       name: 'audit',
-      workerData: { ...this.#start, previous } satisfies AuditThreadStart,
+      workerData: { ...this.#options, previous } satisfies AuditThreadOptions,
     });
     worker.unref();
-    worker.on('message', (written: AuditWritten) => this.#written(written));
-    worker.on('error', (error) => this.#failed(error.message));
-    worker.on('exit', () => this.#ended());
+    worker.on('message', (result: AuditWriteResult) => this.#onWriteResult(result));
+    worker.on('error', (error) => this.#reportFailure(error.message));
+    worker.on('exit', () => this.#onThreadExit());
     return worker;
   }
 
-  #written({ upTo, fault, head, position, lost, disturbances }: AuditWritten): void {
+  #onWriteResult({
+    lastBatch,
+    fault,
+    head,
+    position,
+    lost,
+    externalChanges,
+  }: AuditWriteResult): void {
     this.#position = position;
-    if (disturbances > this.#disturbances) this.#alarms?.raise('audit_changed', changedByOthers);
-    this.#disturbances = disturbances;
+    if (externalChanges > this.#externalChanges)
+      this.#alarms?.raise('audit_changed', externalChangeMessage);
+    this.#externalChanges = externalChanges;
     this.#head = head;
     this.#lost = lost;
-    if (fault !== '') this.#failed(fault);
+    if (fault !== '') this.#reportFailure(fault);
     else if (this.#fault !== '') {
       this.#fault = '';
       this.#alarms?.clear('audit_failed');
       this.#log.warn(head, 'the audit log is writable again');
     }
-    const completed = this.#waiting.filter(({ batch }) => batch <= upTo);
-    this.#waiting = this.#waiting.filter(({ batch }) => batch > upTo);
+    const completed = this.#pendingBatches.filter(({ batch }) => batch <= lastBatch);
+    this.#pendingBatches = this.#pendingBatches.filter(({ batch }) => batch > lastBatch);
     for (const { done } of completed) done(fault === '');
   }
 
-  #ended(): void {
-    this.#failed('its thread has ended');
-    const unanswered = this.#waiting.splice(0);
-    for (const { events } of unanswered) this.#lost += events;
-    for (const { done } of unanswered) done(false);
+  #onThreadExit(): void {
+    this.#reportFailure('its thread has exited');
+    const unacknowledged = this.#pendingBatches.splice(0);
+    for (const { events } of unacknowledged) this.#lost += events;
+    for (const { done } of unacknowledged) done(false);
   }
 
-  #failed(fault: string): void {
+  #reportFailure(fault: string): void {
     if (fault !== this.#fault) this.#log.error({ fault }, 'THE AUDIT LOG CANNOT BE WRITTEN');
     this.#fault = fault;
     this.#alarms?.raise('audit_failed', `the audit log cannot be written: ${fault}`);

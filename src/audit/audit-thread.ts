@@ -4,59 +4,66 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import type { AuditEvent } from './audit-event.ts';
-import type { AuditBatch, AuditThreadStart, AuditWritten } from './audit-log.ts';
-import { AuditWriter, auditFaultOf } from './audit-writer.ts';
+import type { AuditBatch, AuditThreadOptions, AuditWriteResult } from './audit-log.ts';
+import { AuditWriter, describeWriteError } from './audit-writer.ts';
 
 /** The maximum number of buffered events. */
 const backlogMax = 10_000;
 const retryMs = 1000;
 
-const { previous, ...start } = workerData as AuditThreadStart;
+const { previous, ...options } = workerData as AuditThreadOptions;
 const writer = new AuditWriter(
-  { ...start, files: systemFiles, clock: systemClock },
+  { ...options, files: systemFiles, clock: systemClock },
   previous?.position,
 );
-/** Unwritten events with their batch numbers, oldest first. */
-let waiting: AuditEvent[] = [];
-let newest = 0;
-let lost = 0;
-let lostInAll = previous?.lost ?? 0;
-let timer: NodeJS.Timeout | undefined;
-let planned = false;
+/** Unwritten events, oldest first. */
+let pendingEvents: AuditEvent[] = [];
+let lastBatchNumber = 0;
+let lostSinceLastWrite = 0;
+let lostTotal = previous?.lost ?? 0;
+let retryTimer: NodeJS.Timeout | undefined;
+let isWriteScheduled = false;
 
-const report = (written: Omit<AuditWritten, 'upTo' | 'lost' | 'disturbances'>): void => {
-  const counts = { upTo: newest, lost: lostInAll, disturbances: writer.disturbances };
-  parentPort?.postMessage({ ...counts, ...written } satisfies AuditWritten);
+const report = (result: Omit<AuditWriteResult, 'lastBatch' | 'lost' | 'externalChanges'>): void => {
+  const counts = {
+    lastBatch: lastBatchNumber,
+    lost: lostTotal,
+    externalChanges: writer.externalChanges,
+  };
+  parentPort?.postMessage({ ...counts, ...result } satisfies AuditWriteResult);
 };
 
 const write = (): void => {
-  planned = false;
-  clearTimeout(timer);
-  timer = undefined;
-  if (waiting.length === 0) return;
+  isWriteScheduled = false;
+  clearTimeout(retryTimer);
+  retryTimer = undefined;
+  if (pendingEvents.length === 0) return;
   try {
-    const note: AuditEvent = { event: 'lost', detail: `${lost} events were dropped` };
-    writer.append(lost > 0 ? [...waiting, note] : waiting);
-    waiting = [];
-    lost = 0;
+    const lostEvent: AuditEvent = {
+      event: 'lost',
+      detail: `${lostSinceLastWrite} events were dropped`,
+    };
+    writer.append(lostSinceLastWrite > 0 ? [...pendingEvents, lostEvent] : pendingEvents);
+    pendingEvents = [];
+    lostSinceLastWrite = 0;
     report({ fault: '', head: writer.head, position: writer.position });
   } catch (error) {
     // The file stays open, so that the next attempt overwrites the partial write.
-    const tooMany = Math.max(0, waiting.length - backlogMax);
-    lost += tooMany;
-    lostInAll += tooMany;
-    waiting = waiting.slice(0, backlogMax);
-    report({ fault: auditFaultOf(error), head: writer.head });
-    timer = setTimeout(write, retryMs);
+    const excess = Math.max(0, pendingEvents.length - backlogMax);
+    lostSinceLastWrite += excess;
+    lostTotal += excess;
+    pendingEvents = pendingEvents.slice(0, backlogMax);
+    report({ fault: describeWriteError(error), head: writer.head });
+    retryTimer = setTimeout(write, retryMs);
   }
 };
 
 parentPort?.on('message', ({ batch, events }: AuditBatch) => {
-  newest = batch;
+  lastBatchNumber = batch;
   // Timestamp the events now, because writing them may be delayed.
   const time = new Date(systemClock.wallMs()).toISOString();
-  waiting.push(...events.map((event) => ({ ...event, time })));
-  if (planned) return;
-  planned = true;
+  pendingEvents.push(...events.map((event) => ({ ...event, time })));
+  if (isWriteScheduled) return;
+  isWriteScheduled = true;
   setImmediate(write);
 });

@@ -6,7 +6,7 @@ import { basename, dirname, join } from 'node:path';
 import type { Clock } from '#io/clock.ts';
 import { type FileSystem, type OpenFile, systemErrorCode } from '#io/file-system.ts';
 import { type AuditEvent, needsNoPermission } from './audit-event.ts';
-import { type ChainHead, emptyHead, nextLine, readLine } from './chain.ts';
+import { type ChainHead, emptyHead, encodeLine, parseLine } from './chain.ts';
 
 export interface AuditWriterOptions {
   readonly path: string;
@@ -22,11 +22,11 @@ export interface AuditWriterOptions {
 /** The end of a chain in its current file. */
 interface ChainPosition {
   readonly head: ChainHead;
-  readonly first: number;
+  readonly firstSequence: number;
   readonly bytes: number;
   /** Undefined if there is no current file yet. */
   readonly inode: number | undefined;
-  readonly disturbances: number;
+  readonly externalChanges: number;
 }
 
 /** Lets another writer continue, and detect what was done to the files in between. */
@@ -71,8 +71,8 @@ export class AuditWriter {
   }
 
   /** How often another program was found to have removed or changed a file. */
-  get disturbances(): number {
-    return this.#main.disturbances + this.#overflow.disturbances;
+  get externalChanges(): number {
+    return this.#main.externalChanges + this.#overflow.externalChanges;
   }
 
   /** Writes and syncs. After a system error, retry with the same event objects. */
@@ -100,29 +100,29 @@ class ChainWriter {
   #inheritedInode: number | undefined;
   #bytes = 0;
   /** Number of the first line in the open file. */
-  #first = 1;
+  #firstSequence = 1;
   #head: ChainHead = emptyHead;
   /** A note about the state of the file, added to the next line. */
   #pendingNote = '';
-  disturbances = 0;
+  externalChanges = 0;
 
   constructor(options: AuditWriterOptions, position: ChainPosition | undefined) {
     this.#options = options;
     if (position === undefined) return;
     this.#head = position.head;
-    this.#first = position.first;
+    this.#firstSequence = position.firstSequence;
     this.#bytes = position.bytes;
     this.#inheritedInode = position.inode;
-    this.disturbances = position.disturbances;
+    this.externalChanges = position.externalChanges;
   }
 
   get position(): ChainPosition {
     return {
       head: this.#head,
-      first: this.#first,
+      firstSequence: this.#firstSequence,
       bytes: this.#bytes,
       inode: this.#file?.status().inode ?? this.#inheritedInode,
-      disturbances: this.disturbances,
+      externalChanges: this.externalChanges,
     };
   }
 
@@ -140,20 +140,20 @@ class ChainWriter {
   /** Writes and syncs. If it throws a system error, the whole batch counts as unwritten. */
   append(events: readonly AuditEvent[]): void {
     if (events.length === 0) return;
-    this.#requireOwnFile();
+    this.#detectExternalChange();
     this.#file ??= this.#open();
     if (this.#bytes >= this.#options.fileBytes) this.#rotate();
     const time = new Date(this.#options.clock.wallMs()).toISOString();
     const origin = { node: this.#options.node, time };
     // Old files are removed only after a durable line has announced it.
-    const aged = this.#bytes === 0 ? this.#expiredFiles() : { tooOld: [], retainedFrom: 1 };
-    const first =
-      aged.tooOld.length === 0 ? origin : { ...origin, retainedFrom: aged.retainedFrom };
+    const expired = this.#bytes === 0 ? this.#expiredFiles() : { paths: [], retainedFrom: 1 };
+    const firstOrigin =
+      expired.paths.length === 0 ? origin : { ...origin, retainedFrom: expired.retainedFrom };
     let head = this.#head;
     const texts: string[] = [];
     for (const [at, event] of events.entries()) {
-      const marked = at === 0 ? this.#annotated(event) : event;
-      const line = nextLine(head, marked, at === 0 ? first : origin);
+      const annotatedEvent = at === 0 ? this.#withPendingNote(event) : event;
+      const line = encodeLine(head, annotatedEvent, at === 0 ? firstOrigin : origin);
       ({ head } = line);
       texts.push(line.text);
     }
@@ -165,7 +165,7 @@ class ChainWriter {
     this.#head = head;
     this.#pendingNote = '';
     try {
-      for (const file of aged.tooOld) this.#options.files.remove(file);
+      for (const file of expired.paths) this.#options.files.remove(file);
     } catch {
       // The batch is durable. Removal is retried at the next rotation.
     }
@@ -177,7 +177,7 @@ class ChainWriter {
     this.#inheritedInode = undefined;
   }
 
-  #annotated(event: AuditEvent): AuditEvent {
+  #withPendingNote(event: AuditEvent): AuditEvent {
     if (this.#pendingNote === '') return event;
     const detail =
       event.detail === undefined ? this.#pendingNote : `${event.detail}; ${this.#pendingNote}`;
@@ -185,7 +185,7 @@ class ChainWriter {
   }
 
   /** Stops using a file that was removed, replaced or truncated since the last write. */
-  #requireOwnFile(): void {
+  #detectExternalChange(): void {
     const { inode, bytes } = this.position;
     if (inode === undefined) return;
     const { path, files } = this.#options;
@@ -194,12 +194,12 @@ class ChainWriter {
       if (this.#file !== undefined) return;
       // The inode of a closed file can be reused, so its content must match too.
       this.#file = files.open(path, 'write');
-      const last = lastLineOf(this.#file, status.bytes);
+      const last = readLastLine(this.#file, status.bytes);
       if (status.bytes === 0 || last?.head.hash === this.#head.hash) return;
     }
     this.close();
     this.#pendingNote = status === undefined ? 'the file was removed' : 'the file was changed';
-    this.disturbances += 1;
+    this.externalChanges += 1;
     if (status !== undefined) files.rename(path, `${path}.changed-${this.#head.sequence}`);
   }
 
@@ -208,26 +208,26 @@ class ChainWriter {
     const status = files.status(path);
     if (status === undefined) return this.#create();
     const file = files.open(path, 'write');
-    const end = lastLineOf(file, status.bytes);
+    const end = readLastLine(file, status.bytes);
     if (end === undefined) {
       file.close();
       // Keep the file as evidence.
       files.rename(path, `${path}.changed-${this.#head.sequence}`);
       this.#pendingNote = 'the last line of the file was changed';
-      this.disturbances += 1;
-      this.#head = this.#newestOlder() ?? this.#head;
+      this.externalChanges += 1;
+      this.#head = this.#lastRotatedHead() ?? this.#head;
       return this.#create();
     }
     // No complete line: the node stopped just after creating the file.
-    this.#head = end.bytes === 0 ? (this.#newestOlder() ?? emptyHead) : end.head;
+    this.#head = end.bytes === 0 ? (this.#lastRotatedHead() ?? emptyHead) : end.head;
     this.#bytes = end.bytes;
-    this.#first = firstLineOf(file) ?? this.#head.sequence + 1;
+    this.#firstSequence = readFirstSequence(file) ?? this.#head.sequence + 1;
     if (end.bytes === status.bytes) return file;
     // A crash left a partial last line. It is kept unless it is the only content, because that file
     // would get the same name as the next.
     file.close();
     if (end.bytes === 0) files.remove(path);
-    else files.rename(path, olderName(path, this.#first));
+    else files.rename(path, rotatedPath(path, this.#firstSequence));
     this.#pendingNote = 'the previous write was truncated';
     return this.#create();
   }
@@ -235,21 +235,21 @@ class ChainWriter {
   #create(): OpenFile {
     const { path, files } = this.#options;
     if (files.status(dirname(path)) === undefined) files.createDirectory(dirname(path));
-    if (this.#head.sequence === 0) this.#head = this.#newestOlder() ?? emptyHead;
+    if (this.#head.sequence === 0) this.#head = this.#lastRotatedHead() ?? emptyHead;
     const file = files.create(path);
     files.syncDirectory(dirname(path));
     this.#bytes = 0;
-    this.#first = this.#head.sequence + 1;
+    this.#firstSequence = this.#head.sequence + 1;
     return file;
   }
 
-  #newestOlder(): ChainHead | undefined {
+  #lastRotatedHead(): ChainHead | undefined {
     const { path, files } = this.#options;
-    const newest = olderFiles(path, files).at(-1);
+    const newest = rotatedFiles(path, files).at(-1);
     if (newest === undefined) return undefined;
     const file = files.open(newest, 'read');
     try {
-      return lastLineOf(file, file.status().bytes)?.head;
+      return readLastLine(file, file.status().bytes)?.head;
     } finally {
       file.close();
     }
@@ -258,22 +258,25 @@ class ChainWriter {
   #rotate(): void {
     const { path, files } = this.#options;
     this.close();
-    files.rename(path, olderName(path, this.#first));
+    files.rename(path, rotatedPath(path, this.#firstSequence));
     this.#file = this.#create();
   }
 
   /** Files beyond the retention count, and the first line that remains without them. */
-  #expiredFiles(): { readonly tooOld: readonly string[]; readonly retainedFrom: number } {
+  #expiredFiles(): { readonly paths: readonly string[]; readonly retainedFrom: number } {
     const { path, files, filesMax } = this.#options;
-    const older = olderFiles(path, files);
-    const tooOld = older.slice(0, Math.max(0, older.length - (filesMax - 1)));
-    const oldest = older[tooOld.length];
-    return { tooOld, retainedFrom: oldest === undefined ? this.#first : firstOf(oldest) };
+    const rotatedPaths = rotatedFiles(path, files);
+    const paths = rotatedPaths.slice(0, Math.max(0, rotatedPaths.length - (filesMax - 1)));
+    const oldest = rotatedPaths[paths.length];
+    return {
+      paths,
+      retainedFrom: oldest === undefined ? this.#firstSequence : firstSequenceOf(oldest),
+    };
   }
 }
 
 /** The last complete line and its end offset; undefined if it is not a valid audit line. */
-const lastLineOf = (
+const readLastLine = (
   file: OpenFile,
   size: number,
 ): { readonly head: ChainHead; readonly bytes: number } | undefined => {
@@ -284,39 +287,39 @@ const lastLineOf = (
   const end = tail.lastIndexOf('\n');
   if (end < 0) return from === 0 ? { head: emptyHead, bytes: 0 } : undefined;
   const start = tail.lastIndexOf('\n', end - 1) + 1;
-  const read = readLine(tail.subarray(start, end).toString('utf8'));
-  return read.kind === 'line' ? { head: read.head, bytes: from + end + 1 } : undefined;
+  const parsed = parseLine(tail.subarray(start, end).toString('utf8'));
+  return parsed.kind === 'line' ? { head: parsed.head, bytes: from + end + 1 } : undefined;
 };
 
-const firstLineOf = (file: OpenFile): number | undefined => {
+const readFirstSequence = (file: OpenFile): number | undefined => {
   const start = Buffer.alloc(tailBytes);
   const text = start.subarray(0, file.read(start, 0)).toString('utf8');
-  const read = readLine(text.slice(0, Math.max(0, text.indexOf('\n'))));
-  return read.kind === 'line' ? read.head.sequence : undefined;
+  const parsed = parseLine(text.slice(0, Math.max(0, text.indexOf('\n'))));
+  return parsed.kind === 'line' ? parsed.head.sequence : undefined;
 };
 
 /** The system error code, or else the message. */
-export const auditFaultOf = (error: unknown): string =>
+export const describeWriteError = (error: unknown): string =>
   systemErrorCode(error) ?? (error instanceof Error ? error.message : String(error));
 
-const digits = 15;
+const sequenceDigits = 15;
 
 /** Rotated files end in the number of their first line, so they sort by age. */
-export const olderName = (path: string, first: number): string =>
-  `${path}.${String(first).padStart(digits, '0')}`;
+export const rotatedPath = (path: string, firstSequence: number): string =>
+  `${path}.${String(firstSequence).padStart(sequenceDigits, '0')}`;
 
 /** The number of a rotated file's first line, taken from its name. */
-export const firstOf = (path: string): number => Number(path.slice(-digits));
+export const firstSequenceOf = (path: string): number => Number(path.slice(-sequenceDigits));
 
-/** Paths of the older files, oldest first. */
-export const olderFiles = (path: string, files: FileSystem): readonly string[] => {
+/** Paths of the rotated files, oldest first. */
+export const rotatedFiles = (path: string, files: FileSystem): readonly string[] => {
   const directory = dirname(path);
   const prefix = `${basename(path)}.`;
-  const isOlder = (name: string): boolean =>
+  const isRotated = (name: string): boolean =>
     name.startsWith(prefix) && /^\d{15}$/.test(name.slice(prefix.length));
   return files
     .list(directory)
-    .filter(isOlder)
+    .filter(isRotated)
     .map((name) => join(directory, name));
 };
 
@@ -329,4 +332,6 @@ export const changedFiles = (path: string, files: FileSystem): readonly string[]
 
 /** All files of the log, oldest first. */
 export const auditFiles = (path: string, files: FileSystem): readonly string[] =>
-  files.status(path) === undefined ? olderFiles(path, files) : [...olderFiles(path, files), path];
+  files.status(path) === undefined
+    ? rotatedFiles(path, files)
+    : [...rotatedFiles(path, files), path];

@@ -10,7 +10,7 @@ import type { AuditEvent } from './audit-event.ts';
 const auditVersion = 1;
 
 /** The `prev` hash of the first line. */
-const noHash = '0'.repeat(64);
+const zeroHash = '0'.repeat(64);
 
 /** The last line of a chain. */
 export interface ChainHead {
@@ -20,12 +20,12 @@ export interface ChainHead {
 }
 
 /** The head before the first line. */
-export const emptyHead: ChainHead = { sequence: 0, hash: noHash };
+export const emptyHead: ChainHead = { sequence: 0, hash: zeroHash };
 
-const hashMark = ',"hash":"';
+const hashPrefix = ',"hash":"';
 
 /** Encodes the next line, including its newline, and returns the new head. */
-export const nextLine = (
+export const encodeLine = (
   head: ChainHead,
   event: AuditEvent,
   origin: { readonly node: string; readonly time: string; readonly retainedFrom?: number },
@@ -33,12 +33,12 @@ export const nextLine = (
   const sequence = head.sequence + 1;
   const fields = { v: auditVersion, seq: sequence, ...origin, ...event, prev: head.hash };
   const body = JSON.stringify(fields).slice(0, -1);
-  const own = hash('sha256', body);
-  return { text: `${body}${hashMark}${own}"}\n`, head: { sequence, hash: own } };
+  const lineHash = hash('sha256', body);
+  return { text: `${body}${hashPrefix}${lineHash}"}\n`, head: { sequence, hash: lineHash } };
 };
 
 /** A parsed line: its position in the chain, or an error. */
-export type ReadLine =
+export type ParsedLine =
   | {
       readonly kind: 'line';
       readonly head: ChainHead;
@@ -47,23 +47,23 @@ export type ReadLine =
     }
   | { readonly kind: 'fault'; readonly reason: string };
 
-const fault = (reason: string): ReadLine => ({ kind: 'fault', reason });
+const fault = (reason: string): ParsedLine => ({ kind: 'fault', reason });
 
 /** Parses a line without its newline and checks its hash. */
-export const readLine = (text: string): ReadLine => {
-  const at = text.lastIndexOf(hashMark);
+export const parseLine = (text: string): ParsedLine => {
+  const at = text.lastIndexOf(hashPrefix);
   if (at < 0) return fault('it is not an audit log line');
   const body = text.slice(0, at);
-  const own = text.slice(at + hashMark.length, -2);
-  if (hash('sha256', body) !== own || !text.endsWith('"}')) return fault('it was changed');
+  const lineHash = text.slice(at + hashPrefix.length, -2);
+  if (hash('sha256', body) !== lineHash || !text.endsWith('"}')) return fault('it was changed');
   const fields: unknown = JSON.parse(`${body}}`);
   if (typeof fields !== 'object' || fields === null) return fault('it is not an object');
   const { v, seq, prev, retainedFrom } = fields as Readonly<Record<string, unknown>>;
-  if (v !== auditVersion) return fault(`it is of version ${String(v)}`);
+  if (v !== auditVersion) return fault(`it has the unsupported version ${String(v)}`);
   if (typeof seq !== 'number' || typeof prev !== 'string') return fault('it lacks seq or prev');
   return {
     kind: 'line',
-    head: { sequence: seq, hash: own },
+    head: { sequence: seq, hash: lineHash },
     previous: prev,
     retainedFrom: typeof retainedFrom === 'number' ? retainedFrom : 1,
   };
@@ -89,7 +89,7 @@ const chunkBytes = 1024 * 1024;
 const lineBytesMax = 64 * 1024;
 
 /** Yields the complete lines of a file and returns the number of bytes after them. */
-function* linesOf(path: string, files: FileSystem): Generator<string, number> {
+function* readLines(path: string, files: FileSystem): Generator<string, number> {
   const file = files.open(path, 'read');
   try {
     let rest = Buffer.alloc(0);
@@ -123,8 +123,8 @@ export const verifyAudit = (
 ): AuditReport => {
   let head: ChainHead = emptyHead;
   let [lines, first, tornBytes, retainedFrom] = [0, 0, 0, 1];
-  let seen = expected === undefined;
-  const faulty = (file: string, line: number, reason: string): AuditReport => ({
+  let hasExpectedLine = expected === undefined;
+  const faultReport = (file: string, line: number, reason: string): AuditReport => ({
     lines,
     first,
     head,
@@ -133,33 +133,41 @@ export const verifyAudit = (
     fault: { file, line, reason },
   });
   for (const path of paths) {
-    const found = linesOf(path, files);
+    const fileLines = readLines(path, files);
     let line = 0;
-    let next = found.next();
-    for (; next.done !== true; next = found.next()) {
+    let next = fileLines.next();
+    for (; next.done !== true; next = fileLines.next()) {
       line += 1;
-      const read = readLine(next.value);
-      if (read.kind === 'fault') return faulty(path, line, read.reason);
-      const { sequence, hash } = read.head;
+      const parsed = parseLine(next.value);
+      if (parsed.kind === 'fault') return faultReport(path, line, parsed.reason);
+      const { sequence, hash } = parsed.head;
       if (lines === 0) first = sequence;
-      const fits =
-        lines === 0 ? sequence > 1 || read.previous === noHash : read.previous === head.hash;
-      if (!fits || (lines > 0 && sequence !== head.sequence + 1)) {
-        return faulty(path, line, `expected line ${head.sequence + 1}, found line ${sequence}`);
+      const isLinked =
+        lines === 0 ? sequence > 1 || parsed.previous === zeroHash : parsed.previous === head.hash;
+      if (!isLinked || (lines > 0 && sequence !== head.sequence + 1)) {
+        return faultReport(
+          path,
+          line,
+          `expected line ${head.sequence + 1}, found line ${sequence}`,
+        );
       }
-      head = read.head;
+      head = parsed.head;
       lines += 1;
-      retainedFrom = Math.max(retainedFrom, read.retainedFrom);
+      retainedFrom = Math.max(retainedFrom, parsed.retainedFrom);
       if (expected?.sequence !== sequence) continue;
       if (hash !== expected.hash)
-        return faulty(path, line, `line ${sequence} is not the expected one`);
-      seen = true;
+        return faultReport(path, line, `line ${sequence} is not the expected one`);
+      hasExpectedLine = true;
     }
     tornBytes += next.value;
   }
-  if (!seen && expected !== undefined) {
+  if (!hasExpectedLine && expected !== undefined) {
     const last = paths.at(-1) ?? '';
-    return faulty(last, lines + 1, `line ${expected.sequence} is missing: the end was cut off`);
+    return faultReport(
+      last,
+      lines + 1,
+      `line ${expected.sequence} is missing: the end was cut off`,
+    );
   }
   return { lines, first, head, fault: undefined, tornBytes, isBeginningCut: first > retainedFrom };
 };

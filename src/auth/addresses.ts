@@ -10,15 +10,16 @@ export interface AddressRange {
 
 /** Rejects the ambiguous IPv4 forms that ipaddr.js accepts, such as `10.1` and `010.0.0.1`. */
 const parseAddress = (text: string): Address | undefined => {
-  const [bare = ''] = text.split('%', 1);
-  const isValid = ipaddr.IPv4.isValidFourPartDecimal(bare) || ipaddr.IPv6.isValid(bare);
-  return isValid ? ipaddr.process(bare) : undefined;
+  const [withoutZone = ''] = text.split('%', 1);
+  const isValid =
+    ipaddr.IPv4.isValidFourPartDecimal(withoutZone) || ipaddr.IPv6.isValid(withoutZone);
+  return isValid ? ipaddr.process(withoutZone) : undefined;
 };
 
 const rangePattern = /^([0-9a-fA-F.:]+)(?:\/(0|[1-9]\d{0,2}))?$/;
 
 /** Parses `192.0.2.0/24`, `2001:db8::/32` or a single address. A string result is an error. */
-export const addressRangeFrom = (text: string): AddressRange | string => {
+export const parseAddressRange = (text: string): AddressRange | string => {
   const [, address = '', prefix] = rangePattern.exec(text) ?? [];
   const network = parseAddress(address);
   const [family, bitsMax] = network?.kind() === 'ipv4' ? [ipaddr.IPv4, 32] : [ipaddr.IPv6, 128];

@@ -6,7 +6,10 @@ import { CodedError } from '#errors.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { AuthReload } from './auth-file.ts';
 
-/** The result of reloading the auth file. */
+/**
+ * The result of reloading the auth file. `cutOff` counts the connections that were closed because
+ * their credentials were revoked. `kept`: the reload failed, and the previous users stay in force.
+ */
 export type UsersReply =
   | { readonly kind: 'reloaded'; readonly reload: AuthReload; readonly cutOff: number }
   | { readonly kind: 'kept'; readonly code: ErrorCode; readonly message: string };
@@ -14,7 +17,7 @@ export type UsersReply =
 /** The polling interval. A change takes effect once two polls have seen the same text. */
 const pollIntervalMs = 1000;
 
-export interface AuthFileSupervisorOptions {
+export interface AuthFileWatcherOptions {
   readonly path: string;
   /** Reads the file. @throws CodedError if it is missing or not private */
   readonly read: () => string;
@@ -27,20 +30,20 @@ export interface AuthFileSupervisorOptions {
 
 /** Holds the last valid text and polls for changes. */
 export class AuthFileWatcher {
-  readonly #options: AuthFileSupervisorOptions;
+  readonly #options: AuthFileWatcherOptions;
   #text: string;
   /** The text or error message of the last poll, and of the last reload attempt. */
-  #seen: string;
-  #tried: string;
+  #lastPolled: string;
+  #lastAttempted: string;
   #timer: NodeJS.Timeout | undefined;
-  #last: Promise<unknown> = Promise.resolve();
+  #lastReload: Promise<unknown> = Promise.resolve();
 
   /** @throws what `read` throws */
-  constructor(options: AuthFileSupervisorOptions) {
+  constructor(options: AuthFileWatcherOptions) {
     this.#options = options;
     this.#text = options.read();
-    this.#seen = this.#text;
-    this.#tried = this.#text;
+    this.#lastPolled = this.#text;
+    this.#lastAttempted = this.#text;
   }
 
   /** The text that the API servers have. */
@@ -56,8 +59,8 @@ export class AuthFileWatcher {
 
   /** Reloads now. Calls are serialized, so the last one sees the latest text. */
   reload(reason: string, requestId?: string): Promise<UsersReply> {
-    const result = this.#last.then(() => this.#reloadNow(reason, requestId));
-    this.#last = result;
+    const result = this.#lastReload.then(() => this.#reloadNow(reason, requestId));
+    this.#lastReload = result;
     return result;
   }
 
@@ -66,13 +69,14 @@ export class AuthFileWatcher {
   }
 
   #poll(): void {
-    const before = this.#seen;
-    this.#seen = this.#contentNow();
+    const previous = this.#lastPolled;
+    this.#lastPolled = this.#readTextOrError();
     // A file that is still being written will differ at the next poll.
-    if (this.#seen === before && this.#seen !== this.#tried) void this.reload('the file changed');
+    if (this.#lastPolled === previous && this.#lastPolled !== this.#lastAttempted)
+      void this.reload('the file changed');
   }
 
-  #contentNow(): string {
+  #readTextOrError(): string {
     try {
       return this.#options.read();
     } catch (error) {
@@ -106,10 +110,10 @@ export class AuthFileWatcher {
     try {
       text = this.#options.read();
     } catch (error) {
-      this.#tried = messageOf(error);
+      this.#lastAttempted = messageOf(error);
       return failedReload(error);
     }
-    this.#tried = text;
+    this.#lastAttempted = text;
     try {
       const result = await this.#options.apply(text);
       if (result.kind === 'reloaded') this.#text = text;

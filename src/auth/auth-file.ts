@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto';
 import { CodedError } from '#errors.ts';
 import { isUserName } from '#identity/names.ts';
-import { type AddressRange, addressRangeFrom } from './addresses.ts';
+import { type AddressRange, parseAddressRange } from './addresses.ts';
 import {
   bcryptCostMax,
   bcryptCostMin,
@@ -41,7 +41,10 @@ const usersMax = 10_000;
  *
  * @throws CodedError `auth_file_invalid` with line and reason
  */
-export const authFileFrom = (text: string, rules: AuthFileRules): ReadonlyMap<string, FileUser> => {
+export const parseAuthFile = (
+  text: string,
+  rules: AuthFileRules,
+): ReadonlyMap<string, FileUser> => {
   const parsed = parseStrictJson(text, depthMax);
   if (parsed.kind === 'fault') refuse(parsed.line, parsed.reason);
   const list = parsed.value;
@@ -50,7 +53,7 @@ export const authFileFrom = (text: string, rules: AuthFileRules): ReadonlyMap<st
   const users = new Map<string, FileUser>();
   const tokenIds = new Set<string>();
   for (const item of list.items) {
-    const user = userFrom(item, rules);
+    const user = parseUser(item, rules);
     if (users.has(user.name)) refuse(item.line, `the user ${user.name} is listed twice`);
     users.set(user.name, user);
     for (const { id } of user.tokens) {
@@ -108,7 +111,7 @@ export interface AuthFileRules {
   readonly anonymousPermissions: readonly Permission[];
 }
 
-const keys: ReadonlySet<string> = new Set([
+const userKeys: ReadonlySet<string> = new Set([
   'username',
   'password',
   'perms',
@@ -123,48 +126,53 @@ const tokensMax = 100;
 const noteCharactersMax = 200;
 
 /** Permissions that give access to every table, so table rules cannot restrict them. */
-const beyondTables: readonly Permission[] = ['all', 'backup', 'load'];
+const allTablePermissions: readonly Permission[] = ['all', 'backup', 'load'];
 
-const userFrom = (item: JsonNode, rules: AuthFileRules): FileUser => {
+const parseUser = (item: JsonNode, rules: AuthFileRules): FileUser => {
   if (item.kind !== 'object') refuse(item.line, 'every user must be an object');
   const { line, members } = item;
-  refuseUnknownKeys(members, keys);
-  const name = nameFrom(line, members.get('username'));
-  const permissions = permissionsFrom(line, members.get('perms'));
-  const tables = tableRulesOf(members.get('tables'));
-  const beyond = beyondTables.find((permission) => permissions.has(permission));
-  if (tables !== undefined && beyond !== undefined) {
-    refuse(line, `"tables" cannot restrict a user who holds ${JSON.stringify(beyond)}`);
+  refuseUnknownKeys(members, userKeys);
+  const name = parseUserName(line, members.get('username'));
+  const permissions = parsePermissions(line, members.get('perms'));
+  const tables = parseTableRules(members.get('tables'));
+  const conflictingPermission = allTablePermissions.find((permission) =>
+    permissions.has(permission),
+  );
+  if (tables !== undefined && conflictingPermission !== undefined) {
+    refuse(
+      line,
+      `"tables" cannot restrict a user who holds ${JSON.stringify(conflictingPermission)}`,
+    );
   }
   const common = {
     name,
     permissions,
-    allowFrom: allowFromOf(members.get('allow_from')),
+    allowFrom: parseAllowFrom(members.get('allow_from')),
     tables,
-    deadlineMs: timeLimitOf(members, 'statement_deadline_ms'),
-    writeTimeoutMs: timeLimitOf(members, 'write_timeout_ms'),
+    deadlineMs: parseTimeLimit(members, 'statement_deadline_ms'),
+    writeTimeoutMs: parseTimeLimit(members, 'write_timeout_ms'),
     line,
   };
   const password = members.get('password');
-  const tokens = tokensFrom(members.get('tokens'));
+  const tokens = parseTokens(members.get('tokens'));
   if (name === anonymousName) {
     if (tokens.length > 0) refuse(line, 'the anonymous user * cannot have tokens');
-    requireAnonymous(line, password, permissions, rules);
+    validateAnonymousUser(line, password, permissions, rules);
     return { ...common, credential: { kind: 'none' }, tokens };
   }
-  return { ...common, credential: credentialFrom(line, password, rules), tokens };
+  return { ...common, credential: parseCredential(line, password, rules), tokens };
 };
 
 const refuseUnknownKeys = (
   members: ReadonlyMap<string, JsonNode>,
-  known: ReadonlySet<string>,
+  knownKeys: ReadonlySet<string>,
 ): void => {
   for (const [key, value] of members) {
-    if (!known.has(key)) refuse(value.line, `unknown key ${JSON.stringify(key)}`);
+    if (!knownKeys.has(key)) refuse(value.line, `unknown key ${JSON.stringify(key)}`);
   }
 };
 
-const nameFrom = (line: number, node: JsonNode | undefined): string => {
+const parseUserName = (line: number, node: JsonNode | undefined): string => {
   if (node === undefined) refuse(line, 'a user has no "username"');
   if (node.kind !== 'string') refuse(node.line, '"username" must be a string');
   if (node.value !== anonymousName && !isUserName(node.value)) {
@@ -173,10 +181,10 @@ const nameFrom = (line: number, node: JsonNode | undefined): string => {
   return node.value;
 };
 
-const permissionsFrom = (line: number, node: JsonNode | undefined): ReadonlySet<Permission> => {
+const parsePermissions = (line: number, node: JsonNode | undefined): ReadonlySet<Permission> => {
   if (node === undefined) refuse(line, 'a user has no "perms" (an empty list is allowed)');
   const permissions = new Set<Permission>();
-  for (const { line: at, text } of textsOf(node, 'perms')) {
+  for (const { line: at, text } of parseStringArray(node, 'perms')) {
     if (!isPermission(text)) {
       refuse(
         at,
@@ -188,7 +196,7 @@ const permissionsFrom = (line: number, node: JsonNode | undefined): ReadonlySet<
   return permissions;
 };
 
-const credentialFrom = (
+const parseCredential = (
   line: number,
   node: JsonNode | undefined,
   rules: AuthFileRules,
@@ -212,7 +220,7 @@ const credentialFrom = (
   return { kind: 'plaintext', password: node.value };
 };
 
-const requireAnonymous = (
+const validateAnonymousUser = (
   line: number,
   password: JsonNode | undefined,
   permissions: ReadonlySet<Permission>,
@@ -232,34 +240,34 @@ const requireAnonymous = (
   }
 };
 
-const tokensFrom = (node: JsonNode | undefined): readonly FileToken[] => {
+const parseTokens = (node: JsonNode | undefined): readonly FileToken[] => {
   if (node === undefined) return [];
   if (node.kind !== 'array') refuse(node.line, '"tokens" must be an array of tokens');
   if (node.items.length > tokensMax)
     refuse(node.line, `a user may have at most ${tokensMax} tokens`);
-  return node.items.map(tokenFrom);
+  return node.items.map(parseToken);
 };
 
-const tokenFrom = (item: JsonNode): FileToken => {
+const parseToken = (item: JsonNode): FileToken => {
   if (item.kind !== 'object') refuse(item.line, 'every token must be an object');
   const { line, members } = item;
   refuseUnknownKeys(members, tokenKeys);
-  const id = textOf(line, members.get('id'), 'id');
+  const id = parseString(line, members.get('id'), 'id');
   if (!isTokenId(id)) refuse(line, 'the "id" of a token must have 16 hexadecimal digits');
-  const digest = textOf(line, members.get('sha256'), 'sha256');
+  const digest = parseString(line, members.get('sha256'), 'sha256');
   if (!isTokenDigest(digest)) refuse(line, '"sha256" of a token must have 64 hexadecimal digits');
-  const expires = textOf(line, members.get('expires'), 'expires');
+  const expires = parseString(line, members.get('expires'), 'expires');
   const expiresMs = utcPattern.test(expires) ? Date.parse(expires) : Number.NaN;
   if (Number.isNaN(expiresMs)) {
     refuse(line, '"expires" of a token must be a time such as 2027-01-31T00:00:00Z');
   }
   const note = members.get('note');
-  const noteFits = note?.kind === 'string' && note.value.length <= noteCharactersMax;
-  if (note !== undefined && !noteFits) {
+  const isNoteValid = note?.kind === 'string' && note.value.length <= noteCharactersMax;
+  if (note !== undefined && !isNoteValid) {
     refuse(line, `"note" of a token must be a string of at most ${noteCharactersMax} characters`);
   }
   const perms = members.get('perms');
-  const permissions = perms === undefined ? undefined : [...permissionsFrom(line, perms)];
+  const permissions = perms === undefined ? undefined : [...parsePermissions(line, perms)];
   return { id, digest, expiresMs, permissions };
 };
 
@@ -276,7 +284,7 @@ interface LineText {
   readonly text: string;
 }
 
-const textsOf = (node: JsonNode, key: string): readonly LineText[] => {
+const parseStringArray = (node: JsonNode, key: string): readonly LineText[] => {
   if (node.kind !== 'array') refuse(node.line, `${JSON.stringify(key)} must be an array of names`);
   return node.items.map((item) =>
     item.kind === 'string'
@@ -285,24 +293,27 @@ const textsOf = (node: JsonNode, key: string): readonly LineText[] => {
   );
 };
 
-const textOf = (line: number, node: JsonNode | undefined, key: string): string => {
+const parseString = (line: number, node: JsonNode | undefined, key: string): string => {
   if (node?.kind !== 'string') refuse(line, `${JSON.stringify(key)} must be a string`);
   return node.value;
 };
 
-const allowFromOf = (node: JsonNode | undefined): readonly AddressRange[] | undefined => {
+const parseAllowFrom = (node: JsonNode | undefined): readonly AddressRange[] | undefined => {
   if (node === undefined) return undefined;
-  const texts = textsOf(node, 'allow_from');
+  const texts = parseStringArray(node, 'allow_from');
   if (texts.length === 0 || texts.length > rangesMax) {
     refuse(node.line, `"allow_from" must hold 1 to ${rangesMax} ranges of addresses`);
   }
   return texts.map(({ line, text }) => {
-    const range = addressRangeFrom(text);
+    const range = parseAddressRange(text);
     return typeof range === 'string' ? refuse(line, range) : range;
   });
 };
 
-const timeLimitOf = (members: ReadonlyMap<string, JsonNode>, key: string): number | undefined => {
+const parseTimeLimit = (
+  members: ReadonlyMap<string, JsonNode>,
+  key: string,
+): number | undefined => {
   const node = members.get(key);
   if (node === undefined) return undefined;
   const ms = node.kind === 'number' ? Number(node.source) : Number.NaN;
@@ -310,7 +321,7 @@ const timeLimitOf = (members: ReadonlyMap<string, JsonNode>, key: string): numbe
   refuse(node.line, `"${key}" must be an integer from ${deadlineMsMin} to ${deadlineMsMax}`);
 };
 
-const tableRulesOf = (node: JsonNode | undefined): TableRules | undefined => {
+const parseTableRules = (node: JsonNode | undefined): TableRules | undefined => {
   if (node === undefined) return undefined;
   if (node.kind !== 'object') {
     refuse(node.line, '"tables" must be an object with the lists "read" and "write"');
@@ -319,14 +330,14 @@ const tableRulesOf = (node: JsonNode | undefined): TableRules | undefined => {
     if (key !== 'read' && key !== 'write') refuse(value.line, `unknown key ${JSON.stringify(key)}`);
   }
   return new TableRules(
-    tableNamesOf(node.members.get('read'), 'read'),
-    tableNamesOf(node.members.get('write'), 'write'),
+    parseTableNames(node.members.get('read'), 'read'),
+    parseTableNames(node.members.get('write'), 'write'),
   );
 };
 
-const tableNamesOf = (node: JsonNode | undefined, key: string): readonly string[] => {
+const parseTableNames = (node: JsonNode | undefined, key: string): readonly string[] => {
   if (node === undefined) return [];
-  const texts = textsOf(node, key);
+  const texts = parseStringArray(node, key);
   if (texts.length > tablesMax) refuse(node.line, `more than ${tablesMax} tables`);
   for (const { line, text } of texts) {
     if (text.length > 0 && text.length <= tableNameCharactersMax) continue;
@@ -360,23 +371,27 @@ const sameCredential = (left: Credential, right: Credential): boolean =>
   JSON.stringify(left) === JSON.stringify(right);
 
 /** Compares the users before and after. */
-export const authReloadOf = (before: Users, after: Users): AuthReload => {
-  const kept = [...after.values()].flatMap((user) => {
+export const diffUsers = (before: Users, after: Users): AuthReload => {
+  const commonUsers = [...after.values()].flatMap((user) => {
     const old = before.get(user.name);
     return old === undefined ? [] : [{ user, old }];
   });
-  const tokensNow = new Set(tokenIdsOf(after));
+  const currentTokenIds = new Set(tokenIdsOf(after));
   return {
     added: [...after.keys()].filter((name) => !before.has(name)),
     removed: [...before.keys()].filter((name) => !after.has(name)),
-    changed: kept.filter(({ user, old }) => differs(old, user)).map(({ user }) => user.name),
-    revoked: tokenIdsOf(before).filter((id) => !tokensNow.has(id)),
-    newPasswords: kept
+    changed: commonUsers
+      .filter(({ user, old }) => hasUserChanged(old, user))
+      .map(({ user }) => user.name),
+    revoked: tokenIdsOf(before).filter((id) => !currentTokenIds.has(id)),
+    newPasswords: commonUsers
       .filter(({ user, old }) => !sameCredential(old.credential, user.credential))
       .map(({ user }) => user.name),
     granted: [...after.values()].flatMap(({ name, permissions }) => {
-      const had = new Set(before.get(name)?.permissions);
-      return [...permissions].filter((one) => !had.has(one)).map((one) => `${name}+${one}`);
+      const oldPermissions = new Set(before.get(name)?.permissions);
+      return [...permissions]
+        .filter((permission) => !oldPermissions.has(permission))
+        .map((permission) => `${name}+${permission}`);
     }),
   };
 };
@@ -392,7 +407,7 @@ export const isLoginRevoked = (login: Login, reload: AuthReload): boolean => {
 const tokenIdsOf = (users: Users): readonly string[] =>
   [...users.values()].flatMap(({ tokens }) => tokens.map(({ id }) => id));
 
-const differs = (before: FileUser, after: FileUser): boolean =>
+const hasUserChanged = (before: FileUser, after: FileUser): boolean =>
   !sameCredential(before.credential, after.credential) ||
   describeRules(before) !== describeRules(after);
 
@@ -400,7 +415,7 @@ const describeRules = (user: FileUser): string =>
   JSON.stringify([
     [...user.permissions].sort(),
     user.allowFrom,
-    user.tables?.described,
+    user.tables?.canonicalForm,
     user.tokens,
     user.deadlineMs,
     user.writeTimeoutMs,
@@ -412,7 +427,7 @@ const describeRules = (user: FileUser): string =>
  * @throws CodedError `auth_file_invalid`
  */
 export const usersDigest = (text: string): string => {
-  const users = [...authFileFrom(text, lenientRules).values()];
+  const users = [...parseAuthFile(text, lenientRules).values()];
   const lines = users.map((user) =>
     JSON.stringify([user.name, user.credential, describeRules(user)]),
   );

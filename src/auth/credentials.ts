@@ -43,13 +43,13 @@ export type BasicCredentials =
   | { readonly kind: 'malformed'; readonly reason: string };
 
 const basicPattern = /^basic +([A-Za-z0-9+/]+={0,2}) *$/i;
-/** Ample for the longest user name and password. */
+/** Enough for the longest user name and password. */
 const headerCharactersMax = 1024;
 
 const malformed = (reason: string): BasicCredentials => ({ kind: 'malformed', reason });
 
 /** Parses an Authorization header. The scheme is case-insensitive. */
-export const basicCredentialsFrom = (header: string): BasicCredentials => {
+export const parseBasicCredentials = (header: string): BasicCredentials => {
   if (header.length > headerCharactersMax) return malformed('the Authorization header is too long');
   const base64 = basicPattern.exec(header)?.[1];
   if (base64 === undefined) return malformed('only the Basic and Bearer schemes are supported');
@@ -97,7 +97,7 @@ export const newToken = (
 export const isBearer = (header: string): boolean => /^bearer\b/i.test(header);
 
 /** Extracts the token and its id from an Authorization header; undefined if malformed. */
-export const bearerTokenFrom = (
+export const parseBearerToken = (
   header: string,
 ): { readonly id: string; readonly token: string } | undefined => {
   const token = bearerPattern.exec(header)?.[1] ?? '';
@@ -106,5 +106,5 @@ export const bearerTokenFrom = (
 };
 
 /** Compares a token with a stored digest in constant time. */
-export const isToken = (token: string, { digest }: FileToken): boolean =>
+export const matchesToken = (token: string, { digest }: FileToken): boolean =>
   timingSafeEqual(hash('sha256', token, 'buffer'), Buffer.from(digest, 'hex'));

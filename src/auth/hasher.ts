@@ -29,11 +29,11 @@ export class Hasher {
   #waitingCount = 0;
   #running: Job | undefined;
   #turns = 0;
-  readonly #hasFailed: (address: string) => boolean;
+  readonly #hasRecentFailures: (address: string) => boolean;
 
-  /** @param hasFailed whether a source has recent failed logins */
-  constructor(hasFailed: (address: string) => boolean) {
-    this.#hasFailed = hasFailed;
+  /** @param hasRecentFailures whether a source has recent failed logins */
+  constructor(hasRecentFailures: (address: string) => boolean) {
+    this.#hasRecentFailures = hasRecentFailures;
   }
 
   /** The number of comparisons that have not started. */
@@ -60,7 +60,7 @@ export class Hasher {
     jobs.push({ password, hash, done });
     this.#waiting.set(address, jobs);
     this.#waitingCount += 1;
-    this.#next();
+    this.#startNextJob();
   }
 
   /** Stops the thread. Waiting jobs end with `failed`. */
@@ -69,7 +69,7 @@ export class Hasher {
     await this.#thread.stop();
   }
 
-  #next(): void {
+  #startNextJob(): void {
     if (this.#running !== undefined) return;
     const address = this.#nextAddress();
     if (address === undefined) return;
@@ -87,15 +87,17 @@ export class Hasher {
   #nextAddress(): string | undefined {
     const addresses = [...this.#waiting.keys()];
     this.#turns += 1;
-    const turnOfSuspect = this.#turns % turnsPerSuspect === 0;
-    const preferred = addresses.find((address) => this.#hasFailed(address) === turnOfSuspect);
+    const isSuspectsTurn = this.#turns % turnsPerSuspect === 0;
+    const preferred = addresses.find(
+      (address) => this.#hasRecentFailures(address) === isSuspectsTurn,
+    );
     return preferred ?? addresses[0];
   }
 
   /** Evicts the newest job of a source with failures in favour of a source without any. */
   #evictFor(address: string): boolean {
-    if (this.#hasFailed(address)) return false;
-    const suspect = [...this.#waiting.keys()].findLast((other) => this.#hasFailed(other));
+    if (this.#hasRecentFailures(address)) return false;
+    const suspect = [...this.#waiting.keys()].findLast((other) => this.#hasRecentFailures(other));
     if (suspect === undefined) return false;
     const jobs = this.#waiting.get(suspect) ?? [];
     const job = jobs.pop();
@@ -111,7 +113,7 @@ export class Hasher {
     worker.on('message', (matches: boolean) => {
       const job = this.#running;
       this.#running = undefined;
-      this.#next();
+      this.#startNextJob();
       job?.done(matches ? 'match' : 'mismatch');
     });
     // 'exit' follows every error.

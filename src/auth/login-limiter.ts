@@ -7,7 +7,7 @@
 // nothing about whether its password is right.
 import { LRUCache } from 'lru-cache';
 
-const freeFailures = 5;
+const failuresBeforePause = 5;
 const pauseMsFirst = 1000;
 /** Short, because the real user may share the guesser's address and wait in the same queue. */
 const pauseMsMax = 4000;
@@ -16,7 +16,7 @@ const waitMsMax = 15_000;
 const waitingMax = 4096;
 const waitingWhilePausedMax = 32;
 /** Failures are forgotten after this long without another. */
-const memoryMs = 15 * 60_000;
+const failureRetentionMs = 15 * 60_000;
 const keysMax = 20_000;
 
 /** Identifies a client connection. A socket satisfies this interface. */
@@ -70,7 +70,7 @@ export class LoginLimiter {
 
   /** The number of recent failures from a source, for all names. */
   failuresFrom(source: string): number {
-    return this.#recent(this.#bySource, source)?.count ?? 0;
+    return this.#recentFailures(this.#bySource, source)?.count ?? 0;
   }
 
   /** Whether the attempt would get its turn immediately. */
@@ -80,8 +80,8 @@ export class LoginLimiter {
 
   /** Waits for the attempt's turn. The caller must finish a granted turn. */
   acquire(attempt: Attempt): Promise<Turn> {
-    const running = this.#queues.get(keyOf(attempt));
-    const queue = running ?? new Set<Waiter>();
+    const existingQueue = this.#queues.get(keyOf(attempt));
+    const queue = existingQueue ?? new Set<Waiter>();
     if (!this.#mayWait(attempt, queue.size)) return Promise.resolve(this.#refusal(attempt));
     return new Promise((resolve) => {
       const timeout = setTimeout(() => {
@@ -90,7 +90,7 @@ export class LoginLimiter {
       }, waitMsMax);
       const waiter = { attempt, resolve, timeout };
       queue.add(waiter);
-      if (running !== undefined) return;
+      if (existingQueue !== undefined) return;
       this.#queues.set(keyOf(attempt), queue);
       this.#advance(keyOf(attempt), queue);
     });
@@ -137,8 +137,11 @@ export class LoginLimiter {
 
   #pauseMs(attempt: Attempt): number {
     const failures = this.#failuresOf(attempt);
-    if (failures === undefined || failures.count < freeFailures) return 0;
-    const pauseMs = Math.min(pauseMsMax, pauseMsFirst * 2 ** (failures.count - freeFailures));
+    if (failures === undefined || failures.count < failuresBeforePause) return 0;
+    const pauseMs = Math.min(
+      pauseMsMax,
+      pauseMsFirst * 2 ** (failures.count - failuresBeforePause),
+    );
     return Math.max(0, failures.lastMs + pauseMs - this.#nowMs());
   }
 
@@ -149,7 +152,7 @@ export class LoginLimiter {
   }
 
   #increment(table: LRUCache<string, Failures>, key: string): Failures {
-    const failures = this.#recent(table, key) ?? {
+    const failures = this.#recentFailures(table, key) ?? {
       count: 0,
       lastMs: 0,
       connections: new WeakSet(),
@@ -161,16 +164,16 @@ export class LoginLimiter {
   }
 
   #failuresOf(attempt: Attempt): Failures | undefined {
-    return this.#recent(this.#tableOf(attempt), keyOf(attempt));
+    return this.#recentFailures(this.#tableOf(attempt), keyOf(attempt));
   }
 
   #tableOf({ userExists }: Attempt): LRUCache<string, Failures> {
     return userExists ? this.#byUser : this.#byUnknownName;
   }
 
-  #recent(table: LRUCache<string, Failures>, key: string): Failures | undefined {
+  #recentFailures(table: LRUCache<string, Failures>, key: string): Failures | undefined {
     const failures = table.get(key);
-    return failures !== undefined && this.#nowMs() - failures.lastMs <= memoryMs
+    return failures !== undefined && this.#nowMs() - failures.lastMs <= failureRetentionMs
       ? failures
       : undefined;
   }

@@ -11,19 +11,19 @@ import {
   type AuthFileRules,
   type AuthReload,
   anonymousName,
-  authFileFrom,
-  authReloadOf,
   type Credential,
+  diffUsers,
   type FileUser,
+  parseAuthFile,
 } from './auth-file.ts';
 import {
-  basicCredentialsFrom,
   bcryptCostDefault,
-  bearerTokenFrom,
   type FileToken,
   isBearer,
-  isToken,
+  matchesToken,
   normalizePassword,
+  parseBasicCredentials,
+  parseBearerToken,
   passwordProblem,
 } from './credentials.ts';
 import { Hasher, type HashResult } from './hasher.ts';
@@ -119,15 +119,15 @@ export class Auth {
    * The synchronous path for tokens and cached passwords. If it returns undefined, the caller must
    * call {@link authenticate}, which counts the guess.
    */
-  remembered(header: string, address: string, connection?: Connection): Login | undefined {
+  authenticateCached(header: string, address: string, connection?: Connection): Login | undefined {
     if (isBearer(header)) {
-      const decision = this.#byToken(header, address);
+      const decision = this.#authenticateToken(header, address);
       return decision.kind === 'authenticated' ? decision.login : undefined;
     }
     const digest = this.#digest(header);
-    const own = connection && this.#connectionProofs.get(connection)?.get(digest);
-    if (own !== undefined) return this.#loginBy(own, address);
-    const attempt = this.#attemptFrom(header, address, connection);
+    const connectionProof = connection && this.#connectionProofs.get(connection)?.get(digest);
+    if (connectionProof !== undefined) return this.#loginWithProof(connectionProof, address);
+    const attempt = this.#parseAttempt(header, address, connection);
     if ('kind' in attempt || !this.#limiter.isIdle(attempt)) return undefined;
     return this.#fromCache(attempt);
   }
@@ -140,10 +140,10 @@ export class Auth {
     connection?: Connection,
   ): void {
     const next = isBearer(header)
-      ? this.#byToken(header, address)
-      : this.#attemptFrom(header, address, connection);
+      ? this.#authenticateToken(header, address)
+      : this.#parseAttempt(header, address, connection);
     if ('kind' in next) onDecision(next);
-    else void this.#byPassword(next).then(onDecision);
+    else void this.#authenticatePassword(next).then(onDecision);
   }
 
   /**
@@ -152,8 +152,8 @@ export class Auth {
    * @throws CodedError `auth_file_invalid`; the previous users stay in force
    */
   reload(): AuthReload {
-    const users = authFileFrom(this.#options.readText(), this.#options);
-    const reload = authReloadOf(this.#users, users);
+    const users = parseAuthFile(this.#options.readText(), this.#options);
+    const reload = diffUsers(this.#users, users);
     this.#users = users;
     this.#credentials = [...users.values()]
       .map((user) => user.credential)
@@ -179,13 +179,13 @@ export class Auth {
   }
 
   /** Tokens are not rate-limited: 256 random bits cannot be guessed. */
-  #byToken(header: string, address: string): AuthDecision {
-    const sent = bearerTokenFrom(header);
-    const known = sent && this.#tokens.get(sent.id);
-    if (sent === undefined || known === undefined || !isToken(sent.token, known.token)) {
+  #authenticateToken(header: string, address: string): AuthDecision {
+    const bearer = parseBearerToken(header);
+    const entry = bearer && this.#tokens.get(bearer.id);
+    if (bearer === undefined || entry === undefined || !matchesToken(bearer.token, entry.token)) {
       return this.#reject('', 'no such token');
     }
-    const { token, principal } = known;
+    const { token, principal } = entry;
     const hasExpired = (): boolean => this.#options.wallMs() >= token.expiresMs;
     if (hasExpired()) return this.#reject(principal.name, 'the token has expired');
     if (!principal.allowsAddress(address))
@@ -196,14 +196,14 @@ export class Auth {
     };
   }
 
-  #attemptFrom(
+  #parseAttempt(
     header: string,
     address: string,
     connection: Connection | undefined,
   ): PasswordAttempt | AuthDecision {
-    const sent = basicCredentialsFrom(header);
-    if (sent.kind === 'malformed') return this.#reject('', sent.reason);
-    const { user, password } = sent;
+    const credentials = parseBasicCredentials(header);
+    if (credentials.kind === 'malformed') return this.#reject('', credentials.reason);
+    const { user, password } = credentials;
     if (!isUserName(user)) return this.#reject('', 'invalid user name');
     if (passwordProblem(password) !== undefined) return this.#reject(user, 'invalid password');
     return {
@@ -217,7 +217,7 @@ export class Auth {
     };
   }
 
-  async #byPassword(attempt: PasswordAttempt): Promise<AuthDecision> {
+  async #authenticatePassword(attempt: PasswordAttempt): Promise<AuthDecision> {
     const { user } = attempt;
     const turn = await this.#limiter.acquire(attempt);
     if (turn.kind === 'refused') return this.#defer(user, Math.ceil(turn.retryMs / 1000));
@@ -274,9 +274,9 @@ export class Auth {
         this.#hasher.compare(source, password, credential.hash, resolve),
       );
     }
-    const sent = Buffer.from(this.#digest(password));
+    const actual = Buffer.from(this.#digest(password));
     const expected = Buffer.from(this.#digest(normalizePassword(credential.password)));
-    return Promise.resolve(timingSafeEqual(sent, expected) ? 'match' : 'mismatch');
+    return Promise.resolve(timingSafeEqual(actual, expected) ? 'match' : 'mismatch');
   }
 
   /** Has the cost of a real user's credential, and always the same one for a given name. */
@@ -302,7 +302,7 @@ export class Auth {
   /** Logs in with a proof and caches it, unless it is void or the address is not allowed. */
   #accept(attempt: PasswordAttempt, proof: Proof): Login | undefined {
     const { address, connection, digest } = attempt;
-    const login = this.#loginBy(proof, address);
+    const login = this.#loginWithProof(proof, address);
     if (login === undefined) return undefined;
     this.#proofs.set(digest, proof).set(addressKey(attempt), proof);
     if (connection !== undefined) {
@@ -313,7 +313,7 @@ export class Auth {
     return login;
   }
 
-  #loginBy(proof: Proof, address: string): Login | undefined {
+  #loginWithProof(proof: Proof, address: string): Login | undefined {
     if (storedPassword(this.#users.get(proof.user)?.credential) !== proof.stored) return undefined;
     const principal = this.principal(proof.user);
     if (principal?.allowsAddress(address) !== true) return undefined;

@@ -27,10 +27,10 @@ export const permissionNames = [
 /** One permission; `all` stands for every other. */
 export type Permission = (typeof permissionNames)[number];
 
-const known: ReadonlySet<string> = new Set(permissionNames);
+const permissionSet: ReadonlySet<string> = new Set(permissionNames);
 
 /** Permission names are case-sensitive. */
-export const isPermission = (text: string): text is Permission => known.has(text);
+export const isPermission = (text: string): text is Permission => permissionSet.has(text);
 
 /** What a user of the auth file may do, and from where. */
 export interface PrincipalRules {
@@ -79,16 +79,19 @@ export class Principal {
   /** This user, restricted to the intersection of its permissions and `permissions`. */
   narrowedTo(permissions: ReadonlySet<Permission>): Principal {
     const { name, tables, deadlineMs, writeTimeoutMs } = this;
-    const bound = new Principal(name, { permissions });
-    const both = permissionNames.filter((each) => this.may(each) && bound.may(each));
+    const limit = new Principal(name, { permissions });
+    const intersection = permissionNames.filter(
+      (permission) => this.may(permission) && limit.may(permission),
+    );
     const rules = { tables, deadlineMs, writeTimeoutMs, allowFrom: this.#allowFrom };
-    return new Principal(name, { permissions: new Set(both), ...rules });
+    return new Principal(name, { permissions: new Set(intersection), ...rules });
   }
 
   /** The smaller of the requested and the user's read limit, or undefined if neither is set. */
-  readMs(wantedMs: number | undefined): number | undefined {
-    if (this.deadlineMs === undefined || wantedMs === undefined) return wantedMs ?? this.deadlineMs;
-    return Math.min(wantedMs, this.deadlineMs);
+  readTimeoutMs(requestedMs: number | undefined): number | undefined {
+    if (this.deadlineMs === undefined || requestedMs === undefined)
+      return requestedMs ?? this.deadlineMs;
+    return Math.min(requestedMs, this.deadlineMs);
   }
 
   /** Whether this user holds every one of the permissions; true for an empty list. */
@@ -111,14 +114,14 @@ export interface Login {
 }
 
 /** The tables a statement accesses, including through views and triggers. */
-export interface Reached {
+export interface AccessedTables {
   readonly access: 'read' | 'write' | 'schema';
   readonly reads: readonly string[];
   readonly writes: readonly string[];
 }
 
 /** Table-valued functions that only return their arguments. */
-const withoutData: ReadonlySet<string> = new Set([
+const harmlessTableFunctions: ReadonlySet<string> = new Set([
   'json_each',
   'json_tree',
   'jsonb_each',
@@ -128,7 +131,7 @@ const withoutData: ReadonlySet<string> = new Set([
 const everyTable = '*';
 
 /** SQLite folds the case of ASCII letters only: `Ä` and `ä` are different tables. */
-const folded = (name: string): string => name.replaceAll(/[A-Z]+/g, (part) => part.toLowerCase());
+const foldCase = (name: string): string => name.replaceAll(/[A-Z]+/g, (part) => part.toLowerCase());
 
 /** The tables a user may read and write. Foreign key actions are not restricted. */
 export class TableRules {
@@ -137,26 +140,28 @@ export class TableRules {
 
   /** Table names are ASCII case-insensitive, and `*` matches every table. */
   constructor(read: readonly string[], write: readonly string[]) {
-    this.#read = new Set(read.map(folded));
-    this.#write = new Set(write.map(folded));
+    this.#read = new Set(read.map(foldCase));
+    this.#write = new Set(write.map(foldCase));
   }
 
   /** The first forbidden action, such as "read the table t", or undefined if all are allowed. */
-  deniedAction({ access, reads, writes }: Reached): string | undefined {
+  deniedAction({ access, reads, writes }: AccessedTables): string | undefined {
     // A trigger or view would run with the rights of other users.
     if (access === 'schema') return 'change the schema';
     const write = writes.find((name) => !this.#has(this.#write, name));
     if (write !== undefined) return `write the table ${write}`;
-    const read = reads.find((name) => !withoutData.has(name) && !this.#has(this.#read, name));
+    const read = reads.find(
+      (name) => !harmlessTableFunctions.has(name) && !this.#has(this.#read, name),
+    );
     return read === undefined ? undefined : `read the table ${read}`;
   }
 
   /** Canonical form, for comparing rules. */
-  get described(): string {
+  get canonicalForm(): string {
     return JSON.stringify([[...this.#read].sort(), [...this.#write].sort()]);
   }
 
   #has(allowed: ReadonlySet<string>, name: string): boolean {
-    return allowed.has(everyTable) || allowed.has(folded(name));
+    return allowed.has(everyTable) || allowed.has(foldCase(name));
   }
 }

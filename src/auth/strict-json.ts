@@ -25,7 +25,7 @@ const literalPattern = /true|false|null/y;
 /** Finds the end of a string, which JSON.parse then decodes. */
 const stringPattern = /"(?:[^"\\]|\\.)*"/sy;
 
-class Fault extends Error {}
+class ParseError extends Error {}
 
 /**
  * Parses `text` as exactly one JSON value.
@@ -35,9 +35,9 @@ class Fault extends Error {}
 export const parseStrictJson = (text: string, depthMax: number): StrictJson => {
   const parser = new Parser(text, depthMax);
   try {
-    return { kind: 'value', value: parser.document() };
+    return { kind: 'value', value: parser.parseDocument() };
   } catch (error) {
-    if (!(error instanceof Fault)) throw error;
+    if (!(error instanceof ParseError)) throw error;
     return { kind: 'fault', line: parser.line, reason: error.message };
   }
 };
@@ -45,7 +45,7 @@ export const parseStrictJson = (text: string, depthMax: number): StrictJson => {
 class Parser {
   readonly #text: string;
   readonly #depthMax: number;
-  #at = 0;
+  #offset = 0;
   #depth = 0;
   line = 1;
 
@@ -54,106 +54,110 @@ class Parser {
     this.#depthMax = depthMax;
   }
 
-  document(): JsonNode {
-    const value = this.#value();
-    this.#space();
-    if (this.#at < this.#text.length) throw new Fault('unexpected text after the value');
+  parseDocument(): JsonNode {
+    const value = this.#parseValue();
+    this.#skipWhitespace();
+    if (this.#offset < this.#text.length) throw new ParseError('unexpected text after the value');
     return value;
   }
 
-  #value(): JsonNode {
-    this.#space();
+  #parseValue(): JsonNode {
+    this.#skipWhitespace();
     const line = this.line;
-    switch (this.#text.charAt(this.#at)) {
+    switch (this.#text.charAt(this.#offset)) {
       case '{':
-        return { kind: 'object', line, members: this.#nested(() => this.#members()) };
+        return { kind: 'object', line, members: this.#parseNested(() => this.#parseMembers()) };
       case '[':
-        return { kind: 'array', line, items: this.#nested(() => this.#items()) };
+        return { kind: 'array', line, items: this.#parseNested(() => this.#parseItems()) };
       case '"':
-        return { kind: 'string', line, value: this.#string() };
+        return { kind: 'string', line, value: this.#parseString() };
       default:
-        return this.#scalar(line);
+        return this.#parseScalar(line);
     }
   }
 
-  #nested<T>(read: () => T): T {
-    if (this.#depth === this.#depthMax) throw new Fault(`nested deeper than ${this.#depthMax}`);
+  #parseNested<T>(read: () => T): T {
+    if (this.#depth === this.#depthMax)
+      throw new ParseError(`nested deeper than ${this.#depthMax}`);
     this.#depth += 1;
-    this.#at += 1;
+    this.#offset += 1;
     const value = read();
     this.#depth -= 1;
     return value;
   }
 
-  #members(): ReadonlyMap<string, JsonNode> {
+  #parseMembers(): ReadonlyMap<string, JsonNode> {
     const members = new Map<string, JsonNode>();
-    for (let first = true; !this.#closes('}', first); first = false) {
-      if (this.#text[this.#at] !== '"') throw new Fault('a key in double quotes is missing');
-      const key = this.#string();
-      if (members.has(key)) throw new Fault(`the key ${JSON.stringify(key)} is given twice`);
-      this.#space();
-      if (this.#text[this.#at] !== ':') throw new Fault('a colon is missing after a key');
-      this.#at += 1;
-      members.set(key, this.#value());
+    for (let first = true; !this.#consumeSeparator('}', first); first = false) {
+      if (this.#text[this.#offset] !== '"')
+        throw new ParseError('a key in double quotes is missing');
+      const key = this.#parseString();
+      if (members.has(key)) throw new ParseError(`the key ${JSON.stringify(key)} is given twice`);
+      this.#skipWhitespace();
+      if (this.#text[this.#offset] !== ':') throw new ParseError('a colon is missing after a key');
+      this.#offset += 1;
+      members.set(key, this.#parseValue());
     }
     return members;
   }
 
-  #items(): readonly JsonNode[] {
+  #parseItems(): readonly JsonNode[] {
     const items: JsonNode[] = [];
-    for (let first = true; !this.#closes(']', first); first = false) items.push(this.#value());
+    for (let first = true; !this.#consumeSeparator(']', first); first = false)
+      items.push(this.#parseValue());
     return items;
   }
 
   /**
    * Returns true at the end of a list. Otherwise consumes the comma before any item but the first.
    */
-  #closes(bracket: string, first: boolean): boolean {
-    this.#space();
-    const next = this.#text[this.#at];
+  #consumeSeparator(bracket: string, first: boolean): boolean {
+    this.#skipWhitespace();
+    const next = this.#text[this.#offset];
     if (next === bracket) {
-      this.#at += 1;
+      this.#offset += 1;
       return true;
     }
     if (first) return false;
-    if (next !== ',') throw new Fault(`a comma or ${bracket} is missing`);
-    this.#at += 1;
-    this.#space();
-    if (this.#text[this.#at] === bracket) throw new Fault(`trailing comma before ${bracket}`);
+    if (next !== ',') throw new ParseError(`a comma or ${bracket} is missing`);
+    this.#offset += 1;
+    this.#skipWhitespace();
+    if (this.#text[this.#offset] === bracket)
+      throw new ParseError(`trailing comma before ${bracket}`);
     return false;
   }
 
-  #string(): string {
+  #parseString(): string {
     const source = this.#match(stringPattern);
-    if (source === undefined) throw new Fault('unterminated string');
+    if (source === undefined) throw new ParseError('unterminated string');
     try {
       const value: unknown = JSON.parse(source);
       if (typeof value === 'string') return value;
     } catch {
       // The position in the message of JSON.parse would be relative to this fragment.
     }
-    throw new Fault('a string contains a control character or an invalid escape');
+    throw new ParseError('a string contains a control character or an invalid escape');
   }
 
-  #scalar(line: number): JsonNode {
+  #parseScalar(line: number): JsonNode {
     const literal = this.#match(literalPattern);
     if (literal !== undefined) {
       return { kind: 'literal', line, value: literal === 'null' ? null : literal === 'true' };
     }
     const source = this.#match(numberPattern);
-    if (source === undefined) throw new Fault('a value is missing');
+    if (source === undefined) throw new ParseError('a value is missing');
     return { kind: 'number', line, source };
   }
 
-  #space(): void {
+  #skipWhitespace(): void {
     const space = this.#match(spacePattern) ?? '';
     for (const character of space) if (character === '\n') this.line += 1;
   }
 
   #match(pattern: RegExp): string | undefined {
-    pattern.lastIndex = this.#at;
-    const found = pattern.exec(this.#text)?.[0];
-    if (found !== undefined) this.#at += found.length;
-    return found;
+    pattern.lastIndex = this.#offset;
+    const text = pattern.exec(this.#text)?.[0];
+    if (text !== undefined) this.#offset += text.length;
+    return text;
   }
 }

@@ -1,7 +1,7 @@
 // `stockade audit verify`: verifies the hash chain of an audit log. Needs no running node.
 
 import { join, resolve } from 'node:path';
-import { auditFiles, changedFiles, firstOf } from '#audit/audit-writer.ts';
+import { auditFiles, changedFiles, firstSequenceOf } from '#audit/audit-writer.ts';
 import { type ChainHead, verifyAudit } from '#audit/chain.ts';
 import { dataDirectoryFrom } from '#cli/cluster/node-directory.ts';
 import { dataOption } from '#cli/cluster/options.ts';
@@ -56,7 +56,7 @@ const verify = async (input: CommandInput): Promise<number> => {
     );
   }
   // A rotated file, verified alone, starts at the sequence number in its name.
-  if ((report.isBeginningCut && first !== firstOf(path)) || report.lines === 0) {
+  if ((report.isBeginningCut && first !== firstSequenceOf(path)) || report.lines === 0) {
     const missing = report.lines === 0 ? 'all lines' : `lines before ${first}`;
     throw new CodedError(
       'audit_damaged',

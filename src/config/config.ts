@@ -3,7 +3,7 @@
 
 import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { addressRangeFrom } from '#auth/addresses.ts';
+import { parseAddressRange } from '#auth/addresses.ts';
 import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
 import { settingsIn } from '#db/storage/cluster-settings.ts';
 import { parseDurationMs } from '#duration.ts';
@@ -403,7 +403,7 @@ const hostsFrom = (key: string, text: string): readonly string[] =>
 
 const rangesFrom = (key: string, text: string): readonly string[] =>
   listFrom(text).map((written) => {
-    const range = addressRangeFrom(written);
+    const range = parseAddressRange(written);
     if (typeof range !== 'string') return written;
     throw invalid(`${key}: ${range}`, 'Use IP addresses or CIDR ranges, separated by commas.');
   });

@@ -59,7 +59,7 @@ export interface ApiServerOptions {
   /** Enables authentication by client certificate. */
   readonly certificates?: ClientCertificateOptions;
   /** The expiry of this node's certificates, for `/status`, `/readyz` and `/metrics`. */
-  readonly certificateEnds?: () => readonly CertificateExpiry[];
+  readonly certificateExpiries?: () => readonly CertificateExpiry[];
   /** The origins whose pages may use this API, such as `https://a.example`. */
   readonly allowOrigins?: readonly string[];
   /** `compat.statusCodes`: every denial has status 401, as in rqlite. */
@@ -71,12 +71,12 @@ export interface ApiServerOptions {
   /** `compat.doubleQuotedStrings`: double-quoted text is redacted from logged statements too. */
   readonly doubleQuotedStrings?: boolean;
   readonly onSlow?: (slow: SlowRequest) => void;
-  readonly onQueueFailure: (failure: QueueFailure & Sender) => void;
+  readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
   /** Logs an unexpected error. */
   readonly onFault: (requestId: string, error: unknown) => void;
 }
 
-type Sender = Pick<Denial, 'requestId' | 'address' | 'user'>;
+type RequestOrigin = Pick<Denial, 'requestId' | 'address' | 'user'>;
 
 export interface ApiServer {
   readonly server: Server;
@@ -85,14 +85,14 @@ export interface ApiServer {
   /** Serves an encoded ForwardRequest from another node, and yields an encoded ForwardReply. */
   serveForwarded(bytes: Buffer, done: (reply: Uint8Array) => void): void;
   /** Ends work that uses revoked credentials or permissions. Returns the connections closed. */
-  cutOff(reload: AuthReload): number;
+  revokeAccess(reload: AuthReload): number;
   /**
    * Closes connections whose client certificate has expired or been denied. With `all`, closes
    * every connection that has a certificate, as needed when the trusted authorities change.
    */
   sweepCertificates(all?: boolean): void;
   /** Cancels reads whose clients have disconnected. */
-  endAbandoned(): void;
+  cancelAbandonedReads(): void;
   queries(): readonly RunningQuery[];
   /** Cancels a request of this API server, unless it was already proposed or forwarded. */
   kill(id: string): KillResult;
@@ -119,7 +119,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       ? undefined
       : new ClientCertificates({
           ...options.certificates,
-          onRefused: () => counters.refused('certificate'),
+          onRefused: () => counters.countRefusedConnection('certificate'),
         });
   await startApp(services, {
     auth,
@@ -135,18 +135,18 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     serveForwarded: (bytes, done) => {
       serveForwarded({ auth, data, nowMs, peerAddress: options.peerAddress }, bytes, done);
     },
-    cutOff: (reload) => {
+    revokeAccess: (reload) => {
       bodies.abortUploadsOf(reload.changed);
-      changes.endOf(reload.changed);
+      changes.endStreamsOf(reload.changed);
       return connections.closeRevoked(reload);
     },
     sweepCertificates: (all = false) => certificates?.sweep(all),
-    endAbandoned: () => running.endAbandoned(),
+    cancelAbandonedReads: () => running.cancelAbandonedReads(),
     queries: () => running.list(),
     kill: (id) => running.kill(id),
     samples: () => [
       ...counters.samples(),
-      ...ownSamples(data, queue, running, backend),
+      ...serviceSamples(data, queue, running, backend),
       ...changes.samples(),
     ],
     close: async (graceMs) => {
@@ -154,7 +154,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       await Promise.all([listener.close(graceMs), queue.close(graceMs)]);
       data.close();
       bodies.close();
-      services.unsent.close();
+      services.unsentResponses.close();
       services.audit.close();
     },
   };
@@ -171,14 +171,14 @@ const createServices = async (
       totalMax: options.connectionsMax ?? connectionsMax,
       unauthenticatedMax: options.connectionsUnauthenticatedMax ?? connectionsUnauthenticatedMax,
     },
-    () => counters.refused('displaced'),
+    () => counters.countRefusedConnection('displaced'),
   );
   const listener = new Listener({
     tls: options.tls,
     connections,
     proxies: options.proxies ?? [],
     responseWaitMs: options.reads.deadlineMs,
-    onRefused: (reason) => counters.refused(reason),
+    onRefused: (reason) => counters.countRefusedConnection(reason),
   });
   const data = new DataService(backend, options.reads, nowMs, running, onFault, options.auth);
   const queue = new WriteQueue({
@@ -199,7 +199,7 @@ const createServices = async (
     listener,
     connections,
     bodies: new RequestBodies(options.bodyBytesMax ?? bodyBytesMax, nowMs),
-    unsent: new UnsentResponses(nowMs),
+    unsentResponses: new UnsentResponses(nowMs),
     audit: new RequestAudit(options.audit, nowMs),
     counters,
     consoleFiles: await readConsoleFiles(options.readConsoleFile),
@@ -207,14 +207,14 @@ const createServices = async (
     awaitsCluster: options.awaitsCluster ?? false,
     advertisedAddress: options.advertisedAddress,
     allowOrigins: new Set(options.allowOrigins),
-    certificateEnds: options.certificateEnds ?? (() => []),
+    certificateExpiries: options.certificateExpiries ?? (() => []),
     onFault,
     wallMs: options.certificates?.wallMs ?? Date.now,
     nowMs,
   };
 };
 
-const ownSamples = (
+const serviceSamples = (
   data: DataService,
   queue: WriteQueue,
   running: RunningRequests,
@@ -225,8 +225,8 @@ const ownSamples = (
     stockade_authorization_cache_misses_total: data.authorizations.misses,
     stockade_readers_killed_total: backend.readersKilled,
     stockade_readers: backend.readers,
-    stockade_slow_requests_total: running.slow,
-    stockade_requests_killed_total: running.killed,
+    stockade_slow_requests_total: running.slowTotal,
+    stockade_requests_killed_total: running.killedTotal,
     stockade_queue_waiting: queue.size,
     stockade_queue_failures_total: queue.failuresTotal,
   }).map(([name, value]) => ({ name, labels: {}, value }));

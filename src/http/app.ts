@@ -11,7 +11,7 @@ import { fastifyOptions, registerContext, type Services } from './plugins/contex
 import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { type KnownHosts, registerCsrfProtection, registerSecurity } from './plugins/security.ts';
-import { parametersFrom } from './query-parameters.ts';
+import { parseQueryParameters } from './query-parameters.ts';
 import { aboutRoutes } from './routes/about.ts';
 import { backupRoutes } from './routes/backup.ts';
 import { changesRoutes } from './routes/changes.ts';
@@ -94,7 +94,7 @@ const createFastify = ({ listener, connections }: Services, idPrefix: string): F
 /** Query strings follow rqlite's rules, and are parsed only after authentication. */
 const registerQueryParser = (app: FastifyInstance): void => {
   app.addHook('onRequest', ({ url, state }, _reply, done) => {
-    const parsed = parametersFrom(url.slice(state.path.length + 1));
+    const parsed = parseQueryParameters(url.slice(state.path.length + 1));
     if (typeof parsed === 'string') throw new CodedError('bad_request', parsed);
     state.parameters = parsed;
     done();

@@ -40,7 +40,7 @@ export interface Backend {
   /** Waits until this node has applied `index`. Yields false on timeout. */
   whenApplied(index: number, deadlineMs: number, done: (applied: boolean) => void): void;
   authorize(
-    request: BackendAuthorize,
+    request: BackendAuthorizeRequest,
     done: (reply: BackendAuthorizations | BackendRefusal) => void,
   ): void;
   read(request: BackendRead, done: (reply: ReadReply) => void): void;
@@ -166,7 +166,7 @@ export interface RunningQuery {
 }
 
 /** SQL texts to authorize, in execution order. */
-export interface BackendAuthorize extends AuthorizationOptions {
+export interface BackendAuthorizeRequest extends AuthorizationOptions {
   readonly user: string;
   readonly requestId: string;
   readonly texts: readonly string[];

@@ -32,21 +32,21 @@ export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
   readonly #identities = new WeakMap<Socket, ClientIdentity>();
   /** Open connections with a valid certificate. */
-  readonly #identified = new Set<Socket>();
+  readonly #socketsWithCertificate = new Set<Socket>();
 
   constructor(options: ClientCertificateOptions) {
     this.#options = options;
   }
 
   /** The identity that the connection's certificate proves at this moment. */
-  certificatesOf(socket: Socket): ClientIdentity {
+  identityOf(socket: Socket): ClientIdentity {
     const identity = this.#validate(socket);
     if (identity.kind === 'refused') this.#options.onRefused?.();
     return identity;
   }
 
   #validate(socket: Socket): ClientIdentity {
-    const identity = this.#identities.get(socket) ?? this.#read(socket);
+    const identity = this.#identities.get(socket) ?? this.#identify(socket);
     if (identity.kind === 'none' || identity.kind === 'refused') return identity;
     if (this.#options.wallMs() >= identity.notAfterMs)
       return { kind: 'refused', reason: 'expired' };
@@ -56,18 +56,18 @@ export class ClientCertificates {
 
   /** Closes connections with an expired or denied certificate or, with `all`, with any. */
   sweep(all: boolean): void {
-    for (const socket of this.#identified) {
-      if (all || this.certificatesOf(socket).kind === 'refused') socket.destroy();
+    for (const socket of this.#socketsWithCertificate) {
+      if (all || this.identityOf(socket).kind === 'refused') socket.destroy();
     }
   }
 
-  #read(socket: Socket): ClientIdentity {
+  #identify(socket: Socket): ClientIdentity {
     const identity: ClientIdentity =
       socket instanceof TLSSocket ? this.#options.identify(socket) : { kind: 'none' };
     this.#identities.set(socket, identity);
     if (identity.kind === 'user' || identity.kind === 'unnamed') {
-      this.#identified.add(socket);
-      socket.once('close', () => this.#identified.delete(socket));
+      this.#socketsWithCertificate.add(socket);
+      socket.once('close', () => this.#socketsWithCertificate.delete(socket));
     }
     return identity;
   }

@@ -37,22 +37,22 @@ export class ApiServerCounters {
   }
 
   /** Counts the start of a request. */
-  arrived(): void {
+  countRequest(): void {
     this.#inFlight += 1;
   }
 
   /** Counts a response as it is sent. */
-  responded({ route, errorCode, startedMs }: CompletedRequest, status: number): void {
+  countResponse({ route, errorCode, startedMs }: CompletedRequest, status: number): void {
     this.#inFlight -= 1;
     const { responses, durations } = this.#countsOf(route ?? 'none');
-    count(responses, status);
+    increment(responses, status);
     durations.observe((this.#nowMs() - startedMs) / 1000);
-    if (errorCode !== undefined) count(this.#refusals, errorCode);
+    if (errorCode !== undefined) increment(this.#refusals, errorCode);
   }
 
   /** Counts a refused connection. */
-  refused(reason: RefusalCause): void {
-    count(this.#refusedConnections, reason);
+  countRefusedConnection(reason: RefusalCause): void {
+    increment(this.#refusedConnections, reason);
   }
 
   samples(): readonly Sample[] {
@@ -86,14 +86,14 @@ export class ApiServerCounters {
   }
 
   #countsOf(path: string): RouteCounts {
-    const known = this.#routes.get(path);
-    if (known !== undefined) return known;
+    const existing = this.#routes.get(path);
+    if (existing !== undefined) return existing;
     const counts = { responses: new Map<number, number>(), durations: new Histogram() };
     this.#routes.set(path, counts);
     return counts;
   }
 }
 
-const count = <Key>(counts: Map<Key, number>, key: Key): void => {
+const increment = <Key>(counts: Map<Key, number>, key: Key): void => {
   counts.set(key, (counts.get(key) ?? 0) + 1);
 };

@@ -94,7 +94,7 @@ export const statusOf = (code: ErrorCode): number => {
 };
 
 /** Codes that get a Retry-After header. */
-const retryable: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+const retryableCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
   'queue_full',
@@ -115,7 +115,7 @@ export const errorResponse = (
   code,
   message,
   applied,
-  retryAfterSeconds: retryAfter ?? (retryable.has(code) ? retryAfterSeconds : undefined),
+  retryAfterSeconds: retryAfter ?? (retryableCodes.has(code) ? retryAfterSeconds : undefined),
 });
 
 /** Converts a thrown value. Anything but a CodedError becomes `internal`, without details. */
@@ -135,13 +135,13 @@ export const errorResponseFrom = (error: unknown): ErrorResponse => {
  * Sets `applied` if and only if the request could change data. An error without it occurred before
  * execution, so the default is `no`.
  */
-export const withApplied = (response: ErrorResponse, changes: boolean): ErrorResponse => ({
+export const withApplied = (response: ErrorResponse, mayWrite: boolean): ErrorResponse => ({
   ...response,
-  applied: changes ? (response.applied ?? 'no') : undefined,
+  applied: mayWrite ? (response.applied ?? 'no') : undefined,
 });
 
 /** Renders the JSON body of an error. */
-export const codedBody = (response: ErrorResponse, requestId: string): Buffer => {
+export const renderErrorBody = (response: ErrorResponse, requestId: string): Buffer => {
   const { message: error, code, applied, sequence } = response;
   const json = JSON.stringify({ error, code, requestId, applied });
   return Buffer.from(

@@ -10,7 +10,7 @@ const escapes = ['003c', '003e', '0026', '2028', '2029'].map(
 /** Encodes a JSON string with Go's HTML escaping. */
 export const goJsonString = (text: string): string =>
   escapes.reduce(
-    (json, [character, written]) => json.replaceAll(character, written),
+    (json, [character, escapeSequence]) => json.replaceAll(character, escapeSequence),
     JSON.stringify(text),
   );
 
@@ -21,11 +21,11 @@ const indentBytes = 4;
 const [quote, backslash, comma, colon, newline] = [0x22, 0x5c, 0x2c, 0x3a, 0x0a];
 
 /** Writes the indented form into a buffer of spaces, as far as it fits. Returns its length. */
-const writeIndented = (compact: Uint8Array, into: Uint8Array): number => {
+const writeIndented = (compact: Uint8Array, target: Uint8Array): number => {
   let [length, level] = [0, 0];
-  let [opened, inString, isEscaped] = [false, false, false];
+  let [followsOpening, inString, isEscaped] = [false, false, false];
   const put = (byte: number, spaces: number): void => {
-    if (length < into.length) into[length] = byte;
+    if (length < target.length) target[length] = byte;
     length += 1 + spaces;
   };
   for (const byte of compact) {
@@ -36,13 +36,13 @@ const writeIndented = (compact: Uint8Array, into: Uint8Array): number => {
       continue;
     }
     // Brackets and braces differ by this bit.
-    const closes = (byte | 0x20) === 0x7d;
-    if (closes) level -= 1;
-    if (opened !== closes) put(newline, level * indentBytes);
+    const isClosing = (byte | 0x20) === 0x7d;
+    if (isClosing) level -= 1;
+    if (followsOpening !== isClosing) put(newline, level * indentBytes);
     put(byte, byte === colon ? 1 : 0);
     if (byte === comma) put(newline, level * indentBytes);
-    opened = (byte | 0x20) === 0x7b;
-    if (opened) level += 1;
+    followsOpening = (byte | 0x20) === 0x7b;
+    if (followsOpening) level += 1;
     inString = byte === quote;
   }
   return length;

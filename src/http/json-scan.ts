@@ -5,11 +5,11 @@
 const scannedLengthMin = 16 * 1024;
 
 const [quote, backslash, colon] = [0x22, 0x5c, 0x3a];
-/** Setting the bit `curly` turns a square bracket into the matching brace. */
-const [opening, closing, curly] = [0x7b, 0x7d, 0x20];
+/** Setting the bit `braceBit` turns a square bracket into the matching brace. */
+const [opening, closing, braceBit] = [0x7b, 0x7d, 0x20];
 
 /** The index of the closing quote of the string that starts at `at`, or -1. */
-const endOfString = (source: Buffer, at: number): number => {
+const findClosingQuoteByte = (source: Buffer, at: number): number => {
   for (let end = at + 1; end < source.length; end += 1) {
     if (source[end] === quote) return end;
     if (source[end] === backslash) end += 1;
@@ -24,12 +24,12 @@ export const isTooDeep = (source: Buffer, depthMax: number): boolean => {
   for (let at = 0; at < source.length; at += 1) {
     const code = source[at] ?? 0;
     if (code === quote) {
-      at = endOfString(source, at);
+      at = findClosingQuoteByte(source, at);
       if (at < 0) return false;
-    } else if ((code | curly) === opening) {
+    } else if ((code | braceBit) === opening) {
       depth += 1;
       if (depth > depthMax) return true;
-    } else if ((code | curly) === closing) depth -= 1;
+    } else if ((code | braceBit) === closing) depth -= 1;
   }
   return false;
 };
@@ -49,11 +49,11 @@ export interface ExactJson {
 }
 
 /** Digits, signs, the point, `e` and `E`. */
-const isOfNumber = (code: number): boolean =>
+const isNumberCharacter = (code: number): boolean =>
   (code >= 0x2b && code <= 0x39 && code !== 0x2c) || (code | 0x20) === 0x65;
 
 /** The index of the closing quote of the string that starts at `open`. */
-const closeOf = (source: string, open: number): number => {
+const findClosingQuote = (source: string, open: number): number => {
   let at = open + 1;
   while (at < source.length && source.charCodeAt(at) !== quote) {
     at += source.charCodeAt(at) === backslash ? 2 : 1;
@@ -61,37 +61,37 @@ const closeOf = (source: string, open: number): number => {
   return at;
 };
 
-const none: readonly string[] = [];
+const noNumbers: readonly string[] = [];
 
 /**
  * Replaces the numbers that JSON.parse would change: long ones (beyond 2^53) and integers written
  * as reals (`1.0`, `1e3`). A reviver would cost 3 µs for every value. Invalid JSON stays invalid.
  */
 export const withPlaceholders = (source: string): ExactJson => {
-  if (!lossyNumberHint.test(source)) return { text: source, numbers: none };
+  if (!lossyNumberHint.test(source)) return { text: source, numbers: noNumbers };
   const numbers: string[] = [];
-  let [text, copied] = ['', 0];
+  let [text, copiedLength] = ['', 0];
   for (let at = 0; at < source.length; at += 1) {
     const from = at;
-    while (isOfNumber(source.charCodeAt(at))) at += 1;
-    const written = at - from > 2 ? source.slice(from, at) : undefined;
-    if (written !== undefined && lossyNumber.test(written) && jsonNumber.test(written)) {
-      text += `${source.slice(copied, from)}${firstPlaceholder + numbers.length}`;
-      numbers.push(written);
-      copied = at;
+    while (isNumberCharacter(source.charCodeAt(at))) at += 1;
+    const literal = at - from > 2 ? source.slice(from, at) : undefined;
+    if (literal !== undefined && lossyNumber.test(literal) && jsonNumber.test(literal)) {
+      text += `${source.slice(copiedLength, from)}${firstPlaceholder + numbers.length}`;
+      numbers.push(literal);
+      copiedLength = at;
     }
-    if (source.charCodeAt(at) === quote) at = closeOf(source, at);
+    if (source.charCodeAt(at) === quote) at = findClosingQuote(source, at);
   }
-  return { text: text + source.slice(copied), numbers };
+  return { text: text + source.slice(copiedLength), numbers };
 };
 
 /** Counts the keys in valid JSON, including duplicates. */
-export const keysIn = (source: string): number => {
+export const countKeys = (source: string): number => {
   let keys = 0;
   for (let at = 0; at < source.length; at += 1) {
     const code = source.charCodeAt(at);
     if (code === colon) keys += 1;
-    else if (code === quote) at = closeOf(source, at);
+    else if (code === quote) at = findClosingQuote(source, at);
   }
   return keys;
 };

@@ -1,4 +1,4 @@
-// Fixed limits of the API server. Those shared with other processes are in limits.ts.
+// Fixed limits of the API server. Those shared with other processes are in src/limits.ts.
 
 /** Parameters in one query string. Real requests have at most about ten. */
 export const queryKeysMax = 64;
@@ -9,8 +9,8 @@ export const queryKeysMax = 64;
  */
 export const leaderWaitMs = 3000;
 /** A node is not ready after this many election timeouts, and this long, without leader contact. */
-export const contactElections = 4;
-export const contactMsMin = 5000;
+export const leaderContactElectionsMax = 4;
+export const leaderContactTimeoutMsMin = 5000;
 /** The retry delay during a leader change. */
 export const leaderRetryMs = 40;
 /** During shutdown, idle connections stay open this long for requests that are in transit. */
@@ -21,7 +21,7 @@ export const leaderWaitersMax = 1024;
 export const leaderPollMs = 20;
 
 /** The most requests that one API server lists in `/queries`. */
-export const runningShownMax = 500;
+export const listedRequestsMax = 500;
 
 /** Real applications have hundreds of distinct SQL texts. */
 export const authorizationCacheEntriesMax = 10_000;
@@ -56,8 +56,8 @@ export const pipelinedRequestsMax = 64;
 /** Bytes that an unauthenticated connection may send ahead of the request being served. */
 export const pipelinedBytesMax = 128 * 1024;
 
-/** After the first `chunksFree`, the chunks of a body must average `chunkBytesMin`. */
-export const chunksFree = 1000;
+/** After the first `smallChunkAllowance`, the chunks of a body must average `chunkBytesMin`. */
+export const smallChunkAllowance = 1000;
 export const chunkBytesMin = 16;
 
 /** How often connections are checked for requests that take too long to arrive. */

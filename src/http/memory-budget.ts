@@ -12,9 +12,9 @@ export class MemoryBudget {
 
   /** Whether `user` may reserve `bytes` more. */
   fits(user: string, bytes: number): boolean {
-    const held = this.#byUser.get(user) ?? 0;
-    const holdsLittle = held === 0 || held + bytes <= this.#bytesMax / 32;
-    return this.#bytes + bytes <= (holdsLittle ? this.#bytesMax : (this.#bytesMax / 8) * 7);
+    const userBytes = this.#byUser.get(user) ?? 0;
+    const isLightUser = userBytes === 0 || userBytes + bytes <= this.#bytesMax / 32;
+    return this.#bytes + bytes <= (isLightUser ? this.#bytesMax : (this.#bytesMax / 8) * 7);
   }
 
   reserve(user: string, bytes: number): void {
@@ -25,8 +25,8 @@ export class MemoryBudget {
   release(user: string, bytes: number): void {
     if (bytes === 0) return;
     this.#bytes -= bytes;
-    const left = (this.#byUser.get(user) ?? 0) - bytes;
-    if (left > 0) this.#byUser.set(user, left);
+    const remainingBytes = (this.#byUser.get(user) ?? 0) - bytes;
+    if (remainingBytes > 0) this.#byUser.set(user, remainingBytes);
     else this.#byUser.delete(user);
   }
 }

@@ -13,7 +13,7 @@ import {
   statementsMax,
 } from '#limits.ts';
 import type { Statement, Value } from '#protocol/command.ts';
-import { firstPlaceholder, isTooDeep, keysIn, withPlaceholders } from './json-scan.ts';
+import { countKeys, firstPlaceholder, isTooDeep, withPlaceholders } from './json-scan.ts';
 
 /** Statements and the table of their texts. */
 export interface Statements {
@@ -29,16 +29,16 @@ export interface BodyFault {
 /** rqlite's error for a body without statements. */
 export const noStatements = 'no statements';
 
-class Fault extends Error {}
+class ParseError extends Error {}
 
 const fail = (fault: string): never => {
-  throw new Fault(fault);
+  throw new ParseError(fault);
 };
 
 const int64Max = 2n ** 63n - 1n;
 const int64Min = -(2n ** 63n);
-const integerSource = /^-?\d{1,19}$/;
-const blobText = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
+const integerPattern = /^-?\d{1,19}$/;
+const blobPattern = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
 
 /** Statements of a JSON body. `bytesMax` is `http.limits.bodyBytes`, which limits their number. */
 export const statementsFromJson = (
@@ -46,9 +46,9 @@ export const statementsFromJson = (
   bytesMax = bodyBytesMax,
 ): Statements | BodyFault => {
   try {
-    return statementsFrom(body, bytesMax);
+    return parseStatements(body, bytesMax);
   } catch (error) {
-    if (error instanceof Fault) return { fault: error.message };
+    if (error instanceof ParseError) return { fault: error.message };
     throw error;
   }
 };
@@ -56,16 +56,16 @@ export const statementsFromJson = (
 /** One statement text as the whole request: a GET's `q`, or a text/plain body. */
 export const statementsFromText = (text: string): Statements | BodyFault => {
   if (text === '') return { texts: [], statements: [] };
-  if (text.length > statementBytesMax) return { fault: tooLong };
+  if (text.length > statementBytesMax) return { fault: tooLongMessage };
   return { texts: [text], statements: [{ text: 0, positional: [], named: [] }] };
 };
 
 /** A text/plain body; it must be UTF-8. */
 export const statementsFromTextBody = (body: Buffer): Statements | BodyFault =>
-  isUtf8(body) ? statementsFromText(body.toString('utf8')) : { fault: notUtf8 };
+  isUtf8(body) ? statementsFromText(body.toString('utf8')) : { fault: notUtf8Message };
 
-const notUtf8 = 'the body is not UTF-8';
-const tooLong = `a statement has more than ${statementBytesMax} bytes`;
+const notUtf8Message = 'the body is not UTF-8';
+const tooLongMessage = `a statement has more than ${statementBytesMax} bytes`;
 
 const checkCount = (count: number, bytesMax: number): void => {
   if (count > commandStatementsMax)
@@ -75,29 +75,29 @@ const checkCount = (count: number, bytesMax: number): void => {
     fail(`more than ${countMax} statements; split the request, or raise http.limits.bodyBytes`);
 };
 
-const statementsFrom = (body: Buffer, bytesMax: number): Statements => {
+const parseStatements = (body: Buffer, bytesMax: number): Statements => {
   if (isTooDeep(body, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
   const source = body.toString('utf8');
   // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
-  if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
+  if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
   const { text, numbers } = withPlaceholders(source);
-  const parsed = parse(text);
+  const parsed = parseJson(text);
   if (!Array.isArray(parsed)) return fail('invalid request');
   if (parsed.length === 0) fail(noStatements);
   checkCount(parsed.length, bytesMax);
   const table = new TextTable();
-  const reading = { numbers, keys: 0 };
+  const state = { numbers, keys: 0 };
   const statements: Statement[] = [];
   for (const element of parsed) {
-    const statement = statementFrom(element, table, reading);
+    const statement = parseStatement(element, table, state);
     if (statement !== undefined) statements.push(statement);
   }
-  if (reading.keys > 0 && reading.keys !== keysIn(source)) refuseRepeatedKeys(source);
+  if (state.keys > 0 && state.keys !== countKeys(source)) refuseRepeatedKeys(source);
   return { texts: table.texts, statements };
 };
 
 /** Up to this many texts, a linear search is cheaper than a Map. */
-const comparedTextsMax = 8;
+const linearSearchTextsMax = 8;
 
 /** The distinct texts of a request, in order. */
 class TextTable {
@@ -106,18 +106,19 @@ class TextTable {
 
   /** Returns the index of a text, adding it if it is new. */
   indexOf(text: string): number {
-    const known = this.#indexes?.get(text) ?? (this.#indexes ? -1 : this.texts.indexOf(text));
-    if (known >= 0) return known;
-    const number = this.texts.push(text) - 1;
-    this.#indexes?.set(text, number);
-    if (this.texts.length === comparedTextsMax) {
-      this.#indexes = new Map(this.texts.map((one, at) => [one, at]));
+    const existingIndex =
+      this.#indexes?.get(text) ?? (this.#indexes ? -1 : this.texts.indexOf(text));
+    if (existingIndex >= 0) return existingIndex;
+    const textIndex = this.texts.push(text) - 1;
+    this.#indexes?.set(text, textIndex);
+    if (this.texts.length === linearSearchTextsMax) {
+      this.#indexes = new Map(this.texts.map((entry, at) => [entry, at]));
     }
-    return number;
+    return textIndex;
   }
 }
 
-const parse = (source: string): unknown => {
+const parseJson = (source: string): unknown => {
   try {
     return JSON.parse(source);
   } catch {
@@ -127,7 +128,7 @@ const parse = (source: string): unknown => {
 
 /** Integers become bigint, so that whatever stays a number is REAL. */
 const exactNumber = (source: string): bigint | number => {
-  const integer = integerSource.test(source) ? BigInt(source) : undefined;
+  const integer = integerPattern.test(source) ? BigInt(source) : undefined;
   if (integer !== undefined && integer >= int64Min && integer <= int64Max) return integer;
   const real = Number(source);
   return Number.isFinite(real) ? real : fail(invalidNumber(source));
@@ -135,7 +136,7 @@ const exactNumber = (source: string): bigint | number => {
 
 const invalidNumber = (source: string): string => `invalid number ${source.slice(0, 40)}`;
 
-interface Reading {
+interface ParseState {
   /** The original text of each number that was replaced by a placeholder. */
   readonly numbers: readonly string[];
   /** The number of object keys seen so far. */
@@ -143,15 +144,15 @@ interface Reading {
 }
 
 /** Undefined for an empty text, which has no result entry. */
-const statementFrom = (
+const parseStatement = (
   element: unknown,
   table: TextTable,
-  reading: Reading,
+  state: ParseState,
 ): Statement | undefined => {
   const parts: readonly unknown[] = Array.isArray(element) ? element : [element];
   const text = parts[0];
   if (typeof text !== 'string') return fail('invalid request');
-  if (text.length > statementBytesMax) fail(tooLong);
+  if (text.length > statementBytesMax) fail(tooLongMessage);
   if (parts.length - 1 > parametersMax) fail(`more than ${parametersMax} parameters`);
   const positional: Value[] = [];
   let named: Map<string, Value> | undefined;
@@ -161,16 +162,17 @@ const statementFrom = (
     if (isObject(part)) {
       named ??= new Map();
       places ??= positional.map((_value, before) => before + 1);
-      addNamed(named, part, reading);
+      addNamed(named, part, state);
     } else {
       places?.push(positional.length + (named?.size ?? 0) + 1);
-      positional.push(valueFrom(part, reading));
+      positional.push(parseValue(part, state));
     }
   }
   if (text === '') return undefined;
-  const number = table.indexOf(text);
-  if (named === undefined || named.size === 0) return { text: number, positional, named: none };
-  const statement = { text: number, positional, named: [...named] };
+  const textIndex = table.indexOf(text);
+  if (named === undefined || named.size === 0)
+    return { text: textIndex, positional, named: noNamedParameters };
+  const statement = { text: textIndex, positional, named: [...named] };
   // Explicit positions are needed only if a named parameter precedes a positional one.
   return places !== undefined && (places.at(-1) ?? 0) > positional.length
     ? { ...statement, places }
@@ -180,25 +182,25 @@ const statementFrom = (
 const isObject = (part: unknown): part is object =>
   typeof part === 'object' && part !== null && !Array.isArray(part);
 
-const none: readonly (readonly [string, Value])[] = [];
+const noNamedParameters: readonly (readonly [string, Value])[] = [];
 
-const addNamed = (named: Map<string, Value>, part: object, reading: Reading): void => {
+const addNamed = (named: Map<string, Value>, part: object, state: ParseState): void => {
   for (const [name, value] of Object.entries(part)) {
     if (named.has(name)) fail(`the parameter ${JSON.stringify(name)} is given twice`);
     if (named.size === parametersMax) fail(`more than ${parametersMax} parameters`);
-    named.set(name, valueFrom(value, reading));
-    reading.keys += 1;
+    named.set(name, parseValue(value, state));
+    state.keys += 1;
   }
 };
 
-const valueFrom = (part: unknown, reading: Reading): Value => {
+const parseValue = (part: unknown, state: ParseState): Value => {
   if (typeof part === 'string') return textOrBlob(part);
-  if (typeof part === 'number') return numberFrom(part, reading);
+  if (typeof part === 'number') return parseNumber(part, state);
   if (typeof part === 'boolean' || part === null) return part;
-  return Array.isArray(part) ? bytesFrom(part, reading) : fail(unsupported(part));
+  return Array.isArray(part) ? parseByteArray(part, state) : fail(unsupportedTypeMessage(part));
 };
 
-const numberFrom = (value: number, { numbers }: Reading): bigint | number => {
+const parseNumber = (value: number, { numbers }: ParseState): bigint | number => {
   if (value >= firstPlaceholder) return exactNumber(numbers[value - firstPlaceholder] ?? '');
   return Number.isInteger(value) ? BigInt(value) : value;
 };
@@ -207,23 +209,23 @@ const numberFrom = (value: number, { numbers }: Reading): bigint | number => {
 const textOrBlob = (text: string): Value => {
   if (!text.includes("'")) return text;
   if (!text.endsWith("'") && !/'\s+$/.test(text.slice(-64))) return text;
-  const hex = blobText.exec(text)?.[1];
+  const hex = blobPattern.exec(text)?.[1];
   return hex === undefined ? text : Buffer.from(hex, 'hex');
 };
 
-const bytesFrom = (items: readonly unknown[], reading: Reading): Uint8Array => {
+const parseByteArray = (items: readonly unknown[], state: ParseState): Uint8Array => {
   const bytes = Buffer.alloc(items.length);
   for (let at = 0; at < items.length; at += 1) {
     const byte = items[at];
-    if (typeof byte !== 'number') return fail(unsupported(byte));
-    if ((byte & 0xff) !== byte) return fail(unsupported(numberFrom(byte, reading)));
+    if (typeof byte !== 'number') return fail(unsupportedTypeMessage(byte));
+    if ((byte & 0xff) !== byte) return fail(unsupportedTypeMessage(parseNumber(byte, state)));
     bytes[at] = byte;
   }
   return bytes;
 };
 
 /** rqlite's error for a value that cannot be bound, including Go's type names. */
-const unsupported = (value: unknown): string => {
+const unsupportedTypeMessage = (value: unknown): string => {
   if (value === null) return 'unsupported type <nil>';
   if (Array.isArray(value)) return 'unsupported type []interface {}';
   if (typeof value === 'string') return 'unsupported type string';

@@ -7,7 +7,7 @@ import type { Level } from '#protocol/forward.ts';
 import { queryKeysMax } from './limits.ts';
 
 /** The parsed query string, with defaults filled in. */
-export interface Parameters {
+export interface QueryParameters {
   /** The statement of a GET; undefined when absent, never empty. */
   readonly q: string | undefined;
   readonly pretty: boolean;
@@ -66,7 +66,7 @@ const dbTimeoutMsMax = 3_600_000;
 const forwardedWriteMsMax = 2 * dbTimeoutMsMax;
 
 /** The parameters of an empty query string. */
-export const parametersDefault: Parameters = Object.freeze({
+export const parametersDefault: QueryParameters = Object.freeze({
   q: undefined,
   pretty: false,
   timings: false,
@@ -105,36 +105,36 @@ export const parametersDefault: Parameters = Object.freeze({
  *
  * @returns an error message if it is invalid, in rqlite's wording where it has one
  */
-export const parametersFrom = (query: string): Parameters | string => {
+export const parseQueryParameters = (query: string): QueryParameters | string => {
   if (query === '') return parametersDefault;
-  if (query.length > cachedCharactersMax) return readParameters(query);
-  const known = cache.get(query);
-  if (known !== undefined) return known;
-  const read = readParameters(query);
-  if (typeof read === 'string' || read.q !== undefined) return read;
+  if (query.length > cachedCharactersMax) return parseUncached(query);
+  const cached = cache.get(query);
+  if (cached !== undefined) return cached;
+  const parameters = parseUncached(query);
+  if (typeof parameters === 'string' || parameters.q !== undefined) return parameters;
   if (cache.size >= cacheEntriesMax) cache.clear();
   // Copy the string: a slice would keep the whole URL in memory.
   const copy = structuredClone(query);
-  cache.set(copy, readParameters(copy));
-  return read;
+  cache.set(copy, parseUncached(copy));
+  return parameters;
 };
 
 /** Clients repeat the same few options, so query strings without SQL are cached. */
-const cache = new Map<string, Parameters | string>();
+const cache = new Map<string, QueryParameters | string>();
 const cacheEntriesMax = 64;
 const cachedCharactersMax = 128;
 
-const readParameters = (query: string): Parameters | string => {
-  const values = valuesFrom(query);
+const parseUncached = (query: string): QueryParameters | string => {
+  const values = parsePairs(query);
   if (typeof values === 'string') return values;
-  const fault = faultIn(values);
+  const fault = findInvalidValue(values);
   if (fault !== undefined) return fault;
-  const durationMs = (key: string, otherwise: number): number => {
+  const durationMs = (key: string, defaultMs: number): number => {
     const text = values.get(key);
-    return Math.max(0, text === undefined ? otherwise : (parseGoDurationMs(text) ?? otherwise));
+    return Math.max(0, text === undefined ? defaultMs : (parseGoDurationMs(text) ?? defaultMs));
   };
-  const waitMs = (key: string, otherwise: number): number =>
-    Math.min(durationMs(key, otherwise), timeoutMsMax);
+  const waitMs = (key: string, defaultMs: number): number =>
+    Math.min(durationMs(key, defaultMs), timeoutMsMax);
   const dbTimeoutMs = Math.min(durationMs('db_timeout', 0), dbTimeoutMsMax);
   return {
     q: values.get('q'),
@@ -147,7 +147,7 @@ const readParameters = (query: string): Parameters | string => {
     transaction: values.has('transaction'),
     redirect: values.has('redirect'),
     raftIndex: values.has('raft_index'),
-    level: levelFrom(values.get('level')),
+    level: parseLevel(values.get('level')),
     freshnessMs: durationMs('freshness', 0),
     freshnessStrict: values.has('freshness_strict'),
     linearizableTimeoutMs: waitMs('linearizable_timeout', linearizableTimeoutMsDefault),
@@ -163,17 +163,17 @@ const readParameters = (query: string): Parameters | string => {
     nonVoters: values.has('nonvoters'),
     listForm: values.get('ver') === '2',
     key: values.get('key') || undefined,
-    format: formatFrom(values.get('fmt')),
+    format: parseFormat(values.get('fmt')),
     compress: values.has('compress'),
     vacuum: values.has('vacuum'),
-    tables: tablesFrom(values.get('tables')),
-    from: ownIntegerFrom(values.get('from')),
-    trailingLogs: integerFrom(values.get('trailing_logs')),
+    tables: parseTables(values.get('tables')),
+    from: parseIntegerOrNaN(values.get('from')),
+    trailingLogs: parseInteger(values.get('trailing_logs')),
   };
 };
 
 /** Unknown and empty levels mean `weak`, as in rqlite. */
-const levelFrom = (text: string | undefined): Level | 'auto' => {
+const parseLevel = (text: string | undefined): Level | 'auto' => {
   const level = text?.toLowerCase() ?? '';
   switch (level) {
     case 'none':
@@ -186,24 +186,24 @@ const levelFrom = (text: string | undefined): Level | 'auto' => {
   }
 };
 
-const formatFrom = (text: string | undefined): Parameters['format'] => {
+const parseFormat = (text: string | undefined): QueryParameters['format'] => {
   const format = text?.toLowerCase();
   return format === 'sql' || format === 'delete' ? format : 'file';
 };
 
-const tablesFrom = (text: string | undefined): readonly string[] =>
+const parseTables = (text: string | undefined): readonly string[] =>
   (text ?? '')
     .split(',')
     .map((name) => name.trim())
     .filter((name) => name !== '');
 
-const integerFrom = (text: string | undefined): number =>
+const parseInteger = (text: string | undefined): number =>
   Math.min(Math.max(0, Number(text ?? 0)), Number.MAX_SAFE_INTEGER);
 
 /** For a parameter unknown to rqlite. An invalid value must not fail routes that ignore it. */
-const ownIntegerFrom = (text: string | undefined): number | undefined => {
+const parseIntegerOrNaN = (text: string | undefined): number | undefined => {
   if (text === undefined) return undefined;
-  return isInteger(text) ? integerFrom(text) : Number.NaN;
+  return isInteger(text) ? parseInteger(text) : Number.NaN;
 };
 
 const durationKeys = ['timeout', 'freshness', 'db_timeout', 'linearizable_timeout'] as const;
@@ -213,7 +213,7 @@ const isInteger = (text: string): boolean =>
   /^[+-]?\d{1,64}$/.test(text) &&
   BigInt.asIntN(64, BigInt(text.replace('+', ''))) === BigInt(text.replace('+', ''));
 
-const faultIn = (values: ReadonlyMap<string, string>): string | undefined => {
+const findInvalidValue = (values: ReadonlyMap<string, string>): string | undefined => {
   for (const key of durationKeys) {
     const text = values.get(key);
     if (text !== undefined && parseGoDurationMs(text) === undefined) {
@@ -230,7 +230,7 @@ const faultIn = (values: ReadonlyMap<string, string>): string | undefined => {
   return values.get('q') === '' ? 'query parameter not set' : undefined;
 };
 
-const valuesFrom = (query: string): ReadonlyMap<string, string> | string => {
+const parsePairs = (query: string): ReadonlyMap<string, string> | string => {
   const values = new Map<string, string>();
   let pairs = 0;
   for (const pair of query.split('&')) {
@@ -241,7 +241,7 @@ const valuesFrom = (query: string): ReadonlyMap<string, string> | string => {
     const equals = pair.indexOf('=');
     const key = decodeComponent(equals < 0 ? pair : pair.slice(0, equals));
     const value = decodeComponent(equals < 0 ? '' : pair.slice(equals + 1));
-    if (key === undefined || value === undefined) return escapeFault(pair);
+    if (key === undefined || value === undefined) return describeEscapeError(pair);
     if (!values.has(key)) values.set(key, value);
   }
   return values;
@@ -256,9 +256,9 @@ const decodeComponent = (text: string): string | undefined => {
   }
 };
 
-const escapeFault = (pair: string): string => {
-  const broken = /%(?![0-9a-fA-F]{2}).{0,2}/.exec(pair)?.[0];
-  return broken === undefined
+const describeEscapeError = (pair: string): string => {
+  const invalidEscape = /%(?![0-9a-fA-F]{2}).{0,2}/.exec(pair)?.[0];
+  return invalidEscape === undefined
     ? 'the query holds bytes that are not UTF-8'
-    : `invalid URL escape ${JSON.stringify(broken)}`;
+    : `invalid URL escape ${JSON.stringify(invalidEscape)}`;
 };

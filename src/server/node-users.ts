@@ -10,7 +10,7 @@ import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
 import {
   type AuthFileRules,
-  authFileFrom,
+  parseAuthFile,
   restrictAnonymous,
   usersDigest,
 } from '#auth/auth-file.ts';
@@ -154,7 +154,7 @@ export class NodeUsers {
         hint: 'Remove unused users and expired tokens.',
       });
     }
-    authFileFrom(text, { ...rules, plaintextPasswords: false });
+    parseAuthFile(text, { ...rules, plaintextPasswords: false });
     if (basedOn !== undefined && this.#replicated === undefined) await this.#requireSameFiles();
     await node.cluster.membership.change((record) => {
       if (record.users === text) return { changes: [], record };
@@ -220,7 +220,7 @@ export class NodeUsers {
 
   async #applyFile(text: string): Promise<UsersReply> {
     const { node, config, rules } = this.#options;
-    authFileFrom(text, rules);
+    parseAuthFile(text, rules);
     if (this.#replicated === undefined) {
       const reply = await this.#send(text);
       if (reply.kind === 'reloaded') this.#digest = usersDigest(text);

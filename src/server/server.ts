@@ -3,7 +3,7 @@
 // hashing run in other threads and processes.
 
 import { AuditLog } from '#audit/audit-log.ts';
-import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
+import { anonymousPermissionsDefault, parseAuthFile } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
@@ -85,7 +85,7 @@ export class Server {
     refuseAuthorityKeys(config, effects.files);
     const apiSettings = apiServerSettings(config, identity.cluster);
     // Validate the auth file now: a node that cannot serve must not win an election first.
-    authFileFrom(readPrivateText(config.auth.file, effects.files), apiSettings);
+    parseAuthFile(readPrivateText(config.auth.file, effects.files), apiSettings);
     acquireNodeLock(config.node.data, effects.files);
 
     await using onFailure = new AsyncDisposableStack();

@@ -20,8 +20,8 @@ import {
   AuditWriter,
   auditFiles,
   changedFiles,
-  olderName,
   overflowPath,
+  rotatedPath,
 } from '#audit/audit-writer.ts';
 import { verifyAudit } from '#audit/chain.ts';
 import { systemClock } from '#io/clock.ts';
@@ -207,7 +207,7 @@ test('AUD-05 a file that was replaced by a copy receives no more lines', (contex
 for (const left of ['', '{"v":1,"se']) {
   test(`a node that stopped with ${left.length} bytes in a new file continues with its chain`, (context) => {
     const { path, open, verify } = written(context);
-    renameSync(path, olderName(path, 1));
+    renameSync(path, rotatedPath(path, 1));
     writeFileSync(path, left);
     open().append([event('f')]);
     const { fault, first, head, isBeginningCut } = verify();

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuditEvent } from '#audit/audit-event.ts';
-import { Repeats } from '#audit/audit-event.ts';
+import { EventAggregator } from '#audit/audit-event.ts';
 
 const setUp = () => {
   let nowMs = 0;
   const written: AuditEvent[] = [];
-  const repeats = new Repeats(
+  const repeats = new EventAggregator(
     () => nowMs,
     (event) => written.push(event),
   );

@@ -1,13 +1,13 @@
 // Parsing and matching of IP addresses and CIDR ranges.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { addressRangeFrom, inRanges, sourceOf } from '#auth/addresses.ts';
+import { inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
 
 const within = (address: string, ...texts: readonly string[]): boolean =>
   inRanges(
     address,
     texts.map((text) => {
-      const range = addressRangeFrom(text);
+      const range = parseAddressRange(text);
       return typeof range === 'string' ? assert.fail(range) : range;
     }),
   );
@@ -45,7 +45,7 @@ test('an invalid address matches no range', () => {
 });
 
 const faultOf = (text: string): string => {
-  const range = addressRangeFrom(text);
+  const range = parseAddressRange(text);
   return typeof range === 'string' ? range : '';
 };
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuthFileRules } from '#auth/auth-file.ts';
-import { authFileFrom, restrictAnonymous, usersDigest } from '#auth/auth-file.ts';
+import { parseAuthFile, restrictAnonymous, usersDigest } from '#auth/auth-file.ts';
 import { CodedError } from '#errors.ts';
 
 const hash = `$2b$12$${'a'.repeat(53)}`;
@@ -11,7 +11,7 @@ const strict: AuthFileRules = { plaintextPasswords: false, anonymousPermissions:
 
 const refusal = (text: string, rules: AuthFileRules = strict): string => {
   try {
-    authFileFrom(text, rules);
+    parseAuthFile(text, rules);
   } catch (error) {
     assert.ok(error instanceof CodedError);
     assert.equal(error.code, 'auth_file_invalid');
@@ -21,7 +21,7 @@ const refusal = (text: string, rules: AuthFileRules = strict): string => {
 };
 
 test("a file in rqlite's format is accepted", () => {
-  const users = authFileFrom(
+  const users = parseAuthFile(
     `[${admin}, {"username":"bob","password":"${hash}","perms":["query","execute"]}]`,
     strict,
   );
@@ -33,7 +33,7 @@ test("a file in rqlite's format is accepted", () => {
 test('all three bcrypt prefixes are accepted, at costs from 10 to 14', () => {
   for (const start of ['$2a$10$', '$2b$14$', '$2y$12$']) {
     const text = `[{"username":"root","password":"${start}${'a'.repeat(53)}","perms":["all"]}]`;
-    assert.equal(authFileFrom(text, strict).get('root')?.credential.kind, 'bcrypt');
+    assert.equal(parseAuthFile(text, strict).get('root')?.credential.kind, 'bcrypt');
   }
 });
 
@@ -74,7 +74,7 @@ test('AUTH-14 an unhashed password is refused unless plain text is allowed', () 
   const text = `[{"username":"root","password":"secret","perms":["all"]}]`;
   assert.match(refusal(text), /the password is not a bcrypt hash/);
   assert.ok(!refusal(text).includes('secret'));
-  const users = authFileFrom(text, { ...strict, plaintextPasswords: true });
+  const users = parseAuthFile(text, { ...strict, plaintextPasswords: true });
   assert.deepEqual(users.get('root')?.credential, { kind: 'plaintext', password: 'secret' });
 });
 
@@ -110,13 +110,13 @@ test('AUTH-12 a deadline out of range and a token with an unknown permission are
       /^line 2: "statement_deadline_ms" must/,
     );
   }
-  const users = authFileFrom(text('"statement_deadline_ms":250'), strict);
+  const users = parseAuthFile(text('"statement_deadline_ms":250'), strict);
   assert.equal(users.get('bob')?.deadlineMs, 250);
   const token = (perms: string): string =>
     `"tokens":[{"id":"${'a'.repeat(16)}","sha256":"${'b'.repeat(64)}","expires":"2099-01-01T00:00:00Z","perms":${perms}}]`;
   assert.match(refusal(text(token('["queries"]'))), /^line 2: unknown permission "queries"/);
   assert.match(refusal(text(token('"query"'))), /"perms" must be an array/);
-  const [first] = authFileFrom(text(token('[]')), strict).get('bob')?.tokens ?? [];
+  const [first] = parseAuthFile(text(token('[]')), strict).get('bob')?.tokens ?? [];
   assert.deepEqual(first?.permissions, [], 'an empty list grants nothing');
 });
 
@@ -126,16 +126,19 @@ test('a file without an administrator is refused', () => {
     refusal(`[{"username":"bob","password":"${hash}","perms":["query"]}]`),
     /no user holds/,
   );
-  const users = authFileFrom(`[{"username":"bob","password":"${hash}","perms":["admin"]}]`, strict);
+  const users = parseAuthFile(
+    `[{"username":"bob","password":"${hash}","perms":["admin"]}]`,
+    strict,
+  );
   assert.equal(users.size, 1);
 });
 
 test('AZ-06 the user * is limited to health checks unless the operator allows more', () => {
   const text = (perms: string): string => `[${admin},{"username":"*","perms":[${perms}]}]`;
-  assert.equal(authFileFrom(text('"ready"'), strict).get('*')?.credential.kind, 'none');
+  assert.equal(parseAuthFile(text('"ready"'), strict).get('*')?.credential.kind, 'none');
   assert.match(refusal(text('"query"')), /the user \* may not hold "query"/);
   const open = { ...strict, anonymousPermissions: ['query'] as const };
-  assert.ok(authFileFrom(text('"query"'), open).has('*'));
+  assert.ok(parseAuthFile(text('"query"'), open).has('*'));
   assert.match(
     refusal(`[${admin},{"username":"*","password":"${hash}","perms":[]}]`),
     /cannot have a password/,
@@ -144,7 +147,7 @@ test('AZ-06 the user * is limited to health checks unless the operator allows mo
 
 test('PP-02 names of JavaScript object properties are ordinary users without permissions', () => {
   const text = `[${admin},{"username":"constructor","password":"${hash}","perms":[]}]`;
-  const users = authFileFrom(text, strict);
+  const users = parseAuthFile(text, strict);
   assert.deepEqual([...(users.get('constructor')?.permissions ?? [])], []);
   assert.equal(users.get('toString'), undefined);
 });
@@ -173,7 +176,7 @@ test('AUTH-14 an invalid user rule is refused, not ignored', () => {
   }
   const valid = `{${token}, "expires": "2027-01-31T00:00:00Z", "note": "ci"}`;
   assert.match(refusal(rules(`"tokens": [${valid}, ${valid}]`)), /the token a+ is listed twice/);
-  const users = authFileFrom(rules(`"tokens": [${valid}], "tables": {"read": ["T"]}`), strict);
+  const users = parseAuthFile(rules(`"tokens": [${valid}], "tables": {"read": ["T"]}`), strict);
   assert.equal(users.get('u')?.tokens[0]?.expiresMs, Date.UTC(2027, 0, 31));
   assert.equal(
     users.get('u')?.tables?.deniedAction({ access: 'read', reads: ['t'], writes: [] }),
@@ -189,7 +192,7 @@ test('AUTH-14 table rules are refused for a user whose permissions bypass them',
 });
 
 test('a null password means no password, and the field is required', () => {
-  const users = authFileFrom(
+  const users = parseAuthFile(
     `[${admin}, {"username": "u", "password": null, "perms": []}]`,
     strict,
   );
@@ -207,5 +210,5 @@ test('USR-02 the digest ignores formatting and order, but covers every rule', ()
 
 test('AZ-06 replicated users give * no more than this node allows', () => {
   const text = restrictAnonymous(`[${admin},{"username":"*","perms":["ready","all"]}]`, strict);
-  assert.deepEqual(authFileFrom(text, strict).get('*')?.permissions, new Set(['ready']));
+  assert.deepEqual(parseAuthFile(text, strict).get('*')?.permissions, new Set(['ready']));
 });

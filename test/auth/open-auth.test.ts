@@ -55,17 +55,17 @@ const kindOf = async (auth: Auth, header: string, address?: string): Promise<str
 test('a correct password authenticates and is cached until it changes', async (context) => {
   const { auth, write } = await setUp(context);
   const header = basic('ada', password);
-  assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
+  assert.equal(auth.authenticateCached(header, '192.0.2.1'), undefined);
   const decision = await authenticate(auth, header);
   assert.ok(decision.kind === 'authenticated' && decision.login.principal.name === 'ada');
-  assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('query'), true);
-  assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('execute'), false);
+  assert.equal(auth.authenticateCached(header, '192.0.2.1')?.principal.may('query'), true);
+  assert.equal(auth.authenticateCached(header, '192.0.2.1')?.principal.may('execute'), false);
   write(fileOf(root, { ...ada, perms: [] }));
   auth.reload();
-  assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('query'), false);
+  assert.equal(auth.authenticateCached(header, '192.0.2.1')?.principal.may('query'), false);
   write(fileOf(root, { ...ada, password: 'another' }));
   auth.reload();
-  assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
+  assert.equal(auth.authenticateCached(header, '192.0.2.1'), undefined);
 });
 
 test('a cached password expires after one idle minute, and after 15 minutes at the latest', async (context) => {
@@ -74,13 +74,13 @@ test('a cached password expires after one idle minute, and after 15 minutes at t
   await authenticate(auth, header);
   for (let minute = 0; minute < 15; minute++) {
     advance(59_000);
-    assert.notEqual(auth.remembered(header, '192.0.2.1'), undefined);
+    assert.notEqual(auth.authenticateCached(header, '192.0.2.1'), undefined);
   }
   advance(59_000);
-  assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
+  assert.equal(auth.authenticateCached(header, '192.0.2.1'), undefined);
   await authenticate(auth, header);
   advance(60_001);
-  assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
+  assert.equal(auth.authenticateCached(header, '192.0.2.1'), undefined);
 });
 
 test('AUTH-01..09 malformed Authorization headers are rejected', async (context) => {
@@ -157,13 +157,13 @@ test('BF-08 during a pause only the connection that proved the password recogniz
   await new Promise((resolve) => auth.authenticate(header, '192.0.2.1', resolve, own));
   for (const address of ['192.0.2.1', '192.0.2.2']) {
     for (let n = 0; n < 5; n++) await authenticate(auth, basic('ada', `wrong ${n}`), address);
-    assert.equal(auth.remembered(header, address, { destroyed: false }), undefined);
+    assert.equal(auth.authenticateCached(header, address, { destroyed: false }), undefined);
     assert.deepEqual(
       await authenticate(auth, header, address),
       await authenticate(auth, basic('ada', 'wrong 0'), address),
     );
   }
-  assert.equal(auth.remembered(header, '192.0.2.1', own)?.principal.name, 'ada');
+  assert.equal(auth.authenticateCached(header, '192.0.2.1', own)?.principal.name, 'ada');
 });
 
 test('BF-08 only five guesses of a burst are checked, even if the right one is cached or pending', async (context) => {
@@ -174,7 +174,7 @@ test('BF-08 only five guesses of a burst are checked, even if the right one is c
     const wrong = Array.from({ length: 50 }, (_, n) =>
       kindOf(auth, basic('ada', `w${n}`), address),
     );
-    assert.equal(auth.remembered(header, address), undefined);
+    assert.equal(auth.authenticateCached(header, address), undefined);
     assert.equal(await kindOf(auth, header, address), 'wait');
     assert.equal((await Promise.all(wrong)).filter((kind) => kind === 'rejected').length, 5);
     assert.equal(await user, 'authenticated');
@@ -260,7 +260,7 @@ test('a password that is changed during its verification is rejected', async (co
   write(fileOf(root, { ...ada, password: hashPassword('another', 10) }));
   auth.reload();
   assert.equal((await decision).kind, 'rejected');
-  assert.equal(auth.remembered(basic('ada', password), '192.0.2.1'), undefined);
+  assert.equal(auth.authenticateCached(basic('ada', password), '192.0.2.1'), undefined);
 });
 
 test('plaintext passwords work if enabled, and must match exactly', async (context) => {

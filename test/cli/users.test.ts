@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { mock, type TestContext, test } from 'node:test';
 import { compareSync } from 'bcryptjs';
-import { authFileFrom } from '#auth/auth-file.ts';
+import { parseAuthFile } from '#auth/auth-file.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { exitCodeOf } from '#cli/exit-code.ts';
 import { dispatch } from '#cli/program.ts';
@@ -103,7 +103,7 @@ test('user add hashes the password from standard input and keeps the file privat
   assert.ok(compareSync(good, password));
   assert.deepEqual(perms, ['query', 'execute']);
   assert.equal(statSync(file).mode & 0o777, 0o600);
-  assert.equal(authFileFrom(text(), strict).size, 2);
+  assert.equal(parseAuthFile(text(), strict).size, 2);
   assert.equal(added.stdout + added.stderr, `app is added to ${file}\n`);
 });
 
@@ -128,7 +128,7 @@ test('a missing auth file is created only when adding an administrator', async (
   const made = await run([...adding, file]);
   assert.equal(made.code, 0, made.stderr);
   assert.equal(statSync(file).mode & 0o777, 0o600);
-  assert.equal(authFileFrom(text(), strict).size, 1);
+  assert.equal(parseAuthFile(text(), strict).size, 1);
 });
 
 test("changing the administrator's password warns that admin.password is outdated", async (context) => {
@@ -300,7 +300,7 @@ test("importing rqlite's auth file hashes the passwords and gives a valid file",
   assert.ok(compareSync('secret1', userOf('bob').password));
   assert.ok(compareSync('a much longer secret', userOf('mary').password));
   assert.deepEqual(userOf('*').perms, ['ready']);
-  assert.equal(authFileFrom(text(), strict).size, 4);
+  assert.equal(parseAuthFile(text(), strict).size, 4);
   assert.match(done.stderr, /bob: its password is short/);
   assert.match(done.stderr, /\*: status for anonymous clients was not imported/);
   assert.doesNotMatch(text(), /secret1/);

@@ -64,7 +64,7 @@ test('a full queue of synchronously refused writes drains', async () => {
       done({ kind: 'error', response: errorResponse('permission_denied', 'no', 'no') }),
   });
   const who = { user: 'eve', requestId: '', clientAddress: '', tables: undefined };
-  const write = { ...who, texts: [], statements: [], whole: true, bytes: 1 };
+  const write = { ...who, texts: [], statements: [], atomic: true, bytes: 1 };
   await Promise.all(
     Array.from(
       { length: depth },

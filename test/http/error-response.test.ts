@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
-import { codedBody, errorResponseFrom, statusOf } from '#http/error-response.ts';
+import { errorResponseFrom, renderErrorBody, statusOf } from '#http/error-response.ts';
 
 test('response statuses match docs/reference/errors.md', () => {
   const page = readFileSync(new URL('../../docs/reference/errors.md', import.meta.url), 'utf8');
@@ -24,7 +24,7 @@ test('an uncoded error is not described to clients', () => {
 test('an error body has the hint, `applied` and the request id', () => {
   const error = new CodedError('queue_full', 'Full', { hint: 'Wait', applied: 'no' });
   assert.equal(
-    codedBody(errorResponseFrom(error), 'id-1').toString(),
+    renderErrorBody(errorResponseFrom(error), 'id-1').toString(),
     '{"error":"Full. Wait","code":"queue_full","requestId":"id-1","applied":"no"}',
   );
 });

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatGoDuration, parseGoDurationMs } from '#duration.ts';
 import { goJsonString, prettyJson } from '#http/go-json.ts';
-import { type Parameters, parametersFrom } from '#http/query-parameters.ts';
+import { parseQueryParameters, type QueryParameters } from '#http/query-parameters.ts';
 import { fc } from '#test/seeded-fast-check.ts';
 
-const read = (query: string): Parameters => {
-  const parameters = parametersFrom(query);
+const read = (query: string): QueryParameters => {
+  const parameters = parseQueryParameters(query);
   if (typeof parameters === 'string') return assert.fail(parameters);
   return parameters;
 };
@@ -77,7 +77,7 @@ test('integers are limited to 64 bits', () => {
     '-9223372036854775809',
     '1 ',
   ]) {
-    assert.equal(parametersFrom(`retries=${text}`), 'retries is not a valid integer', text);
+    assert.equal(parseQueryParameters(`retries=${text}`), 'retries is not a valid integer', text);
   }
   assert.equal(read('trailing_logs=9223372036854775807').trailingLogs, Number.MAX_SAFE_INTEGER);
 });
@@ -120,12 +120,12 @@ test("invalid values get rqlite's messages", () => {
     ['q=%', 'invalid URL escape "%"'],
     ['q=%ff', 'the query holds bytes that are not UTF-8'],
   ];
-  for (const [query, fault] of cases) assert.equal(parametersFrom(query), fault, query);
+  for (const [query, fault] of cases) assert.equal(parseQueryParameters(query), fault, query);
 });
 
 test('BIG-09 a query string of a thousand keys is refused', () => {
   const query = Array.from({ length: 1000 }, (_none, at) => `k${at}`).join('&');
-  assert.equal(parametersFrom(query), 'more than 64 query parameters');
+  assert.equal(parseQueryParameters(query), 'more than 64 query parameters');
 });
 
 test('timeouts are clamped between zero and the idle timeout', () => {

@@ -165,7 +165,7 @@ export const openTestApiServer = async (
   backend.end = (id) => apiServer.kill(id);
   backend.onReloadUsers = () => {
     const reload = auth.reload();
-    return { kind: 'reloaded', reload, cutOff: apiServer.cutOff(reload) };
+    return { kind: 'reloaded', reload, cutOff: apiServer.revokeAccess(reload) };
   };
   const port = await apiServer.listen({ kind: 'address', host: '127.0.0.1', port: 0 });
   const agent = new Agent({ keepAlive: true, ca: certificate.ca });

@@ -35,7 +35,7 @@ test('EXP-03 /readyz, /status and /metrics report expiry, and an expired node is
   const expiries = [expiryAfter(360), expiryAfter(1800, 'peer-ca')];
   const { send } = await openTestApiServer(context, {
     apiServer: {
-      certificateEnds: () => expiries,
+      certificateExpiries: () => expiries,
       certificates: { identify: () => ({ kind: 'none' }), wallMs: () => nowMs },
     },
   });

@@ -2,7 +2,7 @@
 // once, and warn about certificates that expire soon.
 
 import { join } from 'node:path';
-import { anonymousPermissionsDefault, authFileFrom, type FileUser } from '#auth/auth-file.ts';
+import { anonymousPermissionsDefault, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
 import { describeStore } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
@@ -156,7 +156,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   const rules = { plaintextPasswords: false, anonymousPermissions: anonymousPermissionsDefault };
   const auth = runCheck(
     'auth file',
-    () => authFileFrom(readPrivateText(config.auth.file, files), rules),
+    () => parseAuthFile(readPrivateText(config.auth.file, files), rules),
     (users) => `${users.size} users, passwords as bcrypt hashes; the file is private`,
   );
   const ends = [

@@ -1,7 +1,7 @@
 // Reads and edits an auth file on disk. A change is validated first and written atomically.
 
 import { dirname, resolve } from 'node:path';
-import { type AuthFileRules, authFileFrom, lenientRules } from '#auth/auth-file.ts';
+import { type AuthFileRules, lenientRules, parseAuthFile } from '#auth/auth-file.ts';
 import { defaultDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { configFrom } from '#config/config.ts';
@@ -95,7 +95,7 @@ export const usersIn = (text: string): readonly RawUser[] => JSON.parse(text) as
 /** The users of a file. @throws CodedError `auth_file_invalid`, `file_permissions`, `usage` */
 export const readUsers = (path: string): readonly RawUser[] => {
   const text = textOf(path);
-  authFileFrom(text, lenientRules);
+  parseAuthFile(text, lenientRules);
   return usersIn(text);
 };
 
@@ -114,7 +114,7 @@ export const editUsers = (
 ): void => {
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const before = textOf(path);
-    authFileFrom(before, lenientRules);
+    parseAuthFile(before, lenientRules);
     const after = formatUsers(change(usersIn(before)));
     if (textOf(path) !== before) continue;
     writeFileAtomically({ path, content: Buffer.from(after) }, systemEffects);
@@ -158,7 +158,7 @@ export const formatUsers = (users: readonly RawUser[]): string => {
       hint: 'Give another user the permission admin first: stockade user grant NAME admin',
     });
   }
-  authFileFrom(text, lenientRules);
+  parseAuthFile(text, lenientRules);
   return text;
 };
 

@@ -1,5 +1,5 @@
 // Commands on a whole set of users: `stockade user import`, `apply` and `export`.
-import { authFileFrom, lenientRules } from '#auth/auth-file.ts';
+import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
 import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { isPermission } from '#auth/principal.ts';
@@ -79,7 +79,7 @@ export const userApplyCommand: Command = {
     const source = oneName(input, 'auth file', 'stockade user apply auth.json');
     const text = readPublicText(source, systemEffects.files);
     const { rules = { ...lenientRules, plaintextPasswords: false } } = authFileOf(input);
-    const { size } = authFileFrom(text, rules);
+    const { size } = parseAuthFile(text, rules);
     const store = await openUserStore(input);
     await store.replace(usersIn(text));
     process.stderr.write(`${store.name} now has the ${size} users of ${source}\n`);

@@ -1,6 +1,6 @@
 // `stockade user list` and `stockade user check`.
 
-import { type AuthFileRules, authFileFrom, type FileUser } from '#auth/auth-file.ts';
+import { type AuthFileRules, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
 import { bcryptCostDefault } from '#auth/credentials.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
@@ -55,7 +55,7 @@ const list = async (input: CommandInput): Promise<number> => {
 
 const check = async (input: CommandInput): Promise<number> => {
   const { path, rules = strict } = authFileOf(input);
-  const users = [...authFileFrom(readPrivateText(path, systemEffects.files), rules).values()];
+  const users = [...parseAuthFile(readPrivateText(path, systemEffects.files), rules).values()];
   for (const warning of users.flatMap((user) => warningsFor(user, Date.now()))) {
     process.stderr.write(`${warning}\n`);
   }

@@ -34,9 +34,9 @@ export class ConnectionTable {
   readonly #limits: ConnectionLimits;
   readonly #onEvicted: () => void;
   /** By source and stage. */
-  readonly #unauthenticated = new Groups();
+  readonly #unauthenticated = new ConnectionGroups();
   /** By the first user who authenticated. */
-  readonly #authenticated = new Groups();
+  readonly #authenticated = new ConnectionGroups();
   readonly #bySocket = new WeakMap<Socket, Connection>();
 
   constructor(limits: ConnectionLimits, onEvicted: () => void) {
@@ -142,7 +142,7 @@ const isSameLogin = (left: Login, right: Login): boolean =>
   left.tokenId === right.tokenId;
 
 /** Connections partitioned by a key. Iteration is always oldest first. */
-class Groups {
+class ConnectionGroups {
   readonly #keys = new Map<Connection, string>();
   readonly #groups = new Map<string, Set<Connection>>();
 

@@ -4,7 +4,7 @@
 import { once } from 'node:events';
 import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
-import { type AddressRange, addressRangeFrom, inRanges, sourceOf } from '#auth/addresses.ts';
+import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#auth/addresses.ts';
 import {
   connectionCheckMs,
   idleConnectionMs,
@@ -55,7 +55,7 @@ export class Listener {
   constructor(options: ListenerOptions) {
     this.#options = options;
     this.#proxies = options.proxies.map((text) => {
-      const range = addressRangeFrom(text);
+      const range = parseAddressRange(text);
       invariant(
         typeof range !== 'string',
         'proxy addresses must have been validated with the configuration',

@@ -8,9 +8,9 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import type { Socket } from 'node:net';
 import {
   chunkBytesMin,
-  chunksFree,
   pipelinedBytesMax,
   pipelinedRequestsMax,
+  smallChunkAllowance,
 } from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import type { ConnectionTable } from './connection-table.ts';
@@ -35,12 +35,12 @@ export class RequestQueue {
   }
 
   #awaitTurn(socket: Socket, response: ServerResponse): void {
-    const waiting = this.#pipelined.get(socket) ?? [];
-    this.#pipelined.set(socket, waiting);
-    waiting.push(socket.bytesRead);
-    const bufferedBytes = socket.bytesRead - (waiting[0] ?? 0);
+    const offsets = this.#pipelined.get(socket) ?? [];
+    this.#pipelined.set(socket, offsets);
+    offsets.push(socket.bytesRead);
+    const bufferedBytes = socket.bytesRead - (offsets[0] ?? 0);
     if (
-      waiting.length >= pipelinedRequestsMax ||
+      offsets.length >= pipelinedRequestsMax ||
       (bufferedBytes > pipelinedBytesMax && !this.#connections.isAuthenticated(socket))
     ) {
       stopParsing(socket);
@@ -48,7 +48,7 @@ export class RequestQueue {
       return;
     }
     response.once('socket', () => {
-      waiting.shift();
+      offsets.shift();
       this.#schedule(response);
     });
   }
@@ -81,7 +81,7 @@ const stopParsing = (socket: Socket): void => {
 /** Each chunk costs a buffer and an event: 100 kB in one-byte chunks blocks the loop for 200 ms. */
 const limitTinyChunks = (request: IncomingMessage): void => {
   const push = request.push.bind(request);
-  let allowance = chunksFree;
+  let allowance = smallChunkAllowance;
   request.push = (chunk: Buffer | null, encoding): boolean => {
     if (allowance < 0) return false;
     if (chunk !== null) allowance += chunk.length / chunkBytesMin - 1;

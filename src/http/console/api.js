@@ -1,5 +1,5 @@
 // Requests to the console's own server. The browser adds the credentials; the page never sees them.
-import { areReads, faultText } from './present.js';
+import { areReads, formatError } from './present.js';
 
 /** @typedef {import('./present.js').ApiResponse} ApiResponse */
 
@@ -7,7 +7,7 @@ import { areReads, faultText } from './present.js';
  * Sends a request. A network failure yields a response with status 0.
  *
  * @param {string} path
- * @param {{ method?: string, body?: BodyInit, type?: string, key?: string }} sent
+ * @param {{ method?: string, body?: BodyInit, type?: string, key?: string }} options
  * @returns {Promise<ApiResponse>}
  */
 export const request = async (path, { method = 'GET', body, type, key } = {}) => {
@@ -50,7 +50,7 @@ export const getJson = async (path) => {
   const response = await request(path);
   return response.status === 200
     ? { value: JSON.parse(response.text), fault: '' }
-    : { value: undefined, fault: faultText(response) };
+    : { value: undefined, fault: formatError(response) };
 };
 
 /**
@@ -61,7 +61,7 @@ export const getJson = async (path) => {
  * @param {{ level: string, transaction?: boolean }} options
  * @returns {Promise<ApiResponse>}
  */
-export const run = (path, statements, { level, transaction = false }) => {
+export const runStatements = (path, statements, { level, transaction = false }) => {
   const flags = transaction ? '&transaction' : '';
   const query = `timings&blob_array&level=${encodeURIComponent(level)}${flags}`;
   // A browser may resend a request when its connection breaks, so writes get an idempotency key.

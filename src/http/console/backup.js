@@ -1,35 +1,35 @@
 // The Backup tab. A restore replaces the whole database, so the user confirms by typing the host.
 import { request } from './api.js';
-import { announce, asListener, element, faultLine, part } from './elements.js';
+import { announce, asListener, element, elementById, errorLine } from './elements.js';
 import { kindOfFile, may, resultsView } from './present.js';
 
-const startBytes = 16;
+const headerBytes = 16;
 
 /** A timestamp for file names, without colons, which some file systems reject. */
 const timestamp = () => new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '');
 
 /** @param {readonly string[]} permissions */
 const showBackup = (permissions) => {
-  const place = part('backup-links', HTMLElement);
+  const container = elementById('backup-links', HTMLElement);
   if (!may(permissions, 'backup')) {
-    place.replaceChildren(
-      faultLine('You may not take a backup: it requires the permission backup.'),
+    container.replaceChildren(
+      errorLine('You may not take a backup: it requires the permission backup.'),
     );
     return;
   }
   /**
    * @param {string} text
    * @param {string} query
-   * @param {string} ending
+   * @param {string} extension
    */
-  const link = (text, query, ending) => {
-    const created = element('a', { href: `/db/backup${query}` }, text);
-    created.addEventListener('click', () => {
-      created.download = `stockade-${timestamp()}.${ending}`;
+  const link = (text, query, extension) => {
+    const anchor = element('a', { href: `/db/backup${query}` }, text);
+    anchor.addEventListener('click', () => {
+      anchor.download = `stockade-${timestamp()}.${extension}`;
     });
-    return element('li', {}, created);
+    return element('li', {}, anchor);
   };
-  place.replaceChildren(
+  container.replaceChildren(
     element(
       'ul',
       {},
@@ -42,9 +42,9 @@ const showBackup = (permissions) => {
 
 /** @param {File} file */
 const describe = async (file) => {
-  const start = new Uint8Array(await file.slice(0, startBytes).arrayBuffer());
+  const header = new Uint8Array(await file.slice(0, headerBytes).arrayBuffer());
   const size = `${file.size.toLocaleString('en')} bytes`;
-  return kindOfFile(start) === 'database'
+  return kindOfFile(header) === 'database'
     ? `A database file of ${size}: it replaces the whole database on every node. The current data will be lost.`
     : `Not a database file (${size}): it is run as SQL on the current database.`;
 };
@@ -55,50 +55,50 @@ const load = async (file) => {
   const type = 'application/octet-stream';
   const response = await request('/db/load?timings', { method: 'POST', body: file, type });
   const { views, fault, time } = resultsView(response);
-  const failed = views.flatMap((view) => (view.kind === 'error' ? [view.text] : []));
-  const reason = [fault, ...failed].filter(Boolean).join(' ');
+  const errors = views.flatMap((view) => (view.kind === 'error' ? [view.text] : []));
+  const reason = [fault, ...errors].filter(Boolean).join(' ');
   const message =
     reason === '' ? `${file.name} was loaded, ${time}` : `${file.name} was not loaded. ${reason}`;
   announce(message);
-  const outcome = part('restore-outcome', HTMLElement);
+  const outcome = elementById('restore-outcome', HTMLElement);
   outcome.replaceChildren(
-    reason === '' ? element('p', { class: 'good' }, message) : faultLine(message),
+    reason === '' ? element('p', { class: 'good' }, message) : errorLine(message),
   );
 };
 
 /** @param {readonly string[]} permissions */
-const openRestore = (permissions) => {
-  const notice = part('restore-words', HTMLElement);
+const initRestore = (permissions) => {
+  const notice = elementById('restore-words', HTMLElement);
   if (!may(permissions, 'load')) {
-    part('restore-controls', HTMLElement).hidden = true;
-    notice.replaceChildren(faultLine('You may not restore: it requires the permission load.'));
+    elementById('restore-controls', HTMLElement).hidden = true;
+    notice.replaceChildren(errorLine('You may not restore: it requires the permission load.'));
     return;
   }
-  const chosen = part('restore-file', HTMLInputElement);
-  const typed = part('restore-confirmation', HTMLInputElement);
-  const restoreButton = part('restore', HTMLButtonElement);
+  const fileInput = elementById('restore-file', HTMLInputElement);
+  const confirmationInput = elementById('restore-confirmation', HTMLInputElement);
+  const restoreButton = elementById('restore', HTMLButtonElement);
   const { host } = location;
-  part('restore-host', HTMLElement).textContent = host;
-  const file = () => chosen.files?.[0];
+  elementById('restore-host', HTMLElement).textContent = host;
+  const file = () => fileInput.files?.[0];
   const updateButton = () => {
-    restoreButton.disabled = typed.value !== host || file() === undefined;
+    restoreButton.disabled = confirmationInput.value !== host || file() === undefined;
   };
-  typed.addEventListener('input', updateButton);
+  confirmationInput.addEventListener('input', updateButton);
   const describeFile = asListener(async () => {
-    typed.value = '';
+    confirmationInput.value = '';
     updateButton();
-    const given = file();
-    notice.textContent = given === undefined ? '' : await describe(given);
+    const selectedFile = file();
+    notice.textContent = selectedFile === undefined ? '' : await describe(selectedFile);
   });
   const restore = asListener(async () => {
-    const given = file();
-    if (given === undefined || typed.value !== host) return;
+    const selectedFile = file();
+    if (selectedFile === undefined || confirmationInput.value !== host) return;
     // Require a new confirmation for each restore.
-    typed.value = '';
+    confirmationInput.value = '';
     updateButton();
-    await load(given);
+    await load(selectedFile);
   });
-  chosen.addEventListener('change', describeFile);
+  fileInput.addEventListener('change', describeFile);
   restoreButton.addEventListener('click', restore);
   updateButton();
 };
@@ -108,7 +108,7 @@ const openRestore = (permissions) => {
  *
  * @param {readonly string[]} permissions
  */
-export const openBackup = (permissions) => {
+export const initBackupTab = (permissions) => {
   showBackup(permissions);
-  openRestore(permissions);
+  initRestore(permissions);
 };

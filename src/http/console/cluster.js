@@ -1,7 +1,23 @@
 // The Cluster tab: members, replication lag, alarms, certificates and running requests.
 import { getJson, request } from './api.js';
-import { announce, asListener, button, element, faultLine, part, table } from './elements.js';
-import { faultText, formatTimestamp, listOf, may, nodeViews, objectOf, textOf } from './present.js';
+import {
+  announce,
+  asListener,
+  button,
+  element,
+  elementById,
+  errorLine,
+  table,
+} from './elements.js';
+import {
+  formatError,
+  formatTimestamp,
+  listOf,
+  may,
+  nodeViews,
+  objectOf,
+  textOf,
+} from './present.js';
 
 const refreshMs = 5000;
 
@@ -9,17 +25,18 @@ const refreshMs = 5000;
 
 /**
  * @param {string} title
- * @param {...Content} contents
+ * @param {...Content} renderSections
  */
-const block = (title, ...contents) => element('section', {}, element('h3', {}, title), ...contents);
+const section = (title, ...contents) =>
+  element('section', {}, element('h3', {}, title), ...contents);
 
 /**
  * @param {string} title
  * @param {string} fault
- * @param {() => Content} contents
+ * @param {() => Content} renderSections
  */
-const blockOr = (title, fault, contents) =>
-  block(title, fault === '' ? contents() : faultLine(fault));
+const sectionOrError = (title, fault, contents) =>
+  section(title, fault === '' ? contents() : errorLine(fault));
 
 /**
  * @param {string} api
@@ -77,9 +94,9 @@ const certificateTable = (status) =>
 /** @param {string} id */
 const kill = async (id) => {
   const response = await request(`/queries/${encodeURIComponent(id)}`, { method: 'DELETE' });
-  announce(response.status === 200 ? `request ${id} was ended` : faultText(response));
+  announce(response.status === 200 ? `request ${id} was killed` : formatError(response));
   // Move the focus off the button, so that the next refresh can remove it.
-  part('refresh-cluster', HTMLButtonElement).focus();
+  elementById('refresh-cluster', HTMLButtonElement).focus();
 };
 
 /**
@@ -96,48 +113,53 @@ const queryTable = (queries, mayKill) => {
     element('code', {}, textOf(text)),
     mayKill ? button('Kill', () => kill(textOf(id))) : '',
   ]);
-  const rights = mayKill
+  const permissionNotice = mayKill
     ? []
     : [element('p', { class: 'note' }, 'Killing a request requires the permission kill.')];
-  return element('div', {}, table(['user', 'state', 'duration', 'statement', ''], rows), ...rights);
+  return element(
+    'div',
+    {},
+    table(['user', 'state', 'duration', 'statement', ''], rows),
+    ...permissionNotice,
+  );
 };
 
-const readiness = async () => {
+const renderReadiness = async () => {
   const response = await request('/readyz');
-  const known = response.status === 200 || response.status === 503;
+  const isReport = response.status === 200 || response.status === 503;
   // A readiness report has one line per check. Other errors are JSON.
-  if (!known || response.text.startsWith('{')) return faultLine(faultText(response));
+  if (!isReport || response.text.startsWith('{')) return errorLine(formatError(response));
   return element('pre', { class: response.status === 200 ? 'good' : 'bad' }, response.text);
 };
 
 /** @param {readonly string[]} permissions */
-const contents = async (permissions) => {
+const renderSections = async (permissions) => {
   if (!may(permissions, 'status')) {
     const message = 'You may not see the cluster: it requires the permission status.';
-    return [faultLine(message), block('This node', await readiness())];
+    return [errorLine(message), section('This node', await renderReadiness())];
   }
   const [nodes, consistency, status, queries, ready] = await Promise.all([
     getJson('/nodes?ver=2&nonvoters&timeout=3s'),
     getJson('/consistency?timeout=3s'),
     getJson('/status'),
     getJson('/queries'),
-    readiness(),
+    renderReadiness(),
   ]);
   const version = textOf(objectOf(objectOf(status.value)['build'])['version']);
   const node = textOf(objectOf(objectOf(status.value)['store'])['node_id']);
   return [
-    blockOr('Nodes', nodes.fault, () => nodesTable(nodes.value, consistency.value)),
-    ...(consistency.fault === '' ? [] : [faultLine(`Lag is not known: ${consistency.fault}`)]),
-    block(node === '' ? 'This node' : `This node: ${node}, version ${version}`, ready),
-    blockOr('Alarms', status.fault, () => alarmList(status.value)),
-    blockOr('Certificates', status.fault, () => certificateTable(status.value)),
-    blockOr('Running requests', queries.fault, () =>
+    sectionOrError('Nodes', nodes.fault, () => nodesTable(nodes.value, consistency.value)),
+    ...(consistency.fault === '' ? [] : [errorLine(`Lag is not known: ${consistency.fault}`)]),
+    section(node === '' ? 'This node' : `This node: ${node}, version ${version}`, ready),
+    sectionOrError('Alarms', status.fault, () => alarmList(status.value)),
+    sectionOrError('Certificates', status.fault, () => certificateTable(status.value)),
+    sectionOrError('Running requests', queries.fault, () =>
       queryTable(queries.value, may(permissions, 'kill')),
     ),
   ];
 };
 
-let turn = 0;
+let latestRefresh = 0;
 
 /**
  * Renders the tab and refreshes it every few seconds while `isShown` is true.
@@ -146,15 +168,15 @@ let turn = 0;
  * @param {() => boolean} isShown
  */
 export const showCluster = async (permissions, isShown) => {
-  turn += 1;
-  const own = turn;
-  const place = part('cluster-parts', HTMLElement);
-  const shown = await contents(permissions);
-  if (own !== turn) return;
+  latestRefresh += 1;
+  const refreshId = latestRefresh;
+  const container = elementById('cluster-parts', HTMLElement);
+  const sections = await renderSections(permissions);
+  if (refreshId !== latestRefresh) return;
   // Do not replace a button that the user is about to press.
-  if (!place.contains(document.activeElement)) place.replaceChildren(...shown);
-  const again = async () => {
-    if (own === turn && isShown()) await showCluster(permissions, isShown);
+  if (!container.contains(document.activeElement)) container.replaceChildren(...sections);
+  const refresh = async () => {
+    if (refreshId === latestRefresh && isShown()) await showCluster(permissions, isShown);
   };
-  setTimeout(asListener(again), refreshMs);
+  setTimeout(asListener(refresh), refreshMs);
 };

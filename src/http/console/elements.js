@@ -17,12 +17,12 @@
  * @returns {HTMLElementTagNameMap[Name]}
  */
 export const element = (name, attributes = {}, ...contents) => {
-  const created = document.createElement(name);
+  const node = document.createElement(name);
   for (const [key, value] of Object.entries(attributes)) {
-    created.setAttribute(key, value);
+    node.setAttribute(key, value);
   }
-  created.append(...contents);
-  return created;
+  node.append(...contents);
+  return node;
 };
 
 /**
@@ -37,13 +37,13 @@ export const table = (headings, rows) => {
   const body = rows.map((row) =>
     element('tr', {}, ...row.map((content) => element('td', {}, content ?? ''))),
   );
-  const created = element(
+  const node = element(
     'table',
     {},
     element('thead', {}, element('tr', {}, ...head)),
     element('tbody', {}, ...body),
   );
-  const frame = element('div', { class: 'wide' }, created);
+  const frame = element('div', { class: 'wide' }, node);
   // Allows scrolling with the keyboard.
   frame.tabIndex = 0;
   return frame;
@@ -55,7 +55,7 @@ export const table = (headings, rows) => {
  * @param {string} text
  * @returns {HTMLElement}
  */
-export const faultLine = (text) => element('p', { class: 'fault' }, text);
+export const errorLine = (text) => element('p', { class: 'fault' }, text);
 
 /**
  * Finds an element by id, and throws if it is missing or has another type.
@@ -65,10 +65,10 @@ export const faultLine = (text) => element('p', { class: 'fault' }, text);
  * @param {new () => Kind} kind
  * @returns {Kind}
  */
-export const part = (id, kind) => {
-  const found = document.getElementById(id);
-  if (!(found instanceof kind)) throw new Error(`the page has no ${id}`);
-  return found;
+export const elementById = (id, kind) => {
+  const node = document.getElementById(id);
+  if (!(node instanceof kind)) throw new Error(`the page has no ${id}`);
+  return node;
 };
 
 /**
@@ -77,7 +77,7 @@ export const part = (id, kind) => {
  * @param {string} text
  */
 export const announce = (text) => {
-  part('announcement', HTMLElement).textContent = text;
+  elementById('announcement', HTMLElement).textContent = text;
 };
 
 /**
@@ -96,19 +96,19 @@ export const asListener = (work) => () => {
 /**
  * Runs `work` on a click, and disables the button until it ends.
  *
- * @param {HTMLButtonElement} pressed
+ * @param {HTMLButtonElement} target
  * @param {() => void | Promise<void>} work
  */
-export const onPress = (pressed, work) => {
-  const once = async () => {
-    pressed.disabled = true;
+export const onClick = (target, work) => {
+  const handleClick = async () => {
+    target.disabled = true;
     try {
       await work();
     } finally {
-      pressed.disabled = false;
+      target.disabled = false;
     }
   };
-  pressed.addEventListener('click', asListener(once));
+  target.addEventListener('click', asListener(handleClick));
 };
 
 /**
@@ -119,7 +119,7 @@ export const onPress = (pressed, work) => {
  * @returns {HTMLButtonElement}
  */
 export const button = (text, work) => {
-  const created = element('button', { type: 'button' }, text);
-  onPress(created, work);
-  return created;
+  const node = element('button', { type: 'button' }, text);
+  onClick(node, work);
+  return node;
 };

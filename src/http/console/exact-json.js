@@ -19,14 +19,14 @@ export class NumberText {
  * @param {{ readonly source?: string } | undefined} context the source text of the value
  * @returns {unknown}
  */
-const exactly = (_key, value, context) => {
+const reviveNumber = (_key, value, context) => {
   if (typeof value !== 'number') return value;
   const source = context?.source;
-  if (source === undefined) throw new Error(tooOld);
+  if (source === undefined) throw new Error(unsupportedBrowserMessage);
   return String(value) === source ? value : new NumberText(source);
 };
 
-const tooOld =
+const unsupportedBrowserMessage =
   'This browser cannot show numbers exactly; it is older than Chrome 114, Firefox 135 or Safari 18.4';
 
 /**
@@ -37,4 +37,4 @@ const tooOld =
  * @throws {SyntaxError} for invalid JSON; Error if the browser lacks JSON source text access
  */
 export const parseExactJson = (text) =>
-  JSON.parse(text, /** @type {(key: string, value: unknown) => unknown} */ (exactly));
+  JSON.parse(text, /** @type {(key: string, value: unknown) => unknown} */ (reviveNumber));

@@ -1,6 +1,6 @@
 // The statement history. It holds only SQL text, in session storage, until the tab is closed.
 
-const key = 'stockade-history';
+const storageKey = 'stockade-history';
 /** The oldest texts are dropped first. */
 const textsMax = 50;
 /** Longer texts are bulk loads and are not kept. */
@@ -12,10 +12,10 @@ const charactersMax = 20_000;
  * @param {Pick<Storage, 'getItem'>} storage
  * @returns {string[]}
  */
-export const historyIn = (storage) => {
+export const readHistory = (storage) => {
   try {
-    const kept = JSON.parse(storage.getItem(key) ?? '[]');
-    return Array.isArray(kept) ? kept.filter((text) => typeof text === 'string') : [];
+    const texts = JSON.parse(storage.getItem(storageKey) ?? '[]');
+    return Array.isArray(texts) ? texts.filter((text) => typeof text === 'string') : [];
   } catch {
     return [];
   }
@@ -27,11 +27,11 @@ export const historyIn = (storage) => {
  * @param {Pick<Storage, 'getItem' | 'setItem'>} storage
  * @param {string} text
  */
-export const remember = (storage, text) => {
+export const addToHistory = (storage, text) => {
   if (text.length > charactersMax) return;
-  const others = historyIn(storage).filter((other) => other !== text);
+  const others = readHistory(storage).filter((other) => other !== text);
   try {
-    storage.setItem(key, JSON.stringify([text, ...others].slice(0, textsMax)));
+    storage.setItem(storageKey, JSON.stringify([text, ...others].slice(0, textsMax)));
   } catch {
     // The storage is full or disabled. The history is optional.
   }

@@ -1,66 +1,66 @@
 // The console's entry point. The URL fragment selects one of four tabs, so that links and the Back
 // button work.
 import { request } from './api.js';
-import { openBackup } from './backup.js';
+import { initBackupTab } from './backup.js';
 import { showCluster } from './cluster.js';
-import { announce, asListener, onPress, part } from './elements.js';
-import { faultText, listOf, objectOf, textOf } from './present.js';
-import { edit, openQuery } from './query.js';
+import { announce, asListener, elementById, onClick } from './elements.js';
+import { formatError, listOf, objectOf, textOf } from './present.js';
+import { initQueryTab, setEditorText } from './query.js';
 import { showSchema } from './schema.js';
 
-const names = ['query', 'schema', 'cluster', 'backup'];
+const tabNames = ['query', 'schema', 'cluster', 'backup'];
 
-const shownName = () => {
-  const wanted = location.hash.slice(1);
-  return names.includes(wanted) ? wanted : 'query';
+const currentTab = () => {
+  const fragment = location.hash.slice(1);
+  return tabNames.includes(fragment) ? fragment : 'query';
 };
 
-const clusterIsShown = () => shownName() === 'cluster' && document.visibilityState === 'visible';
+const clusterIsShown = () => currentTab() === 'cluster' && document.visibilityState === 'visible';
 
 /** @param {readonly string[]} permissions */
-const schema = (permissions) =>
+const refreshSchema = (permissions) =>
   showSchema(permissions, (sql) => {
     location.hash = 'query';
-    edit(sql);
+    setEditorText(sql);
   });
 
 /** @param {readonly string[]} permissions */
-const cluster = (permissions) => showCluster(permissions, clusterIsShown);
+const refreshCluster = (permissions) => showCluster(permissions, clusterIsShown);
 
 /** @param {readonly string[]} permissions */
-const show = async (permissions) => {
-  const name = shownName();
-  for (const each of names) {
-    part(`part-${each}`, HTMLElement).hidden = each !== name;
-    const link = part(`to-${each}`, HTMLAnchorElement);
-    if (each === name) link.setAttribute('aria-current', 'page');
+const showCurrentTab = async (permissions) => {
+  const name = currentTab();
+  for (const tab of tabNames) {
+    elementById(`part-${tab}`, HTMLElement).hidden = tab !== name;
+    const link = elementById(`to-${tab}`, HTMLAnchorElement);
+    if (tab === name) link.setAttribute('aria-current', 'page');
     else link.removeAttribute('aria-current');
   }
   announce('');
-  if (name === 'schema') await schema(permissions);
-  if (name === 'cluster') await cluster(permissions);
+  if (name === 'schema') await refreshSchema(permissions);
+  if (name === 'cluster') await refreshCluster(permissions);
 };
 
-const open = async () => {
-  part('host', HTMLElement).textContent = location.host;
+const init = async () => {
+  elementById('host', HTMLElement).textContent = location.host;
   const response = await request('/whoami');
   if (response.status !== 200) {
-    announce(faultText(response));
+    announce(formatError(response));
     return;
   }
   const { user, permissions } = objectOf(JSON.parse(response.text));
-  const own = listOf(permissions).map(textOf);
-  part('user', HTMLElement).textContent = textOf(user);
-  openQuery(own);
-  openBackup(own);
-  onPress(part('refresh-schema', HTMLButtonElement), () => schema(own));
-  onPress(part('refresh-cluster', HTMLButtonElement), () => cluster(own));
-  const shown = asListener(() => show(own));
-  addEventListener('hashchange', shown);
+  const userPermissions = listOf(permissions).map(textOf);
+  elementById('user', HTMLElement).textContent = textOf(user);
+  initQueryTab(userPermissions);
+  initBackupTab(userPermissions);
+  onClick(elementById('refresh-schema', HTMLButtonElement), () => refreshSchema(userPermissions));
+  onClick(elementById('refresh-cluster', HTMLButtonElement), () => refreshCluster(userPermissions));
+  const onNavigate = asListener(() => showCurrentTab(userPermissions));
+  addEventListener('hashchange', onNavigate);
   document.addEventListener('visibilitychange', () => {
-    if (clusterIsShown()) shown();
+    if (clusterIsShown()) onNavigate();
   });
-  await show(own);
+  await showCurrentTab(userPermissions);
 };
 
-asListener(open)();
+asListener(init)();

@@ -9,7 +9,7 @@ export const charactersShownMax = 300;
 export const octetsShownMax = 64;
 
 /** @typedef {'null' | 'number' | 'boolean' | 'text' | 'blob'} CellKind */
-/** @typedef {{ kind: CellKind, text: string, whole?: string, note?: string }} Cell */
+/** @typedef {{ kind: CellKind, text: string, fullText?: string, note?: string }} Cell */
 /**
  * @typedef {{ kind: 'rows', columns: string[], types: string[], rows: Cell[][], note: string }
  *   | { kind: 'done', note: string }
@@ -51,10 +51,10 @@ export const textOf = (value) => {
 
 /**
  * @param {number} count
- * @param {string} one
+ * @param {string} noun
  * @returns {string}
  */
-const counted = (count, one) => `${count.toLocaleString('en')} ${one}${count === 1 ? '' : 's'}`;
+const pluralize = (count, noun) => `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
 
 /**
  * @param {unknown[]} octets
@@ -63,8 +63,8 @@ const counted = (count, one) => `${count.toLocaleString('en')} ${one}${count ===
 const blobCell = (octets) => {
   const shown = octets.slice(0, octetsShownMax);
   const digits = shown.map((octet) => Number(octet).toString(16).padStart(2, '0')).join('');
-  const more = octets.length > shown.length ? '…' : '';
-  return { kind: 'blob', text: `X'${digits}${more}'`, note: counted(octets.length, 'byte') };
+  const ellipsis = octets.length > shown.length ? '…' : '';
+  return { kind: 'blob', text: `X'${digits}${ellipsis}'`, note: pluralize(octets.length, 'byte') };
 };
 
 /**
@@ -81,14 +81,14 @@ export const cellOf = (value) => {
   if (value.length <= charactersShownMax) return { kind: 'text', text: value };
   // Do not split a surrogate pair.
   const text = `${value.slice(0, charactersShownMax).replace(/[\uD800-\uDBFF]$/u, '')}…`;
-  return { kind: 'text', text, whole: value, note: counted(value.length, 'character') };
+  return { kind: 'text', text, fullText: value, note: pluralize(value.length, 'character') };
 };
 
 /**
  * @param {unknown} seconds
  * @returns {string}
  */
-export const secondsText = (seconds) =>
+export const formatSeconds = (seconds) =>
   typeof seconds === 'number' || seconds instanceof NumberText
     ? `${(Number(String(seconds)) * 1000).toFixed(1)} ms`
     : '';
@@ -103,39 +103,39 @@ export const secondsText = (seconds) =>
 export const resultView = (result, rowsMax = rowsShownMax) => {
   const { error, columns, types, values, rows_affected, last_insert_id, time } = objectOf(result);
   if (typeof error === 'string') return { kind: 'error', text: error };
-  const took = secondsText(time);
-  const timed = took === '' ? '' : `, ${took}`;
+  const duration = formatSeconds(time);
+  const durationSuffix = duration === '' ? '' : `, ${duration}`;
   if (!Array.isArray(columns)) {
     const id = last_insert_id === undefined ? '' : `, last insert id ${textOf(last_insert_id)}`;
     const count = Number(textOf(rows_affected));
-    const changed = count === 0 ? 'no row' : counted(count, 'row');
-    return { kind: 'done', note: `done: ${changed} changed${id}${timed}` };
+    const changed = count === 0 ? 'no row' : pluralize(count, 'row');
+    return { kind: 'done', note: `done: ${changed} changed${id}${durationSuffix}` };
   }
-  const all = listOf(values);
-  const shown = all.slice(0, rowsMax);
-  const part = all.length > shown.length ? `the first ${shown.length} of ` : '';
+  const allRows = listOf(values);
+  const shown = allRows.slice(0, rowsMax);
+  const prefix = allRows.length > shown.length ? `the first ${shown.length} of ` : '';
   return {
     kind: 'rows',
     columns: columns.map(textOf),
     types: listOf(types).map(textOf),
     rows: shown.map((row) => listOf(row).map(cellOf)),
-    note: `${part}${counted(all.length, 'row')}${part === '' ? '' : ' shown'}${timed}`,
+    note: `${prefix}${pluralize(allRows.length, 'row')}${prefix === '' ? '' : ' shown'}${durationSuffix}`,
   };
 };
 
 /**
  * Formats an ISO 8601 UTC time to the minute.
  *
- * @param {unknown} moment
+ * @param {unknown} timestamp
  * @returns {string}
  */
-export const formatTimestamp = (moment) => {
-  const [, day, minute] = /^(\d{4}-\d\d-\d\d)T(\d\d:\d\d)/.exec(textOf(moment)) ?? [];
-  return day === undefined ? textOf(moment) : `${day} ${minute} UTC`;
+export const formatTimestamp = (timestamp) => {
+  const [, day, minute] = /^(\d{4}-\d\d-\d\d)T(\d\d:\d\d)/.exec(textOf(timestamp)) ?? [];
+  return day === undefined ? textOf(timestamp) : `${day} ${minute} UTC`;
 };
 
 /** @type {Readonly<Record<string, string>>} */
-const appliedWords = {
+const appliedMessages = {
   no: 'Nothing was changed.',
   yes: 'The change was made.',
   unknown: 'The outcome is not known: check before you retry.',
@@ -147,7 +147,7 @@ const appliedWords = {
  * @param {ApiResponse} response
  * @returns {string}
  */
-export const faultText = ({ status, text }) => {
+export const formatError = ({ status, text }) => {
   let body;
   try {
     body = objectOf(JSON.parse(text));
@@ -156,7 +156,7 @@ export const faultText = ({ status, text }) => {
   }
   const message = textOf(body['error']) || text.trim() || 'The server gave no details.';
   const sentence = /[.!?]$/.test(message) ? message : `${message}.`;
-  const applied = appliedWords[textOf(body['applied'])] ?? '';
+  const applied = appliedMessages[textOf(body['applied'])] ?? '';
   const code = textOf(body['code']);
   const id = textOf(body['requestId']);
   const trace = [code, `status ${status}`, id === '' ? '' : `request ${id}`].filter(Boolean);
@@ -171,12 +171,12 @@ export const faultText = ({ status, text }) => {
  * @returns {{ views: ResultView[], fault: string, time: string }}
  */
 export const resultsView = (response, rowsMax = rowsShownMax) => {
-  if (response.status !== 200) return { views: [], fault: faultText(response), time: '' };
+  if (response.status !== 200) return { views: [], fault: formatError(response), time: '' };
   const body = objectOf(parseExactJson(response.text));
   return {
     views: listOf(body['results']).map((result) => resultView(result, rowsMax)),
-    fault: typeof body['error'] === 'string' ? faultText(response) : '',
-    time: secondsText(body['time']),
+    fault: typeof body['error'] === 'string' ? formatError(response) : '',
+    time: formatSeconds(body['time']),
   };
 };
 
@@ -217,16 +217,16 @@ export const areReads = (statements) =>
  * @param {string} name
  * @returns {string}
  */
-export const quotedName = (name) => `"${name.replaceAll('"', '""')}"`;
+export const quoteName = (name) => `"${name.replaceAll('"', '""')}"`;
 
 /**
  * Classifies a file by its first bytes, as the server does.
  *
- * @param {Uint8Array} start
+ * @param {Uint8Array} header
  * @returns {'database' | 'sql'}
  */
-export const kindOfFile = (start) =>
-  String.fromCharCode(...start.subarray(0, 13)) === 'SQLite format' ? 'database' : 'sql';
+export const kindOfFile = (header) =>
+  String.fromCharCode(...header.subarray(0, 13)) === 'SQLite format' ? 'database' : 'sql';
 
 /**
  * @typedef {{ name: string, role: string, reachable: boolean, api: string, version: string,
@@ -243,27 +243,26 @@ export const kindOfFile = (start) =>
 export const nodeViews = (nodes, consistency) => {
   const { leader, outcomes } = objectOf(consistency);
   const applied = new Map(
-    listOf(objectOf(outcomes)['nodes']).map((each) => {
-      const { id, applied_index } = objectOf(each);
+    listOf(objectOf(outcomes)['nodes']).map((node) => {
+      const { id, applied_index } = objectOf(node);
       return [textOf(id), applied_index];
     }),
   );
-  const first = applied.get(textOf(leader));
-  return listOf(objectOf(nodes)['nodes']).map((each) => {
-    const { id, leader: leads, voter, reachable, api_addr, version, error } = objectOf(each);
+  const leaderIndex = applied.get(textOf(leader));
+  return listOf(objectOf(nodes)['nodes']).map((node) => {
+    const { id, leader: isLeader, voter, reachable, api_addr, version, error } = objectOf(node);
     const name = textOf(id);
-    const own = applied.get(name);
-    const known = typeof own === 'number' && typeof first === 'number';
-    const others = voter === true ? 'follower' : 'read replica';
+    const appliedIndex = applied.get(name);
+    const isLagKnown = typeof appliedIndex === 'number' && typeof leaderIndex === 'number';
+    const nonLeaderRole = voter === true ? 'follower' : 'read replica';
     return {
       name,
-      role: leads === true ? 'leader' : others,
+      role: isLeader === true ? 'leader' : nonLeaderRole,
       reachable: reachable === true,
-      // Only HTTPS addresses become links.
       api: textOf(api_addr),
       version: textOf(version) || textOf(error),
-      applied: textOf(own),
-      lag: known ? lagText(first - own) : 'not known',
+      applied: textOf(appliedIndex),
+      lag: isLagKnown ? formatLag(leaderIndex - appliedIndex) : 'not known',
     };
   });
 };
@@ -272,7 +271,7 @@ export const nodeViews = (nodes, consistency) => {
  * @param {number} entries
  * @returns {string}
  */
-const lagText = (entries) => {
+const formatLag = (entries) => {
   if (entries <= 0) return 'none';
   return `${entries.toLocaleString('en')} ${entries === 1 ? 'entry' : 'entries'} behind`;
 };

@@ -1,27 +1,27 @@
 // The Query tab: the editor and its results.
-import { run } from './api.js';
-import { announce, asListener, element, faultLine, part, table } from './elements.js';
-import { historyIn, remember } from './history.js';
+import { runStatements } from './api.js';
+import { announce, asListener, element, elementById, errorLine, table } from './elements.js';
+import { addToHistory, readHistory } from './history.js';
 import { dataPath, resultsView } from './present.js';
 import { splitStatements } from './split-statements.js';
 
 /** @typedef {import('./present.js').Cell} Cell */
 /** @typedef {import('./present.js').ResultView} ResultView */
 
-const editor = () => part('editor', HTMLTextAreaElement);
-const level = () => part('level', HTMLSelectElement);
+const editor = () => elementById('editor', HTMLTextAreaElement);
+const level = () => elementById('level', HTMLSelectElement);
 
 /**
  * @param {Cell} cell
  * @returns {HTMLElement}
  */
-const cellElement = ({ kind, text, whole, note }) => {
-  const shown = element('span', { class: kind }, text);
-  if (note === undefined) return shown;
+const cellElement = ({ kind, text, fullText, note }) => {
+  const preview = element('span', { class: kind }, text);
+  if (note === undefined) return preview;
   const length = element('small', {}, ` ${note}`);
-  if (whole === undefined) return element('span', {}, shown, length);
-  const opened = element('span', { class: 'text' }, whole);
-  return element('details', {}, element('summary', {}, shown, length), opened);
+  if (fullText === undefined) return element('span', {}, preview, length);
+  const expansion = element('span', { class: 'text' }, fullText);
+  return element('details', {}, element('summary', {}, preview, length), expansion);
 };
 
 /**
@@ -31,7 +31,7 @@ const cellElement = ({ kind, text, whole, note }) => {
  */
 const resultElement = (view, statement) => {
   const heading = element('h3', {}, element('code', {}, statement));
-  if (view.kind === 'error') return element('section', {}, heading, faultLine(view.text));
+  if (view.kind === 'error') return element('section', {}, heading, errorLine(view.text));
   const note = element('p', { class: 'note' }, view.note);
   if (view.kind === 'done') return element('section', {}, heading, note);
   const { columns, types, rows } = view;
@@ -46,15 +46,15 @@ const shorten = (/** @type {string} */ text) => {
 };
 
 const showHistory = () => {
-  const list = part('history', HTMLSelectElement);
-  const options = historyIn(sessionStorage).map((text) => {
+  const list = elementById('history', HTMLSelectElement);
+  const options = readHistory(sessionStorage).map((text) => {
     const option = element('option', {}, shorten(text));
     option.value = text;
     return option;
   });
-  const first = element('option', {}, options.length === 0 ? 'empty' : 'recent statements …');
-  first.value = '';
-  list.replaceChildren(first, ...options);
+  const placeholder = element('option', {}, options.length === 0 ? 'empty' : 'recent statements …');
+  placeholder.value = '';
+  list.replaceChildren(placeholder, ...options);
 };
 
 /** The selected text, or the whole text if nothing is selected. */
@@ -67,7 +67,7 @@ const textToRun = () => {
  * @param {readonly string[]} permissions
  */
 const runEditor = async (permissions) => {
-  const results = part('results', HTMLElement);
+  const results = elementById('results', HTMLElement);
   const path = dataPath(permissions);
   const text = textToRun();
   const statements = splitStatements(text);
@@ -76,18 +76,18 @@ const runEditor = async (permissions) => {
     return;
   }
   announce(`running ${statements.length} statement${statements.length === 1 ? '' : 's'} …`);
-  const transaction = part('transaction', HTMLInputElement).checked;
-  const started = performance.now();
-  const response = await run(path, statements, { level: level().value, transaction });
-  const waited = `${(performance.now() - started).toFixed(0)} ms round trip`;
-  remember(sessionStorage, text);
+  const transaction = elementById('transaction', HTMLInputElement).checked;
+  const startedMs = performance.now();
+  const response = await runStatements(path, statements, { level: level().value, transaction });
+  const roundTrip = `${(performance.now() - startedMs).toFixed(0)} ms round trip`;
+  addToHistory(sessionStorage, text);
   showHistory();
   const { views, fault, time } = resultsView(response);
-  const shown = views.map((view, at) => resultElement(view, statements[at] ?? ''));
-  results.replaceChildren(...(fault === '' ? [] : [faultLine(fault)]), ...shown);
+  const sections = views.map((view, at) => resultElement(view, statements[at] ?? ''));
+  results.replaceChildren(...(fault === '' ? [] : [errorLine(fault)]), ...sections);
   const failed = fault !== '' || views.some(({ kind }) => kind === 'error');
   announce(
-    `${failed ? 'failed' : 'done'}: ${time === '' ? '' : `${time} in the server, `}${waited}`,
+    `${failed ? 'failed' : 'done'}: ${time === '' ? '' : `${time} in the server, `}${roundTrip}`,
   );
 };
 
@@ -96,7 +96,7 @@ const runEditor = async (permissions) => {
  *
  * @param {string} text
  */
-export const edit = (text) => {
+export const setEditorText = (text) => {
   editor().value = text;
   editor().focus();
 };
@@ -106,9 +106,9 @@ export const edit = (text) => {
  *
  * @param {readonly string[]} permissions
  */
-export const openQuery = (permissions) => {
+export const initQueryTab = (permissions) => {
   const path = dataPath(permissions);
-  const notice = part('query-rights', HTMLElement);
+  const notice = elementById('query-rights', HTMLElement);
   if (path === undefined) {
     notice.textContent =
       'You may neither read nor write here: that requires the permission query or execute.';
@@ -116,7 +116,7 @@ export const openQuery = (permissions) => {
     const only = path === '/db/query' ? 'only read' : 'only write';
     notice.textContent = `You may ${only} here: your user does not have both query and execute.`;
   }
-  const runButton = part('run', HTMLButtonElement);
+  const runButton = elementById('run', HTMLButtonElement);
   runButton.disabled = path === undefined;
   const start = asListener(async () => {
     if (runButton.disabled) return;
@@ -133,9 +133,9 @@ export const openQuery = (permissions) => {
     event.preventDefault();
     start();
   });
-  const list = part('history', HTMLSelectElement);
+  const list = elementById('history', HTMLSelectElement);
   list.addEventListener('change', () => {
-    if (list.value !== '') edit(list.value);
+    if (list.value !== '') setEditorText(list.value);
     list.value = '';
   });
   showHistory();

@@ -3,7 +3,7 @@
 // row's parent. The stream's values are therefore written into the SQL before it is authorized.
 import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
 import { Failure, type Result } from './messages.ts';
-import { firstKeyword, joined, type Sql, tokensIn } from './sql-text.ts';
+import { firstKeyword, joinStatements, type Sql, tokensIn } from './sql-text.ts';
 
 /** Decimal integers. */
 export interface Counters {
@@ -17,7 +17,7 @@ export const initialCounters: Counters = { rowid: '0', changes: '0' };
 const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 const mentionsCounter = /last_insert_rowid|changes/i;
 const replacedCall = /iif\(\/\*stream\*\/(?:0|last_insert_rowid\(\)),([^,]{1,64}),-?\d+\)/g;
-const counts = /"affected_row_count":(\d+),"last_insert_rowid":(?:null|"(-?\d+)")\}$/;
+const countsPattern = /"affected_row_count":(\d+),"last_insert_rowid":(?:null|"(-?\d+)")\}$/;
 const countsLengthMax = 100;
 
 /**
@@ -30,11 +30,11 @@ export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): st
   if (!mentionsCounter.test(text)) return text;
   if (parts !== undefined) {
     const replaced = parts.map((part) => ({ ...part, text: withCounters(part, counters, false) }));
-    return joined(replaced).text;
+    return joinStatements(replaced).text;
   }
   if (!dataVerbs.has(firstKeyword(sql))) return text;
   let result = '';
-  let copied = 0;
+  let copiedLength = 0;
   for (const token of tokensIn(text)) {
     const name = keywordOf(text, token);
     const isRowid = name === 'LAST_INSERT_ROWID' && counters.rowid !== '0';
@@ -43,13 +43,13 @@ export const withCounters = (sql: Sql, counters: Counters, isAlone: boolean): st
     const close = open?.kind === 'open' ? tokenFrom(text, open.end) : undefined;
     if (close?.kind !== 'close') continue;
     const call = text.slice(token.start, close.end);
-    result += text.slice(copied, token.start);
+    result += text.slice(copiedLength, token.start);
     result += isRowid
       ? `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`
       : `iif(/*stream*/0,${call},${counters.changes})`;
-    copied = close.end;
+    copiedLength = close.end;
   }
-  return result + text.slice(copied);
+  return result + text.slice(copiedLength);
 };
 
 /** SQLite names a column after its expression, which `withCounters` may have changed. */
@@ -66,9 +66,9 @@ export const countersAfter = (before: Counters, sql: Sql, result: Result): Count
   const isFailure = result instanceof Failure;
   // These may have inserted rows without reporting it, and an older rowid would name the wrong row.
   const isUnknown = isScript || (isFailure && result.code === 'RESPONSE_TOO_LARGE');
-  const reported = isFailure ? null : counts.exec(result.slice(-countsLengthMax));
+  const match = isFailure ? null : countsPattern.exec(result.slice(-countsLengthMax));
   return {
-    rowid: reported?.[2] ?? (isUnknown ? '0' : before.rowid),
-    changes: reported?.[1] ?? '0',
+    rowid: match?.[2] ?? (isUnknown ? '0' : before.rowid),
+    changes: match?.[1] ?? '0',
   };
 };

@@ -26,7 +26,7 @@ export type CallReply =
   | { readonly kind: 'results'; readonly json: string; readonly error: string }
   | WriteRefusal;
 
-const codeOf: Partial<Record<ErrorCode, string>> = {
+const libsqlCodes: Partial<Record<ErrorCode, string>> = {
   statement_refused: 'SQLITE_AUTH',
   permission_denied: 'SQLITE_AUTH',
   queue_full: 'SQLITE_BUSY',
@@ -40,7 +40,7 @@ const codeOf: Partial<Record<ErrorCode, string>> = {
 /** Uses libSQL's code where there is one, and otherwise Stockade's in upper case. */
 export const failureOf = ({ code, message, applied }: WriteRefusal): Failure =>
   new Failure(
-    codeOf[code] ?? code.toUpperCase(),
+    libsqlCodes[code] ?? code.toUpperCase(),
     applied === 'yes' ? `${message}; the write was applied` : message,
   );
 
@@ -53,7 +53,7 @@ const smallResultLength = 256;
 export class DataClient {
   readonly #request: FastifyRequest;
   readonly #budget: MemoryBudget;
-  #reserved = 0;
+  #reservedBytes = 0;
 
   /** `budget` is shared by all requests, for the results that they have collected so far. */
   constructor(request: FastifyRequest, budget: MemoryBudget) {
@@ -80,7 +80,7 @@ export class DataClient {
   }
 
   /** Without foreign keys, a write could break the constraints of tables that the rules protect. */
-  checkKeysOff(): Failure | undefined {
+  checkForeignKeysOff(): Failure | undefined {
     if (this.#user.tables === undefined) return undefined;
     return this.#deny('A user with table rules may not turn foreign keys off');
   }
@@ -90,15 +90,16 @@ export class DataClient {
     if (length < smallResultLength) return true;
     const { state, server } = this.#request;
     if (!this.#budget.fits(state.user, length)) return false;
-    if (!server.services.unsent.fits(state.user, this.#reserved + length)) return false;
+    if (!server.services.unsentResponses.fits(state.user, this.#reservedBytes + length))
+      return false;
     this.#budget.reserve(state.user, length);
-    this.#reserved += length;
+    this.#reservedBytes += length;
     return true;
   }
 
   close(): void {
-    this.#budget.release(this.#request.state.user, this.#reserved);
-    this.#reserved = 0;
+    this.#budget.release(this.#request.state.user, this.#reservedBytes);
+    this.#reservedBytes = 0;
   }
 
   /** The caller has checked the permissions that the call needs. */
@@ -107,9 +108,9 @@ export class DataClient {
     const { parameters } = state;
     const texts = new Map<string, number>();
     const statements = (call.statements ?? []).map(({ text, args }) => {
-      const number = texts.get(text) ?? texts.size;
-      texts.set(text, number);
-      return { text: number, positional: args, named: [] };
+      const textIndex = texts.get(text) ?? texts.size;
+      texts.set(text, textIndex);
+      return { text: textIndex, positional: args, named: [] };
     });
     return new Promise((resolve) => {
       server.services.data.run(
@@ -162,7 +163,7 @@ export class DataClient {
   #auditDenial(): void {
     const { server, state } = this.#request;
     if (state.audited === 'denial') return;
-    server.services.audit.denied(this.#request, 'permission_denied', state.user);
+    server.services.audit.recordDenial(this.#request, 'permission_denied', state.user);
   }
 }
 

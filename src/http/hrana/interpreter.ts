@@ -14,7 +14,7 @@ import {
   type SqlSource,
   type StreamRequest,
 } from './messages.ts';
-import { joined, noOperation, parameterNames, type Sql, statementsIn } from './sql-text.ts';
+import { joinStatements, noOperation, parameterNames, type Sql, splitSql } from './sql-text.ts';
 import type { BoundSql, Stream } from './stream.ts';
 
 /** One result per step of a batch. Skipped steps have none. */
@@ -45,7 +45,7 @@ export class Interpreter {
   /** A stored text can be used many times, and is tokenized once. */
   readonly #parsed = new Map<string, readonly Sql[]>();
   readonly #parameters = new Map<Sql, readonly (string | null)[]>();
-  #statements = 0;
+  #statementCount = 0;
 
   constructor(stream: Stream, client: DataClient) {
     this.#stream = stream;
@@ -71,7 +71,7 @@ export class Interpreter {
 
   /** Returns the entries of a cursor, one line of JSON each. */
   async runCursor(steps: readonly BatchStep[]): Promise<string> {
-    const results = await this.#batch(steps, false);
+    const results = await this.#runBatch(steps, false);
     if (results instanceof Failure) return `${JSON.stringify({ type: 'error', error: results })}\n`;
     return results.map(cursorEntries).join('');
   }
@@ -83,15 +83,15 @@ export class Interpreter {
       case 'execute': {
         const statement = this.#bind(request.statement);
         if (statement instanceof Failure) return statement;
-        if (closesNext && turnsKeysOff(statement.sql)) return foreignKeysOffIneffective;
-        return resultField(withWantedRows(await stream.execute(statement), request.statement));
+        if (closesNext && disablesForeignKeys(statement.sql)) return foreignKeysOffIneffective;
+        return resultField(applyWantRows(await stream.execute(statement), request.statement));
       }
       case 'batch': {
-        const results = await this.#batch(request.steps, closesNext);
+        const results = await this.#runBatch(request.steps, closesNext);
         return resultField(results instanceof Failure ? results : batchResult(results));
       }
       case 'sequence':
-        return (await this.#sequence(request.sql, closesNext)) ?? '';
+        return (await this.#runSequence(request.sql, closesNext)) ?? '';
       case 'describe': {
         const sql = this.#parseOne(request.sql);
         if (sql instanceof Failure) return sql;
@@ -114,39 +114,47 @@ export class Interpreter {
     }
   }
 
-  async #batch(sent: readonly BatchStep[], closesNext: boolean): Promise<StepResults | Failure> {
+  async #runBatch(
+    batchSteps: readonly BatchStep[],
+    closesNext: boolean,
+  ): Promise<StepResults | Failure> {
     const stream = this.#stream;
-    const steps = sent.map(({ condition, statement }) => ({
+    const steps = batchSteps.map(({ condition, statement }) => ({
       condition,
       statement: this.#bind(statement),
     }));
     // If only this step failed, a migration would continue with foreign keys on.
-    const needsKeysOff = steps.some((step) => turnsKeysOff(sqlOf(step)));
-    const denial = needsKeysOff ? this.#client.checkKeysOff() : undefined;
+    const needsForeignKeysOff = steps.some((step) => disablesForeignKeys(sqlOf(step)));
+    const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
-    if (closesNext && turnsKeysOff(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
+    if (closesNext && disablesForeignKeys(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
     const results: (Result | undefined)[] = [];
     for (let step = steps[0]; step !== undefined; step = steps[results.length]) {
       const { condition, statement } = step;
-      if (condition !== undefined && !this.#holds(condition, results)) results.push(undefined);
+      if (condition !== undefined && !this.#evaluate(condition, results)) results.push(undefined);
       else if (statement instanceof Failure) results.push(statement);
       else {
-        const whole = stream.isAutocommit ? wholeTransactionAt(steps, results.length) : undefined;
-        if (whole === undefined) results.push(await stream.execute(statement));
-        else for (const result of await this.#runWhole(whole)) results.push(result);
+        const transaction = stream.isAutocommit
+          ? batchTransactionAt(steps, results.length)
+          : undefined;
+        if (transaction === undefined) results.push(await stream.execute(statement));
+        else
+          for (const result of await this.#runBatchTransaction(transaction)) results.push(result);
       }
     }
-    return sent.map(({ statement }, at) => results[at] && withWantedRows(results[at], statement));
+    return batchSteps.map(
+      ({ statement }, at) => results[at] && applyWantRows(results[at], statement),
+    );
   }
 
   /** Returns the results from BEGIN to ROLLBACK. */
-  async #runWhole({ statements, readOnly }: WholeTransaction): Promise<StepResults> {
-    const unbound = statements.find((statement) => statement instanceof Failure);
+  async #runBatchTransaction({ statements, readOnly }: BatchTransaction): Promise<StepResults> {
+    const bindFailure = statements.find((statement) => statement instanceof Failure);
     const bound = statements.filter((statement) => 'sql' in statement);
     const results: (Result | undefined)[] =
-      unbound === undefined
+      bindFailure === undefined
         ? [...(await this.#stream.executeAtomically(bound, readOnly))]
-        : [unbound];
+        : [bindFailure];
     const rollback =
       results.length > 1 && results.at(-1) instanceof Failure ? emptyResult : undefined;
     while (results.length < statements.length + 2) results.push(undefined);
@@ -154,18 +162,18 @@ export class Interpreter {
     return results;
   }
 
-  #holds(condition: Condition, results: StepResults): boolean {
+  #evaluate(condition: Condition, results: StepResults): boolean {
     switch (condition.type) {
       case 'ok':
         return typeof results[condition.step] === 'string';
       case 'error':
         return results[condition.step] instanceof Failure;
       case 'not':
-        return !this.#holds(condition.cond, results);
+        return !this.#evaluate(condition.cond, results);
       case 'and':
-        return condition.conds.every((inner) => this.#holds(inner, results));
+        return condition.conds.every((inner) => this.#evaluate(inner, results));
       case 'or':
-        return condition.conds.some((inner) => this.#holds(inner, results));
+        return condition.conds.some((inner) => this.#evaluate(inner, results));
       case 'is_autocommit':
         return this.#stream.isAutocommit;
       default:
@@ -174,13 +182,13 @@ export class Interpreter {
   }
 
   /** Stops at the first error, like sqlite3_exec(). */
-  async #sequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
+  async #runSequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
     const statements = this.#parse(source);
     if (statements instanceof Failure) return statements;
-    if (closesNext && turnsKeysOff(statements.at(-1))) return foreignKeysOffIneffective;
+    if (closesNext && disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
     const isSelfContained = closesNext && this.#stream.isAutocommit;
-    const whole = isSelfContained ? withScriptJoined(statements) : undefined;
-    for (const sql of whole ?? withWritesJoined(statements)) {
+    const script = isSelfContained ? withScriptJoined(statements) : undefined;
+    for (const sql of script ?? withWritesJoined(statements)) {
       const result = await this.#stream.execute({ sql, args: [] });
       if (result instanceof Failure) return result;
     }
@@ -188,13 +196,13 @@ export class Interpreter {
   }
 
   #parse(source: SqlSource): readonly Sql[] | Failure {
-    if (this.#statements > statementsMax) return tooManyStatements;
+    if (this.#statementCount > statementsMax) return tooManyStatements;
     const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
     if (text instanceof Failure) return text;
-    const statements = this.#parsed.get(text) ?? statementsIn(text);
+    const statements = this.#parsed.get(text) ?? splitSql(text);
     this.#parsed.set(text, statements);
-    this.#statements += statements.length;
-    return this.#statements > statementsMax ? tooManyStatements : statements;
+    this.#statementCount += statements.length;
+    return this.#statementCount > statementsMax ? tooManyStatements : statements;
   }
 
   #parseOne(source: SqlSource): Sql | Failure {
@@ -216,7 +224,10 @@ export class Interpreter {
     const byName = new Map(namedArgs);
     const values: Value[] = [];
     for (const [at, name] of this.#parametersOf(sql).entries()) {
-      const key = name === null ? undefined : [name, name.slice(1)].find((one) => byName.has(one));
+      const key =
+        name === null
+          ? undefined
+          : [name, name.slice(1)].find((candidate) => byName.has(candidate));
       const value = key === undefined ? args[at] : byName.get(key);
       if (value === undefined)
         return new Failure('ARGS_INVALID', `Parameter ${at + 1} has no value`);
@@ -246,7 +257,7 @@ const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {
   );
 };
 
-const turnsKeysOff = (sql: Sql | undefined): boolean =>
+const disablesForeignKeys = (sql: Sql | undefined): boolean =>
   sql?.kind === 'setting' && sql.name === 'foreign_keys' && sql.isOn === false;
 
 const sqlOf = (step: BoundStep | undefined): Sql | undefined =>
@@ -261,7 +272,7 @@ const withWritesJoined = (statements: readonly Sql[]): readonly Sql[] => {
       last.push(sql);
     else groups.push([sql]);
   }
-  return groups.flatMap((group) => (group.length > 1 ? joined(group) : group));
+  return groups.flatMap((group) => (group.length > 1 ? joinStatements(group) : group));
 };
 
 /**
@@ -276,15 +287,15 @@ const withScriptJoined = (statements: readonly Sql[]): readonly Sql[] | undefine
     (sql.kind === 'begin' && sql.readOnly) ||
     (sql.kind === 'setting' && sql.name === 'foreign_keys');
   const start = statements.findIndex(hasEffect);
-  const found = statements.findIndex((sql, at) => at >= start && needsStream(sql));
-  const end = found < 0 ? statements.length : found;
+  const boundary = statements.findIndex((sql, at) => at >= start && needsStream(sql));
+  const end = boundary < 0 ? statements.length : boundary;
   const body = statements.slice(start, end);
   const rest = statements.slice(end);
   if (!body.some(({ kind }) => kind === 'write') || rest.some(hasEffect)) return undefined;
-  return [...statements.slice(0, start), joined(body), ...rest];
+  return [...statements.slice(0, start), joinStatements(body), ...rest];
 };
 
-interface WholeTransaction {
+interface BatchTransaction {
   /** The statements between BEGIN and COMMIT. */
   readonly statements: readonly (BoundSql | Failure)[];
   readonly readOnly: boolean;
@@ -294,18 +305,18 @@ interface WholeTransaction {
  * Recognizes what clients send for `batch()` and `migrate()`: BEGIN, then statements and COMMIT,
  * each if the step before it succeeded, then ROLLBACK unless COMMIT succeeded.
  */
-const wholeTransactionAt = (
+const batchTransactionAt = (
   steps: readonly BoundStep[],
   first: number,
-): WholeTransaction | undefined => {
+): BatchTransaction | undefined => {
   const begin = sqlOf(steps[first]);
   if (begin?.kind !== 'begin') return undefined;
   for (let at = first + 1; requiresSuccessOf(at - 1, steps[at]?.condition); at++) {
     const kind = sqlOf(steps[at])?.kind;
     if (kind === undefined || kind === 'read' || kind === 'write' || kind === 'setting') continue;
-    const unless = steps[at + 1]?.condition;
+    const rollbackCondition = steps[at + 1]?.condition;
     if (kind !== 'commit' || sqlOf(steps[at + 1])?.kind !== 'rollback') break;
-    if (unless?.type !== 'not' || !requiresSuccessOf(at, unless.cond)) break;
+    if (rollbackCondition?.type !== 'not' || !requiresSuccessOf(at, rollbackCondition.cond)) break;
     const statements = steps.slice(first + 1, at).map(({ statement }) => statement);
     return { statements, readOnly: begin.readOnly };
   }
@@ -332,7 +343,7 @@ const batchResult = (results: StepResults): string => {
 };
 
 /** Cuts a StmtResult at its keys. They cannot occur inside a string, where quotes are escaped. */
-const partsOf = (result: string): { cols: string; rows: string; counts: string } => {
+const splitResult = (result: string): { cols: string; rows: string; counts: string } => {
   const rowsKey = ',"rows":[';
   const start = result.indexOf(rowsKey);
   const end = result.lastIndexOf('],"affected_row_count":');
@@ -343,9 +354,9 @@ const partsOf = (result: string): { cols: string; rows: string; counts: string }
   };
 };
 
-const withWantedRows = (result: Result, { wantRows }: HranaStatement): Result => {
+const applyWantRows = (result: Result, { wantRows }: HranaStatement): Result => {
   if (wantRows || result instanceof Failure) return result;
-  const { cols, counts } = partsOf(result);
+  const { cols, counts } = splitResult(result);
   return `{${cols},"rows":[],${counts}}`;
 };
 
@@ -353,8 +364,8 @@ const cursorEntries = (result: Result | undefined, step: number): string => {
   if (result === undefined) return '';
   if (result instanceof Failure)
     return `${JSON.stringify({ type: 'step_error', step, error: result })}\n`;
-  const { cols, rows, counts } = partsOf(result);
-  const eachRow = rows === '' ? [] : rows.split(/,(?=\[\{"type":)/);
-  const lines = eachRow.map((row) => `{"type":"row","row":${row}}\n`).join('');
+  const { cols, rows, counts } = splitResult(result);
+  const rowTexts = rows === '' ? [] : rows.split(/,(?=\[\{"type":)/);
+  const lines = rowTexts.map((row) => `{"type":"row","row":${row}}\n`).join('');
   return `{"type":"step_begin","step":${step},${cols}}\n${lines}{"type":"step_end",${counts}}\n`;
 };

@@ -55,32 +55,32 @@ export type Result = string | Failure;
 export const emptyResult = '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}';
 
 /** Parses the body of a pipeline. @throws CodedError `bad_request` */
-export const pipelineFrom = (
+export const parsePipeline = (
   body: Buffer,
 ): { readonly baton: string | null; readonly requests: readonly StreamRequest[] } => {
-  const { baton, requests } = jsonFrom(body);
+  const { baton, requests } = parseJson(body);
   return {
-    baton: batonFrom(baton),
-    requests: arrayFrom(requests, 'requests', statementsMax).map(requestFrom),
+    baton: parseBaton(baton),
+    requests: requireArray(requests, 'requests', statementsMax).map(parseRequest),
   };
 };
 
 /** Parses the body of a cursor request. @throws CodedError `bad_request` */
-export const cursorFrom = (
+export const parseCursor = (
   body: Buffer,
 ): { readonly baton: string | null; readonly steps: readonly BatchStep[] } => {
-  const { baton, batch } = jsonFrom(body);
-  return { baton: batonFrom(baton), steps: stepsFrom(batch) };
+  const { baton, batch } = parseJson(body);
+  return { baton: parseBaton(baton), steps: parseSteps(batch) };
 };
 
 type JsonObject = Readonly<Record<string, unknown>>;
 
-const malformed = (what: string, expected: string): CodedError =>
-  new CodedError('bad_request', `Malformed Hrana request: ${what} must be ${expected}`);
+const malformed = (subject: string, expected: string): CodedError =>
+  new CodedError('bad_request', `Malformed Hrana request: ${subject} must be ${expected}`);
 
 const tooDeep = `nested at most ${jsonDepthMax} deep`;
 
-const jsonFrom = (body: Buffer): JsonObject => {
+const parseJson = (body: Buffer): JsonObject => {
   if (!isUtf8(body)) throw malformed('the body', 'UTF-8');
   if (isTooDeep(body, jsonDepthMax)) throw malformed('the body', tooDeep);
   let json: unknown;
@@ -89,52 +89,52 @@ const jsonFrom = (body: Buffer): JsonObject => {
   } catch {
     throw malformed('the body', 'JSON');
   }
-  return objectFrom(json, 'the body');
+  return requireObject(json, 'the body');
 };
 
 const isAbsent = (json: unknown): boolean => json === undefined || json === null;
 
-const objectFrom = (json: unknown, what: string): JsonObject => {
+const requireObject = (json: unknown, subject: string): JsonObject => {
   if (typeof json === 'object' && json !== null && !Array.isArray(json)) return json as JsonObject;
-  throw malformed(what, 'an object');
+  throw malformed(subject, 'an object');
 };
 
-const arrayFrom = (json: unknown, what: string, lengthMax: number): readonly unknown[] => {
+const requireArray = (json: unknown, subject: string, lengthMax: number): readonly unknown[] => {
   if (Array.isArray(json) && json.length <= lengthMax) return json;
-  throw malformed(what, `an array of at most ${lengthMax} elements`);
+  throw malformed(subject, `an array of at most ${lengthMax} elements`);
 };
 
-const stringFrom = (json: unknown, what: string): string => {
+const requireString = (json: unknown, subject: string): string => {
   if (typeof json === 'string' && json.isWellFormed()) return json;
-  throw malformed(what, 'a string of valid Unicode');
+  throw malformed(subject, 'a string of valid Unicode');
 };
 
-const int32From = (json: unknown, what: string): number => {
+const requireInt32 = (json: unknown, subject: string): number => {
   if (typeof json === 'number' && json === (json | 0)) return json;
-  throw malformed(what, 'a 32-bit integer');
+  throw malformed(subject, 'a 32-bit integer');
 };
 
-const batonFrom = (json: unknown): string | null =>
-  isAbsent(json) ? null : stringFrom(json, 'baton');
+const parseBaton = (json: unknown): string | null =>
+  isAbsent(json) ? null : requireString(json, 'baton');
 
-const requestFrom = (json: unknown): StreamRequest => {
-  const request = objectFrom(json, 'a request');
+const parseRequest = (json: unknown): StreamRequest => {
+  const request = requireObject(json, 'a request');
   const { type, stmt, batch, sql, sql_id: id } = request;
   switch (type) {
     case 'close':
     case 'get_autocommit':
       return { type };
     case 'execute':
-      return { type, statement: statementFrom(stmt) };
+      return { type, statement: parseStatement(stmt) };
     case 'batch':
-      return { type, steps: stepsFrom(batch) };
+      return { type, steps: parseSteps(batch) };
     case 'sequence':
     case 'describe':
-      return { type, sql: sourceFrom(request) };
+      return { type, sql: parseSqlSource(request) };
     case 'store_sql':
-      return { type, id: int32From(id, 'sql_id'), sql: stringFrom(sql, 'sql') };
+      return { type, id: requireInt32(id, 'sql_id'), sql: requireString(sql, 'sql') };
     case 'close_sql':
-      return { type, id: int32From(id, 'sql_id') };
+      return { type, id: requireInt32(id, 'sql_id') };
     default:
       throw malformed(
         'the type of a request',
@@ -143,84 +143,87 @@ const requestFrom = (json: unknown): StreamRequest => {
   }
 };
 
-const sourceFrom = ({ sql, sql_id: id }: JsonObject): SqlSource => {
+const parseSqlSource = ({ sql, sql_id: id }: JsonObject): SqlSource => {
   if (isAbsent(sql) === isAbsent(id)) throw malformed('exactly one of sql and sql_id', 'given');
-  return isAbsent(id) ? stringFrom(sql, 'sql') : int32From(id, 'sql_id');
+  return isAbsent(id) ? requireString(sql, 'sql') : requireInt32(id, 'sql_id');
 };
 
-const statementFrom = (json: unknown): HranaStatement => {
-  const statement = objectFrom(json, 'stmt');
+const parseStatement = (json: unknown): HranaStatement => {
+  const statement = requireObject(json, 'stmt');
   const { args, named_args: namedArgs, want_rows: wantRows } = statement;
   return {
-    sql: sourceFrom(statement),
-    args: arrayFrom(args ?? [], 'args', parametersMax).map(valueFrom),
-    namedArgs: arrayFrom(namedArgs ?? [], 'named_args', parametersMax).map((argument) => {
-      const { name, value } = objectFrom(argument, 'a named argument');
-      return [stringFrom(name, 'the name of an argument'), valueFrom(value)];
+    sql: parseSqlSource(statement),
+    args: requireArray(args ?? [], 'args', parametersMax).map(parseValue),
+    namedArgs: requireArray(namedArgs ?? [], 'named_args', parametersMax).map((argument) => {
+      const { name, value } = requireObject(argument, 'a named argument');
+      return [requireString(name, 'the name of an argument'), parseValue(value)];
     }),
     wantRows: wantRows !== false,
   };
 };
 
-const valueFrom = (json: unknown): Value => {
-  const { type, value, base64 } = objectFrom(json, 'a value');
+const parseValue = (json: unknown): Value => {
+  const { type, value, base64 } = requireObject(json, 'a value');
   switch (type) {
     case 'null':
       return null;
     case 'text':
-      return stringFrom(value, 'a text');
+      return requireString(value, 'a text');
     case 'integer':
-      return integerFrom(value);
+      return parseInteger(value);
     case 'float':
       if (typeof value === 'number') return value;
       throw malformed('a float', 'a number');
     case 'blob':
       // The Go client omits an empty string.
-      return blobFrom(stringFrom(base64 ?? (isAbsent(value) ? '' : null), 'the base64 of a blob'));
+      return parseBlob(
+        requireString(base64 ?? (isAbsent(value) ? '' : null), 'the base64 of a blob'),
+      );
     default:
       throw malformed('the type of a value', 'null, integer, float, text or blob');
   }
 };
 
-const integerFrom = (json: unknown): bigint => {
+const parseInteger = (json: unknown): bigint => {
   const integer = typeof json === 'string' && /^-?\d{1,19}$/.test(json) ? BigInt(json) : undefined;
   if (integer !== undefined && integer === BigInt.asIntN(64, integer)) return integer;
   throw malformed('an integer', 'a decimal string within 64 bits');
 };
 
 /** Padding is optional. Node's decoder would silently skip invalid characters. */
-const blobFrom = (base64: string): Buffer => {
+const parseBlob = (base64: string): Buffer => {
   const unpadded = base64.replace(/={1,2}$/, '');
   if (/[^A-Za-z\d+/]/.test(unpadded) || unpadded.length % 4 === 1)
     throw malformed('a blob', 'base64');
   return Buffer.from(unpadded, 'base64');
 };
 
-const stepsFrom = (batch: unknown): readonly BatchStep[] =>
-  arrayFrom(objectFrom(batch, 'batch')['steps'], 'steps', statementsMax).map((step, at) => {
-    const { condition, stmt } = objectFrom(step, 'a step');
+const parseSteps = (batch: unknown): readonly BatchStep[] =>
+  requireArray(requireObject(batch, 'batch')['steps'], 'steps', statementsMax).map((step, at) => {
+    const { condition, stmt } = requireObject(step, 'a step');
     return {
-      condition: isAbsent(condition) ? undefined : conditionFrom(condition, at, 1),
-      statement: statementFrom(stmt),
+      condition: isAbsent(condition) ? undefined : parseCondition(condition, at, 1),
+      statement: parseStatement(stmt),
     };
   });
 
-const conditionFrom = (json: unknown, ownStep: number, depth: number): Condition => {
+const parseCondition = (json: unknown, currentStep: number, depth: number): Condition => {
   if (depth > jsonDepthMax) throw malformed('a condition', tooDeep);
-  const { type, step, cond, conds } = objectFrom(json, 'a condition');
-  const nested = (inner: unknown): Condition => conditionFrom(inner, ownStep, depth + 1);
+  const { type, step, cond, conds } = requireObject(json, 'a condition');
+  const parseNested = (inner: unknown): Condition => parseCondition(inner, currentStep, depth + 1);
   switch (type) {
     case 'ok':
     case 'error': {
-      const earlier = int32From(step, 'the step of a condition');
-      if (earlier >= 0 && earlier < ownStep) return { type, step: earlier };
+      const referencedStep = requireInt32(step, 'the step of a condition');
+      if (referencedStep >= 0 && referencedStep < currentStep)
+        return { type, step: referencedStep };
       throw malformed('the step of a condition', 'an earlier one');
     }
     case 'not':
-      return { type, cond: nested(cond) };
+      return { type, cond: parseNested(cond) };
     case 'and':
     case 'or':
-      return { type, conds: arrayFrom(conds, 'conds', statementsMax).map(nested) };
+      return { type, conds: requireArray(conds, 'conds', statementsMax).map(parseNested) };
     case 'is_autocommit':
       return { type };
     default:

@@ -7,7 +7,7 @@ import { prepareError } from '#http/plugins/errors.ts';
 import { resultBytesInFlightMax } from '#limits.ts';
 import { DataClient } from './data-client.ts';
 import { Interpreter, isFinalRollback } from './interpreter.ts';
-import { cursorFrom, Failure, pipelineFrom } from './messages.ts';
+import { Failure, parseCursor, parsePipeline } from './messages.ts';
 import { Stream } from './stream.ts';
 
 /** Writes and transactions need further permissions, which the stream checks per statement. */
@@ -59,7 +59,7 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
     );
 
     app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, (request, reply) => {
-      const { baton, requests } = pipelineFrom(bodyOf(request));
+      const { baton, requests } = parsePipeline(bodyOf(request));
       return serve(
         reply,
         budget,
@@ -72,7 +72,7 @@ export const hranaRoutes = async (app: FastifyInstance): Promise<void> => {
   }
 
   app.post('/v3/cursor', { config, schema: cursorSchema }, (request, reply) => {
-    const { baton, steps } = cursorFrom(bodyOf(request));
+    const { baton, steps } = parseCursor(bodyOf(request));
     return serve(reply, budget, { baton, mayBeExpired: false }, async (interpreter) => {
       return `}\n${await interpreter.runCursor(steps)}`;
     });

@@ -9,7 +9,7 @@ import { keywordOf, type Token, tokenFrom } from '#sql/tokenizer.ts';
 /** One statement, by what a stream does with it. */
 export type Sql = {
   readonly text: string;
-  /** The statements of a text that was `joined`. */
+  /** The statements of a text that `joinStatements` built. */
   readonly parts?: readonly Sql[];
 } & (
   | { readonly kind: 'read' | 'write' | 'savepoint' | 'commit' | 'rollback' | 'malformed' }
@@ -27,7 +27,7 @@ const tokensMax = 20_000;
 const commonVerb = /^\s*(?:(select)|insert|update|delete)\s/i;
 
 /** Splits a text into its statements. It stops after one more than `statementsMax`. */
-export const statementsIn = (text: string): readonly Sql[] => {
+export const splitSql = (text: string): readonly Sql[] => {
   const common = text.includes(';') ? null : commonVerb.exec(text);
   if (common !== null) return [{ kind: common[1] === undefined ? 'write' : 'read', text }];
   const statements: Sql[] = [];
@@ -37,16 +37,16 @@ export const statementsIn = (text: string): readonly Sql[] => {
     if (tokens.length === tokensMax) tokens.splice(-3, 1);
     tokens.push(token);
     if (!endsStatement(text, tokens, 0, tokens.length - 1)) continue;
-    if (tokens.length > 1) statements.push(statementOf(text, tokens.slice(0, -1)));
+    if (tokens.length > 1) statements.push(classifyStatement(text, tokens.slice(0, -1)));
     tokens = [];
     if (statements.length > statementsMax) break;
   }
-  if (tokens.length > 0) statements.push(statementOf(text, tokens));
+  if (tokens.length > 0) statements.push(classifyStatement(text, tokens));
   return statements;
 };
 
 /** Makes one write of several statements, which then share a log entry and a connection. */
-export const joined = (parts: readonly Sql[]): Sql => ({
+export const joinStatements = (parts: readonly Sql[]): Sql => ({
   kind: 'write',
   text: parts.map(({ text }) => text).join(';\n'),
   parts,
@@ -84,10 +84,10 @@ export function* tokensIn(text: string): Generator<Token> {
   }
 }
 
-const statementOf = (whole: string, tokensInWhole: readonly Token[]): Sql => {
-  const offset = tokensInWhole[0]?.start ?? 0;
-  const text = whole.slice(offset, tokensInWhole.at(-1)?.end);
-  const tokens = tokensInWhole.map(({ kind, start, end }) => ({
+const classifyStatement = (script: string, scriptTokens: readonly Token[]): Sql => {
+  const offset = scriptTokens[0]?.start ?? 0;
+  const text = script.slice(offset, scriptTokens.at(-1)?.end);
+  const tokens = scriptTokens.map(({ kind, start, end }) => ({
     kind,
     start: start - offset,
     end: end - offset,
@@ -110,14 +110,18 @@ const beginSyntax =
 const endSyntax = /^(?:COMMIT|END|ROLLBACK)(?: TRANSACTION(?: \S*)?)?$/;
 
 const transactionControlOf = (text: string, tokens: readonly Token[]): Sql => {
-  const words = tokens.map((token) => keywordOf(text, token));
-  const [verb] = words;
-  if (verb === 'SAVEPOINT' || verb === 'RELEASE' || (verb === 'ROLLBACK' && words.includes('TO'))) {
+  const keywords = tokens.map((token) => keywordOf(text, token));
+  const [verb] = keywords;
+  if (
+    verb === 'SAVEPOINT' ||
+    verb === 'RELEASE' ||
+    (verb === 'ROLLBACK' && keywords.includes('TO'))
+  ) {
     return { kind: 'savepoint', text };
   }
-  const phrase = words.join(' ');
+  const phrase = keywords.join(' ');
   if (beginSyntax.test(phrase))
-    return { kind: 'begin', text, readOnly: words.includes('READONLY') };
+    return { kind: 'begin', text, readOnly: keywords.includes('READONLY') };
   if (!endSyntax.test(phrase)) return { kind: 'malformed', text };
   return { kind: verb === 'ROLLBACK' ? 'rollback' : 'commit', text };
 };

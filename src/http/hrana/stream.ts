@@ -1,4 +1,4 @@
-// A Hrana stream: what the client takes for a SQLite connection. It has stored SQL texts, a few
+// A Hrana stream: the protocol's version of a SQLite connection. It has stored SQL texts, a few
 // pragmas and at most one transaction. Between HTTP requests the leader keeps that state, under a
 // random baton that serves one user once. See docs/guides/orms.md.
 import { randomUUID } from 'node:crypto';
@@ -62,15 +62,15 @@ const commitRetryMsMax = 20_000;
 
 const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', message);
 const syntaxError = (sql: Sql): Failure => sqlError(`syntax error in ${firstKeyword(sql)}`);
-const readOnly = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
-const keyViolated = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
+const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
+const foreignKeyViolation = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
 const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
 const tooLarge = new Failure('RESPONSE_TOO_LARGE', 'The results are too large; select fewer rows');
 const bareSavepoint = sqlError('savepoints need a transaction here; send BEGIN first');
 
 export class Stream {
   readonly #client: DataClient;
-  readonly #stored: Map<number, string>;
+  readonly #storedTexts: Map<number, string>;
   /** The request-scoped pragmas that are on. */
   readonly #pragmas: Set<string>;
   #transaction: Transaction | undefined;
@@ -78,18 +78,18 @@ export class Stream {
    * Why the transaction was lost, or could not begin. Statements fail with this until ROLLBACK.
    * Otherwise those that the client meant for the transaction would commit one by one.
    */
-  #aborted: Failure | undefined;
+  #abortReason: Failure | undefined;
   #counters: Counters;
   #isClosed = false;
 
   private constructor(client: DataClient, saved: SavedStream) {
     const { stored, pragmas, counters, transaction, aborted } = saved;
     this.#client = client;
-    this.#stored = new Map(stored);
+    this.#storedTexts = new Map(stored);
     this.#pragmas = new Set(pragmas);
     this.#counters = counters;
     this.#transaction = transaction;
-    this.#aborted = aborted && new Failure(aborted.code, aborted.message);
+    this.#abortReason = aborted && new Failure(aborted.code, aborted.message);
   }
 
   /**
@@ -118,7 +118,7 @@ export class Stream {
     if (reply.json === '') return undefined;
     const stream = new Stream(client, JSON.parse(reply.json) as SavedStream);
     // The user may have been given table rules since it turned foreign keys off.
-    return stream.#foreignKeys || client.checkKeysOff() === undefined ? stream : undefined;
+    return stream.#foreignKeys || client.checkForeignKeysOff() === undefined ? stream : undefined;
   }
 
   /** Stands in for a stream that has expired. Nothing succeeds on it before ROLLBACK. */
@@ -135,15 +135,15 @@ export class Stream {
       return null;
     }
     const hasInitialPragmas = this.#foreignKeys && this.#pragmas.size === 1;
-    if (this.isAutocommit && this.#stored.size === 0 && hasInitialPragmas)
+    if (this.isAutocommit && this.#storedTexts.size === 0 && hasInitialPragmas)
       return statelessBatonOf(this.#counters);
     const saved: SavedStream = {
-      stored: [...this.#stored],
+      stored: [...this.#storedTexts],
       pragmas: [...this.#pragmas],
       counters: this.#counters,
       transaction: this.#transaction,
       // By its next request the client knows that BEGIN failed.
-      aborted: this.isAutocommit ? undefined : this.#aborted,
+      aborted: this.isAutocommit ? undefined : this.#abortReason,
     };
     const baton = randomUUID();
     const args = [baton, JSON.stringify(saved)];
@@ -171,33 +171,35 @@ export class Stream {
   }
 
   get isAborted(): boolean {
-    return this.#aborted !== undefined;
+    return this.#abortReason !== undefined;
   }
 
   storedSql(id: number): string | Failure {
-    return this.#stored.get(id) ?? new Failure('SQL_NOT_FOUND', `No SQL text has the id ${id}`);
+    return (
+      this.#storedTexts.get(id) ?? new Failure('SQL_NOT_FOUND', `No SQL text has the id ${id}`)
+    );
   }
 
   storeSql(id: number, text: string): Failure | undefined {
-    if (this.#stored.has(id)) return new Failure('SQL_EXISTS', `The SQL id ${id} is in use`);
+    if (this.#storedTexts.has(id)) return new Failure('SQL_EXISTS', `The SQL id ${id} is in use`);
     let characters = text.length;
-    for (const other of this.#stored.values()) characters += other.length;
-    if (this.#stored.size >= storedTextsMax || characters > storedCharactersMax) {
+    for (const other of this.#storedTexts.values()) characters += other.length;
+    if (this.#storedTexts.size >= storedTextsMax || characters > storedCharactersMax) {
       const limits = `${storedTextsMax} SQL texts and ${storedCharactersMax} characters`;
       return new Failure('SQL_STORE_TOO_MANY', `A stream stores at most ${limits}; send close_sql`);
     }
-    this.#stored.set(id, text);
+    this.#storedTexts.set(id, text);
     return undefined;
   }
 
   closeSql(id: number): void {
-    this.#stored.delete(id);
+    this.#storedTexts.delete(id);
   }
 
   /** Runs one statement. */
   async execute(statement: BoundSql): Promise<Result> {
     const { sql } = statement;
-    const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#aborted);
+    const failure = this.closedError ?? (sql.kind === 'rollback' ? undefined : this.#abortReason);
     if (failure !== undefined) return failure;
     switch (sql.kind) {
       case 'begin':
@@ -214,7 +216,7 @@ export class Stream {
       case 'savepoint':
         return this.isAutocommit ? bareSavepoint : this.#runOne(statement);
       case 'write':
-        return this.#transaction?.readOnly === true ? readOnly : this.#runOne(statement);
+        return this.#transaction?.readOnly === true ? readOnlyViolation : this.#runOne(statement);
       case 'read':
         return this.#runOne(statement);
       default:
@@ -230,19 +232,22 @@ export class Stream {
     statements: readonly BoundSql[],
     isReadOnly: boolean,
   ): Promise<readonly Result[]> {
-    const failure = this.closedError ?? this.#aborted;
+    const failure = this.closedError ?? this.#abortReason;
     if (failure !== undefined) return [failure];
-    if (isReadOnly && statements.some(({ sql }) => sql.kind === 'write')) return [readOnly];
+    if (isReadOnly && statements.some(({ sql }) => sql.kind === 'write'))
+      return [readOnlyViolation];
     const results = await this.#runAutocommit(statements, true);
     // The writer discards the results when a deferred key fails the commit.
-    if (results === keyViolated)
+    if (results === foreignKeyViolation)
       return [emptyResult, ...statements.map(() => emptyResult), results];
     if (results instanceof Failure) return [results];
     // A statement whose rows cannot be delivered has succeeded, and so has the commit.
-    const failed = results.findIndex((one) => one instanceof Failure && one.code !== tooLarge.code);
-    return failed < 0
+    const failedIndex = results.findIndex(
+      (result) => result instanceof Failure && result.code !== tooLarge.code,
+    );
+    return failedIndex < 0
       ? [emptyResult, ...results, emptyResult]
-      : [emptyResult, ...results.slice(0, failed + 1)];
+      : [emptyResult, ...results.slice(0, failedIndex + 1)];
   }
 
   /** Returns a DescribeResult. */
@@ -267,11 +272,11 @@ export class Stream {
       const result = await this.execute({ sql, args: [] });
       return result instanceof Failure ? result : (JSON.parse(result) as { cols: unknown[] }).cols;
     }
-    const failure = this.#aborted ?? (reads ? undefined : this.#client.check('execute'));
+    const failure = this.#abortReason ?? (reads ? undefined : this.#client.check('execute'));
     if (failure !== undefined) return failure;
     const reply = await this.#send('describe', [{ text: sql.text, args: [] }]);
     if (reply.kind === 'refused')
-      return this.isAutocommit ? failureOf(reply) : this.#stepRefused(reply);
+      return this.isAutocommit ? failureOf(reply) : this.#handleStepRefusal(reply);
     const columns = JSON.parse(reply.json) as readonly unknown[] | string;
     return typeof columns === 'string' ? sqlError(columns) : columns;
   }
@@ -281,7 +286,8 @@ export class Stream {
   }
 
   #setPragma(name: string, isOn: boolean): Result {
-    const denial = name === 'foreign_keys' && !isOn ? this.#client.checkKeysOff() : undefined;
+    const denial =
+      name === 'foreign_keys' && !isOn ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
     if (isOn) this.#pragmas.add(name);
     else this.#pragmas.delete(name);
@@ -322,18 +328,22 @@ export class Stream {
     const pragmas = writes ? this.#pragmaStatements() : [];
     // A batch can name one large stored text many times.
     const texts = new Map<Sql, string>();
-    const own = statements.map(({ sql, args }) => {
+    const translatedStatements = statements.map(({ sql, args }) => {
       const text = texts.get(sql) ?? this.#translate(sql, statements.length === 1);
       if (sql.kind !== 'setting') texts.set(sql, text);
       return { text, args };
     });
-    const reply = await this.#send(writes ? 'request' : 'query', pragmas.concat(own), atomic);
+    const reply = await this.#send(
+      writes ? 'request' : 'query',
+      pragmas.concat(translatedStatements),
+      atomic,
+    );
     if (writes || atomic) this.#endTransaction();
     if (reply.kind === 'refused') {
       return writes && reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : failureOf(reply);
     }
-    if (reply.error === keyViolated.message) return keyViolated;
-    const results = this.#resultsFrom(reply.json, writes).slice(pragmas.length);
+    if (reply.error === foreignKeyViolation.message) return foreignKeyViolation;
+    const results = this.#parseResults(reply.json, writes).slice(pragmas.length);
     this.#updateCounters(statements, results);
     if (reply.error === '') return results;
     // A script that fails inside its transaction also leaves that unfinished.
@@ -346,8 +356,8 @@ export class Stream {
     const reply = await this.#send('transaction-run', [
       { text: this.#translate(sql, false), args },
     ]);
-    if (reply.kind === 'refused') return this.#stepRefused(reply);
-    const results = this.#resultsFrom(reply.json, sql.kind === 'write');
+    if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
+    const results = this.#parseResults(reply.json, sql.kind === 'write');
     this.#updateCounters([{ sql, args }], results);
     return results;
   }
@@ -360,7 +370,7 @@ export class Stream {
   }
 
   /** See db/sqlite/hrana-results.ts for the format. */
-  #resultsFrom(json: string, writes: boolean): readonly Result[] {
+  #parseResults(json: string, writes: boolean): readonly Result[] {
     if (json === '') return [];
     const note = writes ? '; the statement was executed, and this error undoes nothing' : '';
     return json
@@ -396,8 +406,8 @@ export class Stream {
     }
     const { id } = JSON.parse(reply.json) as { readonly id: string };
     this.#transaction = { id, readOnly: isReadOnly };
-    const configured = await this.#send('transaction-run', this.#pragmaStatements());
-    return configured.kind === 'refused' ? this.#abort(lostBy(configured)) : emptyResult;
+    const pragmaReply = await this.#send('transaction-run', this.#pragmaStatements());
+    return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyResult;
   }
 
   async #commit(): Promise<Result> {
@@ -406,20 +416,20 @@ export class Stream {
     if (denial !== undefined) return denial;
     let reply = await this.#send('transaction-commit');
     if (reply.kind === 'refused' && reply.applied !== 'no') {
-      const outcome = await this.#learnOutcome();
+      const outcome = await this.#retryCommit();
       if (outcome === undefined) return this.#outcomeUnknown(reply);
       reply = outcome;
     }
     if (reply.kind === 'refused') {
-      const failure = this.#abort(lostBy(reply));
-      return reply.message.endsWith(keyViolated.message) ? keyViolated : failure;
+      const failure = this.#abort(transactionLost(reply));
+      return reply.message.endsWith(foreignKeyViolation.message) ? foreignKeyViolation : failure;
     }
     this.#endTransaction();
     return emptyResult;
   }
 
   /** A commit may be repeated. Refusals other than `transaction_ended` concern only the repeat. */
-  async #learnOutcome(): Promise<CallReply | undefined> {
+  async #retryCommit(): Promise<CallReply | undefined> {
     const untilMs = performance.now() + commitRetryMsMax;
     while (performance.now() < untilMs && !this.#client.isDisconnected) {
       await new Promise((resolve) => setTimeout(resolve, commitRetryMs));
@@ -432,7 +442,7 @@ export class Stream {
 
   /** Succeeds whatever the leader responds, because a commit is impossible without the id. */
   async #rollback(): Promise<Result> {
-    if (this.#aborted === undefined) {
+    if (this.#abortReason === undefined) {
       if (this.isAutocommit) return sqlError('cannot rollback - no transaction is active');
       await this.#send('transaction-rollback');
     }
@@ -442,19 +452,19 @@ export class Stream {
 
   #endTransaction(): void {
     this.#transaction = undefined;
-    this.#aborted = undefined;
+    this.#abortReason = undefined;
     this.#pragmas.delete('defer_foreign_keys');
   }
 
   /** Unless the authorizer refused it, the step may have run, and must not be committed later. */
-  #stepRefused(refusal: WriteRefusal): Failure {
+  #handleStepRefusal(refusal: WriteRefusal): Failure {
     const ranNothing = refusal.code === 'statement_refused' || refusal.code === 'permission_denied';
-    return ranNothing ? failureOf(refusal) : this.#abort(lostBy(refusal));
+    return ranNothing ? failureOf(refusal) : this.#abort(transactionLost(refusal));
   }
 
   #abort(failure: Failure): Failure {
     this.#releaseWriter();
-    this.#aborted = failure;
+    this.#abortReason = failure;
     return failure;
   }
 
@@ -485,7 +495,7 @@ export class Stream {
   }
 }
 
-const lostBy = ({ code, message }: WriteRefusal): Failure =>
+const transactionLost = ({ code, message }: WriteRefusal): Failure =>
   new Failure(
     code === 'timeout' ? 'TRANSACTION_TIMEOUT' : 'TRANSACTION_CLOSED',
     `Nothing of this transaction was committed; roll back and start again (${message})`,

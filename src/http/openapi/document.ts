@@ -79,12 +79,12 @@ const responsesOf = (route: RouteInfo): Json => {
       allOf: [reference('error'), { properties: { code: { enum: codes } } }],
     };
     const description = codes.map((code) => errorDescriptions[code]).join(' ');
-    const also = responses[String(status)];
+    const existing = responses[String(status)];
     // One status can have both a plain body and a coded error.
     responses[String(status)] = {
       description:
-        also === undefined ? description : `${String(also['description'])} ${description}`,
-      content: { ...(also?.['content'] as Json | undefined), ...json(error) },
+        existing === undefined ? description : `${String(existing['description'])} ${description}`,
+      content: { ...(existing?.['content'] as Json | undefined), ...json(error) },
     };
   }
   return responses;
@@ -116,12 +116,12 @@ const pathParameter: Json = {
 };
 
 const securityOf = (route: RouteInfo): readonly Json[] => {
-  const known = [
+  const schemes = [
     { basic: route.permissions },
     { token: route.permissions },
     { certificate: route.permissions },
   ];
-  return route.anonymous ? [...known, {}] : known;
+  return route.anonymous ? [...schemes, {}] : schemes;
 };
 
 const operationOf = (route: RouteInfo, method: string): Json => ({

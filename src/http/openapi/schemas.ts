@@ -17,7 +17,7 @@ const strings = { type: 'array', items: string };
 const count = { type: 'integer', minimum: 0 };
 
 /** An object with these keys and no others. */
-const exactly = (required: readonly string[], properties: Json): Json => ({
+const closedObject = (required: readonly string[], properties: Json): Json => ({
   type: 'object',
   required,
   properties,
@@ -37,7 +37,7 @@ const hranaObjects = {
 
 /** Request and response bodies, by their names in the document. */
 export const schemas: Json = {
-  error: exactly(['error', 'code', 'requestId'], {
+  error: closedObject(['error', 'code', 'requestId'], {
     error: { ...string, description: 'What happened, and what to do.' },
     code: { ...string, description: 'Never changes its meaning; see docs/reference/errors.md.' },
     requestId: string,
@@ -52,7 +52,7 @@ export const schemas: Json = {
       oneOf: [string, { type: 'array', prefixItems: [string], minItems: 1 }],
     },
   },
-  results: exactly(['results'], {
+  results: closedObject(['results'], {
     results: { type: 'array', items: { $ref: '#/components/schemas/Result' } },
     error: string,
     time: { type: 'number' },
@@ -62,7 +62,7 @@ export const schemas: Json = {
     requestId: string,
     applied: { enum: ['yes'] },
   }),
-  Result: exactly([], {
+  Result: closedObject([], {
     last_insert_id: integer,
     rows_affected: integer,
     columns: strings,
@@ -72,24 +72,24 @@ export const schemas: Json = {
     error: string,
     time: { type: 'number' },
   }),
-  statements: exactly(['results'], {
+  statements: closedObject(['results'], {
     results: {
       type: 'array',
-      items: exactly(['original'], { original: string, rewritten: string, error: string }),
+      items: closedObject(['original'], { original: string, rewritten: string, error: string }),
     },
     time: { type: 'number' },
   }),
-  transaction: exactly(['id', 'idle_ms', 'total_ms', 'block_ms'], {
+  transaction: closedObject(['id', 'idle_ms', 'total_ms', 'block_ms'], {
     id: string,
     idle_ms: { ...count, description: 'The idle timeout of the transaction.' },
     total_ms: { ...count, description: 'The maximum duration of the transaction.' },
     block_ms: { ...count, description: 'How long it may block other writes.' },
   }),
-  transactionEnd: exactly(['state'], {
+  transactionEnd: closedObject(['state'], {
     state: { enum: ['committed', 'rolled_back'] },
     raft_index: integer,
   }),
-  node: exactly(['id', 'addr', 'version', 'voter', 'reachable', 'leader'], {
+  node: closedObject(['id', 'addr', 'version', 'voter', 'reachable', 'leader'], {
     id: string,
     api_addr: string,
     addr: string,
@@ -104,15 +104,15 @@ export const schemas: Json = {
   nodes: {
     anyOf: [
       { type: 'object', additionalProperties: { $ref: '#/components/schemas/node' } },
-      exactly(['nodes'], {
+      closedObject(['nodes'], {
         nodes: { type: 'array', items: { $ref: '#/components/schemas/node' } },
       }),
     ],
   },
-  queries: exactly(['queries'], {
+  queries: closedObject(['queries'], {
     queries: {
       type: 'array',
-      items: exactly(['id', 'user', 'address', 'kind', 'text', 'statements', 'ms', 'state'], {
+      items: closedObject(['id', 'user', 'address', 'kind', 'text', 'statements', 'ms', 'state'], {
         id: string,
         user: string,
         address: string,
@@ -126,15 +126,15 @@ export const schemas: Json = {
       }),
     },
   }),
-  user: exactly(['user', 'permissions'], { user: string, permissions: strings }),
-  reload: exactly(['added', 'removed', 'changed', 'revoked_tokens', 'connections_cut'], {
+  user: closedObject(['user', 'permissions'], { user: string, permissions: strings }),
+  reload: closedObject(['added', 'removed', 'changed', 'revoked_tokens', 'connections_cut'], {
     added: strings,
     removed: strings,
     changed: strings,
     revoked_tokens: strings,
     connections_cut: count,
   }),
-  reaped: exactly(['snapshots_reaped', 'wals_checkpointed'], {
+  reaped: closedObject(['snapshots_reaped', 'wals_checkpointed'], {
     snapshots_reaped: count,
     wals_checkpointed: count,
   }),
@@ -152,7 +152,7 @@ export const schemas: Json = {
     required: ['requests'],
     properties: { baton, requests: hranaObjects },
   },
-  pipeline: exactly(['baton', 'base_url', 'results'], {
+  pipeline: closedObject(['baton', 'base_url', 'results'], {
     baton,
     base_url: { type: 'null' },
     results: hranaObjects,
@@ -166,7 +166,7 @@ export const schemas: Json = {
     },
   },
   cursor: { description: 'Lines of JSON: the baton, then the entries of the cursor.' },
-  HranaError: exactly(['message', 'code', 'error'], {
+  HranaError: closedObject(['message', 'code', 'error'], {
     message: string,
     code: { ...string, description: 'See docs/guides/orms.md.' },
     error: string,

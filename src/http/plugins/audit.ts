@@ -2,7 +2,7 @@
 // not audited here: the Raft log holds each of them with its user and request id.
 
 import type { FastifyRequest } from 'fastify';
-import { type AuditEvent, Repeats } from '#audit/audit-event.ts';
+import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
 import { sourceOf } from '#auth/addresses.ts';
 import type { Login, Permission } from '#auth/principal.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
@@ -16,7 +16,7 @@ export interface AuditOptions {
 }
 
 /** A change that needs one of these permissions is recorded before it is made. */
-const administrative: ReadonlySet<Permission> = new Set<Permission>([
+const administrativePermissions: ReadonlySet<Permission> = new Set<Permission>([
   'admin',
   'load',
   'snapshot',
@@ -28,7 +28,7 @@ const administrative: ReadonlySet<Permission> = new Set<Permission>([
   'join-read-replica',
 ]);
 
-const flushEveryMs = 1000;
+const flushIntervalMs = 1000;
 const pathCharactersMax = 200;
 const subjectCharactersMax = 100;
 
@@ -38,7 +38,7 @@ export const loggedPath = ({ state }: FastifyRequest): string =>
 
 export class RequestAudit {
   readonly #options: AuditOptions;
-  readonly #repeats: Repeats;
+  readonly #aggregator: EventAggregator;
   readonly #timer: NodeJS.Timeout;
   /** Connections whose login could not be recorded yet. */
   readonly #unrecorded = new WeakSet<Connection>();
@@ -46,19 +46,19 @@ export class RequestAudit {
 
   constructor(options: AuditOptions, nowMs: () => number) {
     this.#options = options;
-    this.#repeats = new Repeats(nowMs, (event) => this.#record(event));
-    this.#timer = setInterval(() => this.#repeats.flush(), flushEveryMs).unref();
+    this.#aggregator = new EventAggregator(nowMs, (event) => this.#record(event));
+    this.#timer = setInterval(() => this.#aggregator.flush(), flushIntervalMs).unref();
   }
 
   /** Records a denial. Repeated denials are summarized. */
-  denied(request: FastifyRequest, code: ErrorCode, user: string): void {
+  recordDenial(request: FastifyRequest, code: ErrorCode, user: string): void {
     const { login, route, connection } = request.state;
     request.state.audited = 'denial';
     // A rate-limited client tries other names, so only its address identifies it.
-    const who = code === 'too_many_attempts' ? '' : user;
+    const userKey = code === 'too_many_attempts' ? '' : user;
     // A denied query must not hide a denied backup.
-    const what = code === 'permission_denied' ? `${request.method} ${route}` : '';
-    this.#repeats.add(`${code} ${what} ${who} ${sourceOf(connection.address)}`, {
+    const actionKey = code === 'permission_denied' ? `${request.method} ${route}` : '';
+    this.#aggregator.add(`${code} ${actionKey} ${userKey} ${sourceOf(connection.address)}`, {
       event: 'denied',
       requestId: request.id,
       ...(user === '' ? {} : { user }),
@@ -95,7 +95,7 @@ export class RequestAudit {
     }
     if (isNewLogin) {
       const event = loginEvent(request, login);
-      this.#repeats.add(`login ${event.user} ${event.by} ${event.address}`, event);
+      this.#aggregator.add(`login ${event.user} ${event.by} ${event.address}`, event);
     }
     if (!isAdministration(request)) {
       done();
@@ -109,7 +109,7 @@ export class RequestAudit {
   }
 
   /** Records the outcome of an administrative request, or a denial that came after `admit`. */
-  completed(request: FastifyRequest, status: number): void {
+  recordOutcome(request: FastifyRequest, status: number): void {
     const { audited, errorCode, user, subject } = request.state;
     if (audited === 'administration') {
       this.#record({
@@ -122,13 +122,13 @@ export class RequestAudit {
         ...(subject === '' ? {} : { detail: subject.slice(0, subjectCharactersMax) }),
       });
     } else if (status === 403 && audited === 'nothing') {
-      this.denied(request, errorCode ?? 'permission_denied', user);
+      this.recordDenial(request, errorCode ?? 'permission_denied', user);
     }
   }
 
   close(): void {
     clearInterval(this.#timer);
-    this.#repeats.flush(true);
+    this.#aggregator.flush(true);
   }
 
   #record(event: AuditEvent, done?: (durable: boolean) => void): void {
@@ -141,7 +141,7 @@ export class RequestAudit {
 
 const isAdministration = ({ state: { config } }: FastifyRequest): boolean =>
   config.permissions?.some(
-    (name) => name === 'backup' || (config.mutates === true && administrative.has(name)),
+    (name) => name === 'backup' || (config.mutates === true && administrativePermissions.has(name)),
   ) === true;
 
 const describeAction = (request: FastifyRequest): string =>

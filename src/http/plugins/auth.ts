@@ -67,7 +67,7 @@ class Authenticator {
 
   check(request: FastifyRequest, done: Done): void {
     const header = request.headers.authorization;
-    const certificate = this.#options.certificates?.certificatesOf(request.socket);
+    const certificate = this.#options.certificates?.identityOf(request.socket);
     // An invalid certificate is never treated as absent, whatever else the request carries.
     if (certificate?.kind === 'refused') done(this.#deny(request, '', unauthenticated));
     else if (header !== undefined) this.#checkHeader(request, header, done);
@@ -78,7 +78,7 @@ class Authenticator {
   #checkHeader(request: FastifyRequest, header: string, done: Done): void {
     const { auth } = this.#options;
     const { connection } = request.state;
-    const login = auth.remembered(header, connection.address, request.socket);
+    const login = auth.authenticateCached(header, connection.address, request.socket);
     if (login !== undefined) {
       this.#authorize(request, login, done);
       return;
@@ -139,7 +139,7 @@ class Authenticator {
 
   #deny(request: FastifyRequest, user: string, response: ErrorResponse): HttpError {
     const { onDenied, alwaysUnauthorized } = this.#options;
-    request.server.services.audit.denied(request, response.code, user);
+    request.server.services.audit.recordDenial(request, response.code, user);
     onDenied({
       requestId: request.id,
       address: request.state.connection.address,

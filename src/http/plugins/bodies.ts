@@ -74,7 +74,7 @@ export class RequestBodies {
   /** @throws CodedError `unsupported_media_type`, `body_too_large`, `queue_full`, `bad_request` */
   read(request: FastifyRequest, done: BodyDone): void {
     const { raw, headers, state } = request;
-    if (raw.destroyed) throw truncated();
+    if (raw.destroyed) throw truncatedError();
     const streamed = state.config.streamsBody === true;
     const encoding = headers['content-encoding']?.toLowerCase() || 'identity';
     // A load recognizes gzip by its first bytes, and decompresses it in a separate process.
@@ -90,7 +90,7 @@ export class RequestBodies {
     const expectedBytes = raw.complete
       ? raw.readableLength
       : Number(headers['content-length'] ?? 0);
-    if (expectedBytes > this.bytesMax && !streamed) throw tooLarge(this.bytesMax);
+    if (expectedBytes > this.bytesMax && !streamed) throw tooLargeError(this.bytesMax);
     const refusal = this.#reserve(request, Math.min(expectedBytes, this.bytesMax));
     if (refusal !== undefined) throw refusal;
     if (!raw.complete) {
@@ -106,8 +106,8 @@ export class RequestBodies {
     } else {
       // A chunked body announces no length, so its reservation grows as it arrives.
       const admit = (bytes: number): CodedError | undefined =>
-        bytes > this.bytesMax ? tooLarge(this.bytesMax) : this.#reserve(request, bytes);
-      collect(raw, admit, (error, body = empty) => {
+        bytes > this.bytesMax ? tooLargeError(this.bytesMax) : this.#reserve(request, bytes);
+      collectBody(raw, admit, (error, body = empty) => {
         done(error ?? charsetError(request, body), body);
       });
     }
@@ -152,7 +152,7 @@ export class RequestBodies {
   }
 }
 
-const collect = (
+const collectBody = (
   message: IncomingMessage,
   admit: (totalBytes: number) => Error | undefined,
   done: BodyDone,
@@ -172,17 +172,17 @@ const collect = (
     finish(refusal);
   };
   const onEnd = (): void => finish(null, Buffer.concat(chunks, bytes));
-  const onClose = (): void => finish(truncated());
+  const onClose = (): void => finish(truncatedError());
   message.on('data', onData).on('end', onEnd).on('close', onClose);
 };
 
-const tooLarge = (bytesMax: number): CodedError =>
+const tooLargeError = (bytesMax: number): CodedError =>
   new CodedError('body_too_large', `The body is larger than ${bytesMax} bytes`, {
     hint: 'Send fewer statements in one request, or raise http.limits.bodyBytes.',
     applied: 'no',
   });
 
-const truncated = (): CodedError =>
+const truncatedError = (): CodedError =>
   new CodedError('bad_request', 'The connection closed before the body was complete');
 
 /** Reading another charset as UTF-8 would corrupt text. Java labels plain ASCII as ISO-8859-1. */
@@ -234,8 +234,8 @@ export class BodyDiscarder {
     const bucket = this.#buckets.get(user) ?? { bytes: unreadBurstBytes, atMs: now };
     const refilled = bucket.bytes + (now - bucket.atMs) * unreadRefillBytesPerMs;
     const debtMax = unreadBodyMsMax * unreadRefillBytesPerMs;
-    const left = Math.max(-debtMax, Math.min(unreadBurstBytes, refilled) - bytes);
-    this.#buckets.set(user, { bytes: left, atMs: now });
-    return Math.max(this.#active, -left / unreadRefillBytesPerMs);
+    const remainingBytes = Math.max(-debtMax, Math.min(unreadBurstBytes, refilled) - bytes);
+    this.#buckets.set(user, { bytes: remainingBytes, atMs: now });
+    return Math.max(this.#active, -remainingBytes / unreadRefillBytesPerMs);
   }
 }

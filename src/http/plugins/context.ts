@@ -9,7 +9,7 @@ import type { Backend } from '#http/backend.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
-import { type Parameters, parametersDefault } from '#http/query-parameters.ts';
+import { parametersDefault, type QueryParameters } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
@@ -59,7 +59,7 @@ export interface Services {
   readonly listener: Listener;
   readonly connections: ConnectionTable;
   readonly bodies: RequestBodies;
-  readonly unsent: UnsentResponses;
+  readonly unsentResponses: UnsentResponses;
   readonly audit: RequestAudit;
   readonly counters: ApiServerCounters;
   readonly consoleFiles: ConsoleFiles;
@@ -69,7 +69,7 @@ export interface Services {
   /** The `host:port` at which clients reach this node. */
   readonly advertisedAddress: string;
   readonly allowOrigins: ReadonlySet<string>;
-  readonly certificateEnds: () => readonly CertificateExpiry[];
+  readonly certificateExpiries: () => readonly CertificateExpiry[];
   /** Logs an unexpected error. */
   readonly onFault: (requestId: string, error: unknown) => void;
   /** Milliseconds since 1970. */
@@ -87,7 +87,7 @@ export interface RequestState {
   /** The path as sent, without the query string. */
   readonly path: string;
   readonly startedMs: number;
-  parameters: Parameters;
+  parameters: QueryParameters;
   /** Undefined before authentication, and for a request without credentials. */
   login: Login | undefined;
   /** The name in `login`, or an empty string. */
@@ -123,12 +123,12 @@ export const registerContext = (app: FastifyInstance, services: Services): void 
     const connection = services.connections.find(request.socket);
     invariant(connection !== undefined, 'the listener must register every TLS connection');
     const { url: route, config } = request.routeOptions;
-    const mark = request.url.indexOf('?');
+    const queryStart = request.url.indexOf('?');
     request.state = {
       connection,
       route,
       config,
-      path: mark < 0 ? request.url : request.url.slice(0, mark),
+      path: queryStart < 0 ? request.url : request.url.slice(0, queryStart),
       startedMs: services.nowMs(),
       parameters: parametersDefault,
       login: undefined,
@@ -139,7 +139,7 @@ export const registerContext = (app: FastifyInstance, services: Services): void 
       errorCode: undefined,
       responded: false,
     };
-    services.counters.arrived();
+    services.counters.countRequest();
     done();
   });
 };

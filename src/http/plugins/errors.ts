@@ -5,10 +5,10 @@ import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import {
-  codedBody,
   type ErrorResponse,
   errorResponse,
   errorResponseFrom,
+  renderErrorBody,
 } from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
 import { headerBytesMax, headersMax } from '#limits.ts';
@@ -26,7 +26,7 @@ export class HttpError extends Error {
 export const registerErrorHandler = (app: FastifyInstance): void => {
   app.setErrorHandler((error, request, reply) => {
     const response = prepareError(reply, error);
-    reply.type(jsonType).send(codedBody(response, request.id));
+    reply.type(jsonType).send(renderErrorBody(response, request.id));
   });
 };
 
@@ -81,7 +81,7 @@ export const rejectConnection = (socket: Socket, status: number, message: string
   socket.removeAllListeners('data');
   socket.on('data', () => socket.pause());
   const requestId = randomUUID();
-  const body = codedBody(errorResponse('bad_request', message), requestId);
+  const body = renderErrorBody(errorResponse('bad_request', message), requestId);
   const head = [
     `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
     `Content-Type: ${jsonType}`,

@@ -17,14 +17,14 @@ import { resultBytesInFlightMax } from '#limits.ts';
 import { BodyDiscarder, isBodyless } from './bodies.ts';
 
 export const registerResponseHooks = (app: FastifyInstance): void => {
-  const { unsent, nowMs } = app.services;
+  const { unsentResponses, nowMs } = app.services;
   const discarder = new BodyDiscarder(nowMs);
   // Accounting happens here because fastify skips onResponse when the client has disconnected.
   app.addHook('onSend', ({ raw, method, state }, reply, payload, done) => {
     const body = typeof payload === 'string' ? Buffer.from(payload) : payload;
     const bytes = Buffer.isBuffer(body) ? body.length : 0;
     // The response to a change is never withheld: the client would send the change again.
-    if (state.config.mutates !== true && !unsent.fits(state.user, bytes)) {
+    if (state.config.mutates !== true && !unsentResponses.fits(state.user, bytes)) {
       throw new CodedError('queue_full', 'Too many large responses are still unread; try again');
     }
     addCommonHeaders(reply);
@@ -35,7 +35,7 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
       done(null, body);
       return;
     }
-    unsent.track(reply.raw, state.user, bytes);
+    unsentResponses.track(reply.raw, state.user, bytes);
     if (hasUnwantedBody) {
       // The client gets the whole response now. Ending the stream closes the connection.
       const stream = new PassThrough();
@@ -82,8 +82,8 @@ const recordCompletion = ({ request, server, statusCode }: FastifyReply): void =
   request.state.responded = true;
   const { bodies, counters, audit } = server.services;
   bodies.release(request);
-  counters.responded(request.state, statusCode);
-  audit.completed(request, statusCode);
+  counters.countResponse(request.state, statusCode);
+  audit.recordOutcome(request, statusCode);
 };
 
 /** The time that a client has to read `bytes`, in milliseconds. */

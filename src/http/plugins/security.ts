@@ -78,8 +78,8 @@ const addCorsHeaders = (reply: FastifyReply): void => {
 const countHeader = (rawHeaders: readonly string[], name: string): number => {
   let count = 0;
   for (let at = 0; at < rawHeaders.length; at += 2) {
-    const sent = rawHeaders[at];
-    if (sent?.length === name.length && sent.toLowerCase() === name) count += 1;
+    const headerName = rawHeaders[at];
+    if (headerName?.length === name.length && headerName.toLowerCase() === name) count += 1;
   }
   return count;
 };

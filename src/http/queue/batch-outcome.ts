@@ -8,11 +8,11 @@ import type { QueueFault } from './queued-write.ts';
 export type BatchOutcome =
   /** `faults` maps the index of each failed statement to its error. */
   | { readonly kind: 'written'; readonly faults: ReadonlyMap<number, string> }
-  /** `undone`: the database confirmed the rollback, whichever attempt it executed. */
-  | { readonly kind: 'failed'; readonly fault: QueueFault; readonly undone?: true };
+  /** `rolledBack`: the database confirmed the rollback, whichever attempt it executed. */
+  | { readonly kind: 'failed'; readonly fault: QueueFault; readonly rolledBack?: true };
 
 /** Errors that affect every batch until a leader accepts writes again. */
-const leaderless: ReadonlySet<string> = new Set<ErrorCode>([
+const leaderlessErrors: ReadonlySet<string> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
   'leadership_lost',
@@ -40,59 +40,59 @@ const statementErrors: ReadonlySet<string> = new Set<ErrorCode>([
 
 /** Whether a retry may succeed. The idempotency key makes it safe. */
 const isTransient = ({ code, applied }: QueueFault): boolean =>
-  applied !== 'yes' && (transientErrors.has(code) || leaderless.has(code));
+  applied !== 'yes' && (transientErrors.has(code) || leaderlessErrors.has(code));
 
 /** Whether the following batches would fail too, so that giving up gains nothing. */
-const isLeaderless = ({ code }: QueueFault): boolean => leaderless.has(code);
+const isLeaderless = ({ code }: QueueFault): boolean => leaderlessErrors.has(code);
 
 /**
  * Marks a failure as unknown: it describes the last attempt, but an earlier one may have applied.
  */
-const inDoubt = (end: BatchOutcome): BatchOutcome =>
-  end.kind === 'failed' && end.fault.applied === 'no' && end.undone !== true
-    ? failed(end.fault.code, end.fault.message, 'unknown')
-    : end;
+const withUnknownOutcome = (outcome: BatchOutcome): BatchOutcome =>
+  outcome.kind === 'failed' && outcome.fault.applied === 'no' && outcome.rolledBack !== true
+    ? failedOutcome(outcome.fault.code, outcome.fault.message, 'unknown')
+    : outcome;
 
 /** Whether the batch's writes should be tried one by one. */
 export const isStatementError = ({ code, applied }: QueueFault): boolean =>
   applied === 'no' && (statementErrors.has(code) || code === 'statement_failed');
 
 /** The statement succeeded and its transaction continues; only its rows were dropped. */
-const resultTooLarge = /^result too large: /;
+const resultTooLargePattern = /^result too large: /;
 
-const allUndone = /; nothing (?:of the request )?was applied$/;
+const nothingAppliedPattern = /; nothing (?:of the request )?was applied$/;
 
 /** Interprets a reply. In a transaction, any failure means that nothing was applied. */
 export const batchOutcomeFrom = (reply: DataReply, transaction: boolean): BatchOutcome => {
   switch (reply.kind) {
     case 'results': {
-      const faults = faultsIn(reply.json);
-      const first = [...faults.values()].find((fault) => !resultTooLarge.test(fault));
+      const faults = parseStatementErrors(reply.json);
+      const firstError = [...faults.values()].find((fault) => !resultTooLargePattern.test(fault));
       if (reply.error !== '') {
         // A batch without a log entry had no effect. Outside a transaction it may be partly
         // applied.
-        if (reply.raftIndex === 0) return failed('statement_failed', reply.error, 'no');
-        if (!transaction && !allUndone.test(reply.error))
-          return failed('statement_failed', reply.error, 'unknown');
-        return { ...failed('statement_failed', reply.error, 'no'), undone: true };
+        if (reply.raftIndex === 0) return failedOutcome('statement_failed', reply.error, 'no');
+        if (!transaction && !nothingAppliedPattern.test(reply.error))
+          return failedOutcome('statement_failed', reply.error, 'unknown');
+        return { ...failedOutcome('statement_failed', reply.error, 'no'), rolledBack: true };
       }
-      if (transaction && first !== undefined) {
-        return { ...failed('statement_failed', first, 'no'), undone: true };
+      if (transaction && firstError !== undefined) {
+        return { ...failedOutcome('statement_failed', firstError, 'no'), rolledBack: true };
       }
       return { kind: 'written', faults };
     }
     case 'error': {
       const { code, message, applied } = reply.response;
-      return failed(code, message, applied ?? 'no');
+      return failedOutcome(code, message, applied ?? 'no');
     }
     case 'relayed':
       return forwardedOutcome(reply.json);
     case 'redirect':
-      return failed('not_leader', 'This node is not the leader', 'no');
+      return failedOutcome('not_leader', 'This node is not the leader', 'no');
   }
 };
 
-const failed = (
+const failedOutcome = (
   code: QueueFault['code'],
   message: string,
   applied: Applied,
@@ -111,7 +111,7 @@ const isErrorCode = (code: unknown): code is ErrorCode =>
 const forwardedOutcome = (json: Uint8Array): BatchOutcome => {
   const body = tryParseJson(Buffer.from(json).toString('utf8'));
   const { code, error, applied } = isObject(body) ? body : {};
-  return failed(
+  return failedOutcome(
     isErrorCode(code) ? code : 'internal',
     typeof error === 'string' ? error : 'The response from the leader is malformed',
     applied === 'no' || applied === 'yes' ? applied : 'unknown',
@@ -121,7 +121,7 @@ const forwardedOutcome = (json: Uint8Array): BatchOutcome => {
 const errorKey = Buffer.from('"error":');
 
 /** Parses the results only if they may contain an error, since they are not otherwise used. */
-const faultsIn = (json: Uint8Array): ReadonlyMap<number, string> => {
+const parseStatementErrors = (json: Uint8Array): ReadonlyMap<number, string> => {
   const faults = new Map<number, string>();
   const bytes = Buffer.from(json.buffer, json.byteOffset, json.byteLength);
   if (!bytes.includes(errorKey)) return faults;
@@ -147,60 +147,67 @@ const tryParseJson = (text: string): unknown => {
  * The retry state of one batch. All attempts share an idempotency key, so at most one is applied
  * for as long as the key is retained.
  */
-export class Attempts {
+export class BatchRetryState {
   /** An earlier attempt may have been applied. */
   #inDoubt = false;
-  #untilMs: number | undefined;
+  #retryDeadlineMs: number | undefined;
   /**
    * A statement error received while in doubt. The batch may be split only after a probe shows that
    * no attempt was applied.
    */
   #refusal: BatchOutcome | undefined;
   /** The failure of the latest attempt. */
-  #failed: BatchOutcome | undefined;
+  #lastFailure: BatchOutcome | undefined;
 
   /** Whether to send a probe instead of the batch. */
-  get probes(): boolean {
+  get needsProbe(): boolean {
     return this.#refusal !== undefined;
   }
 
   /** Records the result of an attempt. Returns the final outcome, or undefined to retry. */
   record(result: BatchOutcome, sentMs: number, nowMs: number): BatchOutcome | undefined {
     // The probe may have found the key unused only because it has expired.
-    if (this.probes && this.#isOverdue(nowMs)) return this.overdue(nowMs);
-    if (result.kind === 'written' || this.#isOverdue(nowMs)) return this.last(result);
-    this.#failed = result;
+    if (this.needsProbe && this.#isOverdue(nowMs)) return this.outcomeIfOverdue(nowMs);
+    if (result.kind === 'written' || this.#isOverdue(nowMs)) return this.finalOutcome(result);
+    this.#lastFailure = result;
     const { fault } = result;
-    if (this.#inDoubt && !this.probes && result.undone !== true && isStatementError(fault)) {
+    if (
+      this.#inDoubt &&
+      !this.needsProbe &&
+      result.rolledBack !== true &&
+      isStatementError(fault)
+    ) {
       this.#refusal = result;
       return undefined;
     }
-    if (!isTransient(fault)) return this.last(result);
+    if (!isTransient(fault)) return this.finalOutcome(result);
     if (fault.applied === 'unknown' && !this.#inDoubt) {
       this.#inDoubt = true;
-      this.#untilMs = sentMs + queueUnknownOutcomeMsMax;
+      this.#retryDeadlineMs = sentMs + queueUnknownOutcomeMsMax;
     }
     if (!this.#inDoubt && isLeaderless(fault)) {
-      this.#untilMs = undefined;
+      this.#retryDeadlineMs = undefined;
       return undefined;
     }
-    this.#untilMs ??= nowMs + queueRetryMsMax;
-    return nowMs < this.#untilMs ? undefined : this.last(result);
+    this.#retryDeadlineMs ??= nowMs + queueRetryMsMax;
+    return nowMs < this.#retryDeadlineMs ? undefined : this.finalOutcome(result);
   }
 
   /** Returns the final outcome if it is too late to retry. Call it before each attempt. */
-  overdue(nowMs: number): BatchOutcome | undefined {
-    const end = this.#refusal ?? this.#failed;
-    return end !== undefined && this.#isOverdue(nowMs) ? inDoubt(end) : undefined;
+  outcomeIfOverdue(nowMs: number): BatchOutcome | undefined {
+    const outcome = this.#refusal ?? this.#lastFailure;
+    return outcome !== undefined && this.#isOverdue(nowMs)
+      ? withUnknownOutcome(outcome)
+      : undefined;
   }
 
   #isOverdue(nowMs: number): boolean {
-    return this.#inDoubt && nowMs >= (this.#untilMs ?? 0);
+    return this.#inDoubt && nowMs >= (this.#retryDeadlineMs ?? 0);
   }
 
   /** Returns the final outcome, given the result of the last attempt. */
-  last(result: BatchOutcome): BatchOutcome {
-    if (this.#refusal === undefined) return this.#inDoubt ? inDoubt(result) : result;
-    return result.kind === 'written' ? this.#refusal : inDoubt(this.#refusal);
+  finalOutcome(result: BatchOutcome): BatchOutcome {
+    if (this.#refusal === undefined) return this.#inDoubt ? withUnknownOutcome(result) : result;
+    return result.kind === 'written' ? this.#refusal : withUnknownOutcome(this.#refusal);
   }
 }

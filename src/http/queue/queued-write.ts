@@ -23,7 +23,7 @@ export interface QueuedWrite extends Statements {
   /** The user's table rules; undefined if unrestricted. */
   readonly tables: TableRules | undefined;
   /** The write is atomic: it runs alone, in a transaction. */
-  readonly whole: boolean;
+  readonly atomic: boolean;
   /** Size of its body. */
   readonly bytes: number;
   /** Called once, with undefined if every statement succeeded. */
@@ -43,8 +43,8 @@ export interface BatchLimits {
 }
 
 /** Its transaction or pragma would otherwise extend to other requests. */
-const needsOwnRequest = ({ whole, texts }: QueuedWrite): boolean =>
-  whole || texts.some((text) => /\b(?:begin|savepoint|pragma)\b/i.test(text));
+const needsOwnRequest = ({ atomic, texts }: QueuedWrite): boolean =>
+  atomic || texts.some((text) => /\b(?:begin|savepoint|pragma)\b/i.test(text));
 
 const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
 
@@ -60,8 +60,8 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
   for (const { write } of waiting) {
     bytes += write.bytes;
     statements += write.statements.length;
-    const tooMuch = bytes > limits.bytes || statements > statementsMax;
-    if (length > 0 && (tooMuch || length === limits.writes)) break;
+    const exceedsLimits = bytes > limits.bytes || statements > statementsMax;
+    if (length > 0 && (exceedsLimits || length === limits.writes)) break;
     if (needsOwnRequest(write)) return Math.max(length, 1);
     if (write.user !== first?.user) break;
     // The user's rules were reloaded between the two writes.
@@ -74,16 +74,19 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
 };
 
 /** All statements of a batch as one request; each text is held once. */
-export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolean): DataRequest => {
+export const createBatchRequest = (
+  batch: readonly NumberedWrite[],
+  transaction: boolean,
+): DataRequest => {
   const first = batch[0]?.write;
-  const table = new Map<string, number>();
+  const textIndexes = new Map<string, number>();
   const statements: Statement[] = [];
   for (const { write } of batch) {
     for (const statement of write.statements) {
       const text = write.texts[statement.text] ?? '';
-      const known = table.get(text) ?? table.size;
-      table.set(text, known);
-      statements.push({ ...statement, text: known });
+      const textIndex = textIndexes.get(text) ?? textIndexes.size;
+      textIndexes.set(text, textIndex);
+      statements.push({ ...statement, text: textIndex });
     }
   }
   return {
@@ -91,7 +94,7 @@ export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolea
     user: first?.user ?? '',
     requestId: first?.requestId ?? '',
     clientAddress: first?.clientAddress ?? '',
-    texts: [...table.keys()],
+    texts: [...textIndexes.keys()],
     statements,
     // Allows a safe retry after a leader change.
     idempotencyKey: `queue-${batch[0]?.sequence ?? 0}-${batch.length}-${first?.requestId ?? ''}`,
@@ -112,7 +115,7 @@ export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolea
 /**
  * A no-op under the batch's idempotency key. If it is applied, the batch was not and never will be.
  */
-export const probeOf = (batch: DataRequest): DataRequest => ({
+export const createProbeRequest = (batch: DataRequest): DataRequest => ({
   ...batch,
   texts: ['SELECT 1'],
   statements: [{ text: 0, positional: [], named: [] }],

@@ -14,18 +14,18 @@ import {
 } from '#http/limits.ts';
 import type { DataDone, DataRequest } from '#http/service/data-request.ts';
 import {
-  Attempts,
   type BatchOutcome,
+  BatchRetryState,
   batchOutcomeFrom,
   isStatementError,
 } from './batch-outcome.ts';
 import {
   batchLength,
+  createBatchRequest,
+  createProbeRequest,
   type NumberedWrite,
-  probeOf,
   type QueuedWrite,
   type QueueFault,
-  requestFrom,
 } from './queued-write.ts';
 
 /** A queued write that was not executed, or had a failed statement. */
@@ -43,52 +43,52 @@ export interface WriteQueueOptions extends QueueSettings {
 }
 
 /** The result of `WriteQueue.push`. */
-export type Queued =
+export type EnqueueResult =
   | { readonly kind: 'queued'; readonly sequence: bigint }
   | { readonly kind: 'full' }
   | { readonly kind: 'closed' };
 
 interface Waiter {
   readonly write: QueuedWrite;
-  readonly onQueued: (queued: Queued) => void;
+  readonly onQueued: (queued: EnqueueResult) => void;
   readonly untilMs: number;
 }
 
 export class WriteQueue {
   readonly settings: QueueSettings;
   readonly #options: WriteQueueOptions;
-  #waiting: NumberedWrite[] = [];
+  #pendingWrites: NumberedWrite[] = [];
   /** Writes that wait for space in the queue, in order. */
   #waiters: Waiter[] = [];
-  #running = 0;
+  #runningCount = 0;
   #bytes = 0;
-  #next: bigint;
-  #written = 0n;
+  #nextSequence: bigint;
+  #writtenSequence = 0n;
   #failures: QueueFailure[] = [];
   #flushTimer: NodeJS.Timeout | undefined;
   #fullTimer: NodeJS.Timeout | undefined;
   #closing = false;
   /** The grace period of `close` is over, so transient errors are no longer retried. */
-  #late = false;
+  #isGraceExpired = false;
   failuresTotal = 0;
   /** Runs the pending retry immediately. */
-  #lastTry: (() => void) | undefined;
+  #retryNow: (() => void) | undefined;
   #onEmpty: () => void = () => undefined;
 
   constructor(options: WriteQueueOptions) {
     this.settings = options;
     this.#options = options;
-    this.#next = options.firstSequence;
+    this.#nextSequence = options.firstSequence;
   }
 
   /** The highest completed sequence number; initially 0. */
   get writtenSequence(): bigint {
-    return this.#written;
+    return this.#writtenSequence;
   }
 
   /** Requests that are queued or being written. */
   get size(): number {
-    return this.#waiting.length + this.#running;
+    return this.#pendingWrites.length + this.#runningCount;
   }
 
   /** The latest failures, oldest first. */
@@ -97,7 +97,7 @@ export class WriteQueue {
   }
 
   /** Queues a write. `onQueued` is called once, immediately unless the queue is full. */
-  push(write: QueuedWrite, onQueued: (queued: Queued) => void): void {
+  push(write: QueuedWrite, onQueued: (queued: EnqueueResult) => void): void {
     if (this.#closing) {
       onQueued({ kind: 'closed' });
       return;
@@ -122,14 +122,15 @@ export class WriteQueue {
     clearTimeout(this.#fullTimer);
     if (this.size === 0) return Promise.resolve();
     return new Promise((resolve) => {
-      const grace = setTimeout(() => {
-        this.#late = true;
-        for (const lost of this.#waiting.splice(0)) this.#end(lost, stopped);
-        this.#lastTry?.();
+      const graceTimer = setTimeout(() => {
+        this.#isGraceExpired = true;
+        for (const write of this.#pendingWrites.splice(0))
+          this.#completeWrite(write, shutdownFault);
+        this.#retryNow?.();
         setTimeout(resolve, this.size === 0 ? 0 : queueLastTryMs);
       }, graceMs);
       this.#onEmpty = () => {
-        clearTimeout(grace);
+        clearTimeout(graceTimer);
         resolve();
       };
       this.#maybeFlush();
@@ -142,10 +143,10 @@ export class WriteQueue {
   }
 
   #enqueue(write: QueuedWrite): bigint {
-    const sequence = this.#next;
-    this.#next += 1n;
+    const sequence = this.#nextSequence;
+    this.#nextSequence += 1n;
     this.#bytes += write.bytes;
-    this.#waiting.push({ sequence, write });
+    this.#pendingWrites.push({ sequence, write });
     return sequence;
   }
 
@@ -169,22 +170,22 @@ export class WriteQueue {
   }
 
   #maybeFlush(): void {
-    if (this.#running > 0 || this.#waiting.length === 0) return;
-    if (this.#closing || this.#waiting.length >= this.settings.batch) this.#flush();
+    if (this.#runningCount > 0 || this.#pendingWrites.length === 0) return;
+    if (this.#closing || this.#pendingWrites.length >= this.settings.batch) this.#flush();
     else this.#flushTimer ??= setTimeout(() => this.#flush(), this.settings.timeoutMs);
   }
 
   #flush(): void {
     clearTimeout(this.#flushTimer);
     this.#flushTimer = undefined;
-    const length = batchLength(this.#waiting, {
+    const length = batchLength(this.#pendingWrites, {
       writes: this.settings.batch,
       bytes: queueBatchBytesMax,
     });
-    const batch = this.#waiting.splice(0, length);
+    const batch = this.#pendingWrites.splice(0, length);
     if (batch.length === 0) return;
-    this.#running = batch.length;
-    this.#write(batch, new Attempts(), () => {
+    this.#runningCount = batch.length;
+    this.#write(batch, new BatchRetryState(), () => {
       this.#admitWaiters();
       if (this.size === 0) this.#onEmpty();
       // Writes that arrived during the batch have waited long enough.
@@ -193,23 +194,23 @@ export class WriteQueue {
   }
 
   /** Writes a batch, and calls `done` when all its writes have ended. */
-  #write(batch: readonly NumberedWrite[], attempts: Attempts, done: () => void): void {
-    const transaction = this.settings.transaction || batch[0]?.write.whole === true;
-    const request = requestFrom(batch, transaction);
+  #write(batch: readonly NumberedWrite[], retryState: BatchRetryState, done: () => void): void {
+    const transaction = this.settings.transaction || batch[0]?.write.atomic === true;
+    const request = createBatchRequest(batch, transaction);
     const sentMs = this.#options.nowMs();
-    let open = true;
-    this.#run(attempts.probes ? probeOf(request) : request, (reply) => {
+    let isAwaitingReply = true;
+    this.#run(retryState.needsProbe ? createProbeRequest(request) : request, (reply) => {
       // An exception while handling the first reply causes a second one.
-      if (!open) return;
-      open = false;
+      if (!isAwaitingReply) return;
+      isAwaitingReply = false;
       const result = batchOutcomeFrom(reply, transaction);
-      const end = this.#late
-        ? attempts.last(result)
-        : attempts.record(result, sentMs, this.#options.nowMs());
-      if (end === undefined) this.#scheduleRetry(batch, attempts, done);
-      else if (end.kind === 'failed' && isStatementError(end.fault) && batch.length > 1) {
-        this.#oneByOne(batch, done);
-      } else this.#endAll(batch, end, done);
+      const outcome = this.#isGraceExpired
+        ? retryState.finalOutcome(result)
+        : retryState.record(result, sentMs, this.#options.nowMs());
+      if (outcome === undefined) this.#scheduleRetry(batch, retryState, done);
+      else if (outcome.kind === 'failed' && isStatementError(outcome.fault) && batch.length > 1) {
+        this.#writeSeparately(batch, done);
+      } else this.#completeBatch(batch, outcome, done);
     });
   }
 
@@ -223,39 +224,46 @@ export class WriteQueue {
     isSynchronous = false;
   }
 
-  #scheduleRetry(batch: readonly NumberedWrite[], attempts: Attempts, done: () => void): void {
-    const again = (): void => {
+  #scheduleRetry(
+    batch: readonly NumberedWrite[],
+    retryState: BatchRetryState,
+    done: () => void,
+  ): void {
+    const retry = (): void => {
       clearTimeout(timer);
-      this.#lastTry = undefined;
-      const end = attempts.overdue(this.#options.nowMs());
-      if (end === undefined) this.#write(batch, attempts, done);
-      else this.#endAll(batch, end, done);
+      this.#retryNow = undefined;
+      const outcome = retryState.outcomeIfOverdue(this.#options.nowMs());
+      if (outcome === undefined) this.#write(batch, retryState, done);
+      else this.#completeBatch(batch, outcome, done);
     };
-    const timer = setTimeout(again, queueRetryMs);
-    this.#lastTry = again;
+    const timer = setTimeout(retry, queueRetryMs);
+    this.#retryNow = retry;
   }
 
   /** Retries each write separately, so that one bad statement does not fail the others. */
-  #oneByOne(batch: readonly NumberedWrite[], done: () => void): void {
+  #writeSeparately(batch: readonly NumberedWrite[], done: () => void): void {
     const [first, ...rest] = batch;
     if (first === undefined) done();
-    else this.#write([first], new Attempts(), () => this.#oneByOne(rest, done));
+    else this.#write([first], new BatchRetryState(), () => this.#writeSeparately(rest, done));
   }
 
-  #endAll(batch: readonly NumberedWrite[], end: BatchOutcome, done: () => void): void {
-    this.#running -= batch.length;
+  #completeBatch(batch: readonly NumberedWrite[], outcome: BatchOutcome, done: () => void): void {
+    this.#runningCount -= batch.length;
     let from = 0;
-    for (const numbered of batch) {
-      const to = from + numbered.write.statements.length;
-      this.#end(numbered, end.kind === 'failed' ? end.fault : faultBetween(end.faults, from, to));
+    for (const entry of batch) {
+      const to = from + entry.write.statements.length;
+      this.#completeWrite(
+        entry,
+        outcome.kind === 'failed' ? outcome.fault : faultBetween(outcome.faults, from, to),
+      );
       from = to;
     }
     done();
   }
 
-  #end({ sequence, write }: NumberedWrite, fault: QueueFault | undefined): void {
+  #completeWrite({ sequence, write }: NumberedWrite, fault: QueueFault | undefined): void {
     this.#bytes -= write.bytes;
-    if (sequence > this.#written) this.#written = sequence;
+    if (sequence > this.#writtenSequence) this.#writtenSequence = sequence;
     if (fault !== undefined) {
       const failure = { sequence, ...fault };
       this.failuresTotal += 1;
@@ -272,18 +280,18 @@ const faultBetween = (
   from: number,
   to: number,
 ): QueueFault | undefined => {
-  const own = [...faults].filter(([at]) => at >= from && at < to);
-  const message = own[0]?.[1];
+  const faultsInRange = [...faults].filter(([at]) => at >= from && at < to);
+  const message = faultsInRange[0]?.[1];
   if (message === undefined) return undefined;
   // A failed text may have left rows, through its earlier statements or through OR FAIL.
   return {
     code: 'statement_failed',
     message,
-    applied: own.length === to - from ? 'unknown' : 'yes',
+    applied: faultsInRange.length === to - from ? 'unknown' : 'yes',
   };
 };
 
-const stopped: QueueFault = {
+const shutdownFault: QueueFault = {
   code: 'shutting_down',
   message: 'This node stopped before the write could be done',
   applied: 'no',

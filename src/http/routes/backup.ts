@@ -3,7 +3,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { sendStream } from '#http/plugins/responses.ts';
-import { awaitLeader, catchUp, redirectTo, remoteLeaderUrl } from './replies.ts';
+import { catchUp, redirectTo, remoteLeaderUrl, waitForLeader } from './replies.ts';
 
 export const backupRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({
@@ -42,7 +42,7 @@ const sendBackup = async (request: FastifyRequest, reply: FastifyReply): Promise
   }
   reply.type(format === 'sql' ? 'application/sql' : 'application/octet-stream');
   if (!noLeader) {
-    await awaitLeader(request);
+    await waitForLeader(request);
     const leaderUrl = redirect ? remoteLeaderUrl(request) : undefined;
     if (leaderUrl !== undefined) return redirectTo(reply, leaderUrl);
     await catchUp(request);

@@ -51,9 +51,9 @@ const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Prom
 
 /** A reconnecting client sends Last-Event-ID, which takes precedence over `from`. */
 const lastSeenIndex = ({ headers, state }: FastifyRequest): number | undefined => {
-  const seen = String(headers['last-event-id'] ?? '');
-  if (/^\d{1,15}$/.test(seen)) return Number(seen);
-  if (seen !== '') throw new CodedError('bad_request', 'Last-Event-ID must be a log index');
+  const lastEventId = String(headers['last-event-id'] ?? '');
+  if (/^\d{1,15}$/.test(lastEventId)) return Number(lastEventId);
+  if (lastEventId !== '') throw new CodedError('bad_request', 'Last-Event-ID must be a log index');
   const { from } = state.parameters;
   if (Number.isNaN(from)) throw new CodedError('bad_request', 'from is not a valid integer');
   return from === undefined ? undefined : Math.max(0, from - 1);

@@ -80,8 +80,8 @@ export const clusterRoutes = async (app: FastifyInstance): Promise<void> => {
 
 const listNodes = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> => {
   const { nonVoters, timeoutMs, listForm } = request.state.parameters;
-  const found = await request.server.services.backend.nodes(nonVoters, timeoutMs);
-  const nodes = found.toSorted((left, right) => (left.name < right.name ? -1 : 1));
+  const probedNodes = await request.server.services.backend.nodes(nonVoters, timeoutMs);
+  const nodes = probedNodes.toSorted((left, right) => (left.name < right.name ? -1 : 1));
   if (listForm) return sendJson(reply, { nodes: nodes.map(nodeObject) });
   // Built as text, because an object would reorder names that look like integers.
   const members = nodes.map((node) => `${toJson(node.name)}:${toJson(nodeObject(node))}`);
@@ -92,7 +92,7 @@ const transferLeadership = async (
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> => {
-  const target = nodeIdFrom(bodyOf(request)) ?? '';
+  const target = parseNodeId(bodyOf(request)) ?? '';
   request.state.subject = target;
   const { redirect, wait, timeoutMs } = request.state.parameters;
   const leaderUrl = remoteLeaderUrl(request);
@@ -110,7 +110,7 @@ const removeMember = async (
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> => {
-  const name = nodeIdFrom(bodyOf(request));
+  const name = parseNodeId(bodyOf(request));
   if (name === undefined) {
     throw new CodedError('bad_request', 'The body must name a node: {"id": "name"}');
   }
@@ -143,19 +143,19 @@ const nodeObject = (node: ClusterNode): Record<string, unknown> => ({
 const depthMax = 2;
 
 /** Parses `{"id": "name"}`. Returns undefined if the body or the id is absent or empty. */
-const nodeIdFrom = (body: Buffer): string | undefined => {
+const parseNodeId = (body: Buffer): string | undefined => {
   if (body.length === 0) return undefined;
   const parsed = parseStrictJson(body.toString('utf8'), depthMax);
-  if (parsed.kind === 'fault') throw invalid(parsed.reason);
+  if (parsed.kind === 'fault') throw invalidBodyError(parsed.reason);
   const { value } = parsed;
-  if (value.kind !== 'object') throw invalid('the body must be an object');
+  if (value.kind !== 'object') throw invalidBodyError('the body must be an object');
   const id = value.members.get('id');
-  const others = value.members.size > (id === undefined ? 0 : 1);
-  if (others) throw invalid('the body may hold an id and nothing else');
+  const hasUnknownKeys = value.members.size > (id === undefined ? 0 : 1);
+  if (hasUnknownKeys) throw invalidBodyError('the body may hold an id and nothing else');
   if (id === undefined || (id.kind === 'literal' && id.value === null)) return undefined;
-  if (id.kind !== 'string') throw invalid('the id must be a string');
+  if (id.kind !== 'string') throw invalidBodyError('the id must be a string');
   return id.value === '' ? undefined : id.value;
 };
 
-const invalid = (reason: string): CodedError =>
+const invalidBodyError = (reason: string): CodedError =>
   new CodedError('bad_request', `invalid JSON: ${reason}`, { applied: 'no' });

@@ -29,7 +29,7 @@ export const consoleFileNames = [
   'split-statements.js',
 ] as const;
 
-const types = {
+const contentTypes = {
   html: 'text/html; charset=utf-8',
   css: 'text/css; charset=utf-8',
   js: 'text/javascript; charset=utf-8',
@@ -60,14 +60,14 @@ const pageHeaders: FastifyHelmetOptions = {
 /** Reads a UTF-8 text file. */
 export type ReadConsoleFile = (path: string) => Promise<string>;
 
-const typeOf = (name: string): string =>
-  Object.entries(types).find(([ending]) => name.endsWith(`.${ending}`))?.[1] ?? '';
+const contentTypeOf = (name: string): string =>
+  Object.entries(contentTypes).find(([extension]) => name.endsWith(`.${extension}`))?.[1] ?? '';
 
 export const readConsoleFiles = async (read: ReadConsoleFile): Promise<ConsoleFiles> => {
   const files = consoleFileNames.map(async (name) => {
     const body = await read(fileURLToPath(new URL(`../console/${name}`, import.meta.url)));
     const etag = `"${createHash('sha256').update(body).digest('base64url')}"`;
-    return [name === page ? '' : name, { contentType: typeOf(name), body, etag }] as const;
+    return [name === page ? '' : name, { contentType: contentTypeOf(name), body, etag }] as const;
   });
   return new Map(await Promise.all(files));
 };
@@ -123,7 +123,7 @@ export const consoleRoutes = async (app: FastifyInstance): Promise<void> => {
 
 /** The body is the one that rqlite sends. */
 const redirectToConsole = (reply: FastifyReply, status: number, label: string): void => {
-  reply.code(status).header('location', consolePath).type(types.html);
+  reply.code(status).header('location', consolePath).type(contentTypes.html);
   reply.send(`<a href="${consolePath}">${label}</a>.\n\n`);
 };
 
@@ -133,10 +133,10 @@ const sendConsoleFile = ({ state, headers, server }: FastifyRequest, reply: Fast
   reply.removeHeader('content-security-policy').helmet(pageHeaders);
   // Browsers must revalidate, because an upgraded node has a different console.
   reply.header('cache-control', 'no-cache').header('etag', file.etag);
-  if (isCurrent(headers['if-none-match'], file.etag)) reply.code(304).send();
+  if (matchesEtag(headers['if-none-match'], file.etag)) reply.code(304).send();
   else reply.type(file.contentType).send(file.body);
 };
 
 /** Whether an If-None-Match header (RFC 9110, 13.1.2) names this version of a file. */
-const isCurrent = (header: string | undefined, etag: string): boolean =>
-  (header ?? '').split(',').some((each) => ['*', etag].includes(each.trim().replace(/^W\//, '')));
+const matchesEtag = (header: string | undefined, etag: string): boolean =>
+  (header ?? '').split(',').some((tag) => ['*', etag].includes(tag.trim().replace(/^W\//, '')));

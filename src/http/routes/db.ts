@@ -126,7 +126,7 @@ const checkStatements = async (
   });
   if (result.kind === 'refused') throw new CodedError(result.code, result.message);
   const entries = statements.map(({ text }) =>
-    entryOf(texts[text] ?? '', result.authorizations[text]),
+    renderCheckResult(texts[text] ?? '', result.authorizations[text]),
   );
   return sendResults(reply, { json: Buffer.from(entries.join(',')), error: '', raftIndex: 0 });
 };
@@ -137,8 +137,11 @@ const statementsToCheck = (request: FastifyRequest): Statements | BodyFault => {
   return q === undefined ? { fault: 'query not specified' } : statementsFromText(q);
 };
 
-const entryOf = (text: string, authorization: AuthorizationResult | undefined): string => {
-  const fault = faultOf(authorization);
+const renderCheckResult = (
+  text: string,
+  authorization: AuthorizationResult | undefined,
+): string => {
+  const fault = textErrorOf(authorization);
   const original = goJsonString(text);
   return fault === undefined
     ? `{"original":${original},"rewritten":${original}}`
@@ -146,7 +149,7 @@ const entryOf = (text: string, authorization: AuthorizationResult | undefined): 
 };
 
 /** Only errors in the text itself count: a missing table may be created later. */
-const faultOf = (authorization: AuthorizationResult | undefined): string | undefined => {
+const textErrorOf = (authorization: AuthorizationResult | undefined): string | undefined => {
   if (authorization?.kind === 'refused') return authorization.reason;
   if (authorization?.kind !== 'error') return undefined;
   return /syntax error|incomplete input|unrecognized token/.test(authorization.message)

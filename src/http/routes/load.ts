@@ -3,7 +3,7 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { type LoadResults, load } from '#http/service/load.ts';
-import { awaitLeader, redirectTo, remoteLeaderUrl, setServedBy } from './replies.ts';
+import { redirectTo, remoteLeaderUrl, setServedBy, waitForLeader } from './replies.ts';
 import { idempotencyKeyOf, sendResults } from './statements.ts';
 
 const fileLoadErrors = [
@@ -63,7 +63,7 @@ const loadDatabase = async (
       'A load cannot be deduplicated; send it without an Idempotency-Key',
     );
   }
-  await awaitLeader(request);
+  await waitForLeader(request);
   const leaderUrl = request.state.parameters.redirect ? remoteLeaderUrl(request) : undefined;
   if (leaderUrl !== undefined) return redirectTo(reply, leaderUrl);
   const { json, error, servedBy } = await loadBody(request, request.state.parameters.replace);
@@ -74,7 +74,7 @@ const loadDatabase = async (
 /** The file still goes through the log, so that nodes that join later receive it. */
 const boot = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> => {
   const { backend } = request.server.services;
-  await awaitLeader(request);
+  await waitForLeader(request);
   if (backend.view.role !== 'leader') throw cannotBoot('not leader');
   const nodes = await backend.nodes(true, request.state.parameters.timeoutMs);
   if (nodes.length > 1) throw cannotBoot('not single-node');

@@ -16,7 +16,7 @@ export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
       responses: { 200: 'text' },
     },
     handler: async (_request, reply) => {
-      const { backend, version, certificateEnds, wallMs } = app.services;
+      const { backend, version, certificateExpiries, wallMs } = app.services;
       const metrics = await backend.metrics();
       const samples = [
         { name: 'stockade_build_info', labels: { version }, value: 1 },
@@ -24,14 +24,14 @@ export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
         ...samplesOfView(backend.view, leaderSilentMs(backend)),
         ...samplesOfNode(metrics),
         ...metrics.samples,
-        ...expirySamples(certificateEnds(), wallMs()),
+        ...expirySamples(certificateExpiries(), wallMs()),
       ];
       return reply.type(expositionType).send(formatMetrics(families, samples));
     },
   });
 };
 
-const plain = (name: string, value: number): Sample => ({ name, labels: {}, value });
+const unlabeled = (name: string, value: number): Sample => ({ name, labels: {}, value });
 
 const roles: readonly NodeView['role'][] = ['leader', 'follower', 'candidate'];
 
@@ -41,18 +41,18 @@ const samplesOfView = (view: NodeView, silentMs: number): readonly Sample[] => [
     labels: { role },
     value: view.role === role ? 1 : 0,
   })),
-  plain('stockade_raft_voter', view.voter ? 1 : 0),
-  plain('stockade_raft_term', view.term),
-  plain('stockade_raft_commit_index', view.commitIndex),
-  plain('stockade_raft_applied_index', view.appliedIndex),
-  plain('stockade_raft_lag_entries', Math.max(0, view.commitIndex - view.appliedIndex)),
-  plain('stockade_raft_leader_contact_seconds', silentMs / 1000),
-  plain('stockade_node_ready', view.ready ? 1 : 0),
+  unlabeled('stockade_raft_voter', view.voter ? 1 : 0),
+  unlabeled('stockade_raft_term', view.term),
+  unlabeled('stockade_raft_commit_index', view.commitIndex),
+  unlabeled('stockade_raft_applied_index', view.appliedIndex),
+  unlabeled('stockade_raft_lag_entries', Math.max(0, view.commitIndex - view.appliedIndex)),
+  unlabeled('stockade_raft_leader_contact_seconds', silentMs / 1000),
+  unlabeled('stockade_node_ready', view.ready ? 1 : 0),
 ];
 
 const samplesOfNode = (metrics: NodeMetrics): readonly Sample[] => [
   ...metrics.alarms.map((alarm) => ({ name: 'stockade_alarm', labels: { alarm }, value: 1 })),
-  plain('stockade_raft_proposals_in_flight', metrics.proposalsInFlight),
+  unlabeled('stockade_raft_proposals_in_flight', metrics.proposalsInFlight),
   ...Object.entries(metrics.restarts).map(([process, value]) => ({
     name: 'stockade_process_restarts_total',
     labels: { process },

@@ -48,7 +48,7 @@ export const elapsedSeconds = ({ state, server }: FastifyRequest): number | unde
     : undefined;
 
 /** Waits briefly for an election to finish. @throws CodedError `no_leader` */
-export const awaitLeader = ({ state, server }: FastifyRequest): Promise<void> =>
+export const waitForLeader = ({ state, server }: FastifyRequest): Promise<void> =>
   new Promise((resolve, reject) => {
     server.services.data.waitForLeader(state.parameters.timeoutMs, (found) => {
       if (found) resolve();
@@ -56,7 +56,7 @@ export const awaitLeader = ({ state, server }: FastifyRequest): Promise<void> =>
     });
   });
 
-/** The leader's API URL, or undefined if this node leads. @throws CodedError `no_leader` */
+/** The leader's API URL, or undefined on the leader itself. @throws CodedError `no_leader` */
 export const remoteLeaderUrl = ({ server }: FastifyRequest): string | undefined => {
   const { role, leader } = server.services.backend.view;
   if (role === 'leader') return undefined;

@@ -3,7 +3,12 @@
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { codedBody, type ErrorResponse, errorResponse, withApplied } from '#http/error-response.ts';
+import {
+  type ErrorResponse,
+  errorResponse,
+  renderErrorBody,
+  withApplied,
+} from '#http/error-response.ts';
 import { goJsonString, jsonType, prettyParts } from '#http/go-json.ts';
 import {
   type BodyFault,
@@ -15,13 +20,13 @@ import {
 import { principalOf } from '#http/plugins/auth.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
 import { HttpError } from '#http/plugins/errors.ts';
-import type { Parameters } from '#http/query-parameters.ts';
+import type { QueryParameters } from '#http/query-parameters.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
 import { type DataReply, type DataRequest, withRetryHint } from '#http/service/data-request.ts';
 import { unreachable } from '#invariant.ts';
 import { isIdempotencyKey } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { awaitLeader, elapsedSeconds, redirectTo, sendJsonText, setServedBy } from './replies.ts';
+import { elapsedSeconds, redirectTo, sendJsonText, setServedBy, waitForLeader } from './replies.ts';
 
 export const emptyRequest: Statements = { texts: [], statements: [] };
 
@@ -74,7 +79,7 @@ export const runStatements = (
     idempotencyKey: kind === 'query' ? '' : idempotencyKeyOf(request),
     tables: principal.tables,
     transaction: parameters.transaction,
-    render: renderOf(kind, parameters),
+    render: renderBitsOf(kind, parameters),
     level: parameters.level,
     freshnessMs: parameters.freshnessMs,
     freshnessStrict: parameters.freshnessStrict,
@@ -105,7 +110,7 @@ const rollBackAbandoned = (reply: FastifyReply, open: DataRequest, json: Uint8Ar
   );
 };
 
-const renderOf = (kind: DataRequest['kind'], parameters: Parameters): number =>
+const renderBitsOf = (kind: DataRequest['kind'], parameters: QueryParameters): number =>
   renderBits.wanted |
   (parameters.timings ? renderBits.timings : 0) |
   (parameters.associative ? renderBits.associative : 0) |
@@ -115,7 +120,7 @@ const renderOf = (kind: DataRequest['kind'], parameters: Parameters): number =>
   (parameters.qualifyColumns && kind !== 'execute' ? renderBits.qualifyColumns : 0);
 
 /** The data service returns a complete body for these, instead of the elements of `results`. */
-const hasOwnBody: ReadonlySet<DataRequest['kind']> = new Set([
+const kindsWithOwnBody: ReadonlySet<DataRequest['kind']> = new Set([
   'transaction-open',
   'transaction-commit',
   'transaction-rollback',
@@ -127,7 +132,7 @@ const sendDataReply = (reply: FastifyReply, kind: DataRequest['kind'], result: D
       // rqlite names no node when the request failed as a whole.
       if (result.error === '') setServedBy(reply, result.servedBy);
       if (result.warning !== '') reply.header('x-stockade-warning', result.warning);
-      if (hasOwnBody.has(kind)) sendJsonText(reply, Buffer.from(result.json).toString());
+      if (kindsWithOwnBody.has(kind)) sendJsonText(reply, Buffer.from(result.json).toString());
       else sendResults(reply, result);
       return;
     case 'redirect':
@@ -167,8 +172,9 @@ export const sendResults = (
     seconds: elapsedSeconds(reply.request),
     raftIndex: parameters.raftIndex ? raftIndex : 0,
   };
-  const body = Buffer.concat(resultsBody(json, tail, parameters.pretty));
-  if (reply.server.services.unsent.fits(user, body.length)) return reply.type(jsonType).send(body);
+  const body = Buffer.concat(renderResultsBody(json, tail, parameters.pretty));
+  if (reply.server.services.unsentResponses.fits(user, body.length))
+    return reply.type(jsonType).send(body);
   const message = 'Too many large results are still unread; ask for fewer rows, or try again later';
   return sendError(reply, errorResponse('result_too_large', message, raftIndex > 0 ? 'yes' : 'no'));
 };
@@ -176,7 +182,7 @@ export const sendResults = (
 const sendError = (reply: FastifyReply, error: ErrorResponse): FastifyReply => {
   const response = withApplied(error, reply.request.state.config.mutates === true);
   return response.applied === 'yes'
-    ? sendAppliedError(reply, codedBody(response, reply.request.id))
+    ? sendAppliedError(reply, renderErrorBody(response, reply.request.id))
     : reply.send(new HttpError(response));
 };
 
@@ -203,7 +209,7 @@ export const queueStatements = async (
       },
     );
   }
-  if (!noLeader) await awaitLeader(request);
+  if (!noLeader) await waitForLeader(request);
   const { sequence, fault } = await enqueue(request, statements);
   // A SQL error has status 200, as it does without the queue.
   if (fault !== undefined && fault.code !== 'statement_failed' && fault.applied !== 'yes') {
@@ -215,7 +221,7 @@ export const queueStatements = async (
     sequence,
     raftIndex: 0,
   };
-  const body = resultsBody(Buffer.alloc(0), tail, request.state.parameters.pretty);
+  const body = renderResultsBody(Buffer.alloc(0), tail, request.state.parameters.pretty);
   return reply.type(jsonType).send(Buffer.concat(body));
 };
 
@@ -238,7 +244,7 @@ const enqueue = (request: FastifyRequest, statements: Statements): Promise<Queue
       ...statements,
       user: principal.name,
       tables: principal.tables,
-      whole: transaction && mayStopMidway(statements),
+      atomic: transaction && mayApplyPartially(statements),
       requestId: request.id,
       clientAddress: request.state.connection.address,
       bytes: bodyOf(request).length,
@@ -246,7 +252,7 @@ const enqueue = (request: FastifyRequest, statements: Statements): Promise<Queue
         clearTimeout(timer);
         // The response no longer shows this denial, so it would not be audited otherwise.
         if (fault?.code === 'permission_denied' && (!wait || request.state.responded)) {
-          audit.denied(request, fault.code, principal.name);
+          audit.recordDenial(request, fault.code, principal.name);
         }
         resolve({ sequence, fault });
       },
@@ -266,11 +272,11 @@ const enqueue = (request: FastifyRequest, statements: Statements): Promise<Queue
   });
 
 /** Some clients always ask for a transaction. One statement needs none, unless it has OR FAIL. */
-const mayStopMidway = ({ texts, statements }: Statements): boolean =>
+const mayApplyPartially = ({ texts, statements }: Statements): boolean =>
   statements.length > 1 || /;\s*\S|\bfail\b/i.test(texts[0] ?? '');
 
-const head = Buffer.from('{"results":[');
-const plainEnd = Buffer.from(']}');
+const resultsPrefix = Buffer.from('{"results":[');
+const resultsSuffix = Buffer.from(']}');
 
 /** The keys after `results`. Values that are empty, zero or undefined are omitted. */
 export interface BodyTail {
@@ -281,16 +287,20 @@ export interface BodyTail {
 }
 
 /** Renders the body in rqlite's key order, as a list of buffers so that results are not copied. */
-const resultsBody = (json: Uint8Array, tail: BodyTail, pretty: boolean): readonly Buffer[] => {
+const renderResultsBody = (
+  json: Uint8Array,
+  tail: BodyTail,
+  pretty: boolean,
+): readonly Buffer[] => {
   const error = tail.error === '' ? '' : `,"error":${goJsonString(tail.error)}`;
   const time = tail.seconds === undefined || tail.seconds === 0 ? '' : `,"time":${tail.seconds}`;
   const index = tail.raftIndex === 0 ? '' : `,"raft_index":${tail.raftIndex}`;
   const sequence = tail.sequence === undefined ? '' : `,"sequence_number":${tail.sequence}`;
-  const more = `${error}${time}${sequence}${index}`;
+  const extraFields = `${error}${time}${sequence}${index}`;
   const parts = [
-    head,
+    resultsPrefix,
     Buffer.isBuffer(json) ? json : Buffer.from(json.buffer, json.byteOffset, json.byteLength),
-    more === '' ? plainEnd : Buffer.from(`]${more}}`),
+    extraFields === '' ? resultsSuffix : Buffer.from(`]${extraFields}}`),
   ];
   return pretty ? prettyParts(parts) : parts;
 };

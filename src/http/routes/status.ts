@@ -5,7 +5,7 @@ import { formatGoDuration } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { leaderSilentMs } from '#http/backend.ts';
 import { jsonType } from '#http/go-json.ts';
-import { contactElections, contactMsMin } from '#http/limits.ts';
+import { leaderContactElectionsMax, leaderContactTimeoutMsMin } from '#http/limits.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import type { Services } from '#http/plugins/context.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
@@ -25,10 +25,10 @@ export const statusRoutes = async (app: FastifyInstance): Promise<void> => {
     handler: async (request, reply) => {
       const { key } = request.state.parameters;
       const isAdmin = principalOf(request).may('admin');
-      const document = withHttp(await app.services.backend.status(), app.services, isAdmin);
+      const document = withHttpStatus(await app.services.backend.status(), app.services, isAdmin);
       if (key === undefined) return sendJson(reply, document);
       // As in rqlite, a part has sorted keys and ignores ?pretty.
-      return reply.type(jsonType).send(toJson(sortKeys(partOf(document, key.split('.')))));
+      return reply.type(jsonType).send(toJson(sortKeys(valueAtPath(document, key.split('.')))));
     },
   });
 
@@ -58,7 +58,7 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
   const { services } = request.server;
   const { view, electionMs } = services.backend;
   const { noLeader, sync } = request.state.parameters;
-  const lines = ['[+]node ok', ...readyLines(services.certificateEnds(), services.wallMs())];
+  const lines = ['[+]node ok', ...readyLines(services.certificateExpiries(), services.wallMs())];
   if (noLeader) return lines;
   if (services.awaitsCluster) {
     const { waiting } = await services.backend.status();
@@ -67,7 +67,10 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
   if (view.leader === undefined && view.role !== 'leader') {
     return [...lines, '[+]leader does not exist'];
   }
-  if (leaderSilentMs(services.backend) > Math.max(contactMsMin, contactElections * electionMs)) {
+  if (
+    leaderSilentMs(services.backend) >
+    Math.max(leaderContactTimeoutMsMin, leaderContactElectionsMax * electionMs)
+  ) {
     return [
       ...lines,
       '[+]leader not contactable: the leader or the local node process is not responding',
@@ -91,8 +94,8 @@ const readinessChecks = async (request: FastifyRequest): Promise<readonly string
 };
 
 /** Adds the API server's part after `store`, where rqlite has it. */
-const withHttp = (
-  own: Record<string, unknown>,
+const withHttpStatus = (
+  nodeStatus: Record<string, unknown>,
   services: Services,
   isAdmin: boolean,
 ): Readonly<Record<string, unknown>> => {
@@ -103,15 +106,15 @@ const withHttp = (
     ...allowedOrigins(services),
     queue: queueStatus(services.queue, isAdmin),
   };
-  const entries = Object.entries(own).filter(([key]) => key !== 'http');
-  const at = entries.findIndex(([key]) => key === 'store') + 1;
-  const place = at === 0 ? entries.length : at;
-  const ends = services.certificateEnds();
-  const certificates = ends.length === 0 ? [] : [expiryStatus(ends, services.wallMs())];
+  const entries = Object.entries(nodeStatus).filter(([key]) => key !== 'http');
+  const afterStore = entries.findIndex(([key]) => key === 'store') + 1;
+  const insertAt = afterStore === 0 ? entries.length : afterStore;
+  const expiries = services.certificateExpiries();
+  const certificates = expiries.length === 0 ? [] : [expiryStatus(expiries, services.wallMs())];
   return Object.fromEntries([
-    ...entries.slice(0, place),
+    ...entries.slice(0, insertAt),
     ['http', http],
-    ...entries.slice(place),
+    ...entries.slice(insertAt),
     ...certificates.map((value) => ['certificates', value] as const),
   ]);
 };
@@ -141,14 +144,14 @@ const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** Follows a dotted path. Returns `{}` for a missing key, and stops early at a scalar. */
-const partOf = (document: unknown, path: readonly string[]): unknown => {
-  let part = document;
+const valueAtPath = (document: unknown, path: readonly string[]): unknown => {
+  let value = document;
   for (const key of path) {
-    if (!isObject(part)) return part;
-    if (!Object.hasOwn(part, key)) return {};
-    part = part[key];
+    if (!isObject(value)) return value;
+    if (!Object.hasOwn(value, key)) return {};
+    value = value[key];
   }
-  return part;
+  return value;
 };
 
 const sortKeys = (value: unknown): unknown => {

@@ -36,7 +36,7 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
       errors: [...stepErrors, 'statement_too_expensive'],
     },
     handler: (request, reply) => {
-      const id = checkedId(request.params.id);
+      const id = requireTransactionId(request.params.id);
       runStatements(reply, 'transaction-run', parseJsonBody(request), id);
     },
   });
@@ -52,7 +52,12 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
       errors: stepErrors,
     },
     handler: (request, reply) => {
-      runStatements(reply, 'transaction-rollback', emptyRequest, checkedId(request.params.id));
+      runStatements(
+        reply,
+        'transaction-rollback',
+        emptyRequest,
+        requireTransactionId(request.params.id),
+      );
     },
   });
 
@@ -68,12 +73,17 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
       errors: [...stepErrors, 'statement_too_expensive', 'key_reused', 'disk_full'],
     },
     handler: (request, reply) => {
-      runStatements(reply, 'transaction-commit', emptyRequest, checkedId(request.params.id));
+      runStatements(
+        reply,
+        'transaction-commit',
+        emptyRequest,
+        requireTransactionId(request.params.id),
+      );
     },
   });
 };
 
-const checkedId = (id: string): string => {
+const requireTransactionId = (id: string): string => {
   if (isTransactionId(id)) return id;
   throw new CodedError('transaction_ended', 'There is no such transaction');
 };

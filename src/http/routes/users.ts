@@ -34,8 +34,8 @@ export const userRoutes = async (app: FastifyInstance): Promise<void> => {
       const result = await app.services.backend.reloadUsers(request.id);
       if (result.kind === 'kept') {
         // A missing or world-readable file is reported as invalid too.
-        const aboutFile = result.code !== 'not_ready' && result.code !== 'internal';
-        throw new CodedError(aboutFile ? 'auth_file_invalid' : result.code, result.message, {
+        const isFileError = result.code !== 'not_ready' && result.code !== 'internal';
+        throw new CodedError(isFileError ? 'auth_file_invalid' : result.code, result.message, {
           applied: 'no',
         });
       }

@@ -26,7 +26,7 @@ import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { parameterize } from '#sql/parameterize.ts';
-import { caught, type OnFault } from './data-request.ts';
+import { guardCallback, type OnFault } from './data-request.ts';
 
 /** The authorization result for a whole request. */
 export type RequestAuthorization =
@@ -43,7 +43,7 @@ export type RequestAuthorization =
       /** Some statement is a VACUUM. */
       readonly vacuum: boolean;
       /** Some text cannot be prepared; its result is an error. */
-      readonly faulty: boolean;
+      readonly hasPrepareError: boolean;
       /** Some text was replaced by one that is right only for this schema. */
       readonly rewritten: boolean;
       /** With `describe`: the result columns of the first text, or its error. */
@@ -58,7 +58,7 @@ export type RequestAuthorization =
 export interface RequestToAuthorize extends AuthorizationOptions {
   readonly kind?: ForwardKind;
   readonly user: string;
-  /** The tables that the user may reach; undefined for all. */
+  /** The tables that the user may access; undefined for all. */
   readonly tables: TableRules | undefined;
   readonly requestId: string;
   readonly texts: readonly string[];
@@ -107,7 +107,7 @@ export class RequestAuthorizer {
     }
     this.#authorizeTexts(parameterized, (decision) => {
       // Errors and refusals must be those of the text that was sent.
-      if (blamesText(decision)) this.#authorizeTexts(request, done);
+      if (isTextRejected(decision)) this.#authorizeTexts(request, done);
       else if (decision.kind === 'refused' || indexLiterals === this.#indexLiterals) done(decision);
       else this.authorize(request, done);
     });
@@ -121,10 +121,10 @@ export class RequestAuthorizer {
       this.#cache.clear();
     }
     this.advance(schemaIndex);
-    const known = skipsCache(request) ? undefined : this.#cached(request);
-    if (known !== undefined) {
+    const cachedResults = skipsCache(request) ? undefined : this.#lookUp(request);
+    if (cachedResults !== undefined) {
       this.hits += 1;
-      done(decisionOf({ schemaIndex: this.#schemaIndex }, known, request));
+      done(combineResults({ schemaIndex: this.#schemaIndex }, cachedResults, request));
       return;
     }
     this.misses += 1;
@@ -133,14 +133,14 @@ export class RequestAuthorizer {
       return;
     }
     this.#requestFromReader(request, done, (reply) => {
-      if (generation === this.#generation) this.#remember(request, reply);
+      if (generation === this.#generation) this.#cacheResults(request, reply);
       if (reply.authorizations.some(dependsOnOrder) && !isInOrder(request))
         this.#authorizeInOrder(request, done);
-      else done(decisionOf(reply, reply.authorizations, request));
+      else done(combineResults(reply, reply.authorizations, request));
     });
   }
 
-  #cached(request: RequestToAuthorize): readonly AuthorizationResult[] | undefined {
+  #lookUp(request: RequestToAuthorize): readonly AuthorizationResult[] | undefined {
     const authorizations: AuthorizationResult[] = [];
     for (const text of request.texts) {
       const authorization = this.#cache.get(keyOf(request, text));
@@ -150,7 +150,7 @@ export class RequestAuthorizer {
     return authorizations;
   }
 
-  #remember(
+  #cacheResults(
     request: RequestToAuthorize,
     { schemaIndex, authorizations, indexLiterals }: BackendAuthorizations,
   ): void {
@@ -167,21 +167,21 @@ export class RequestAuthorizer {
 
   /**
    * A text that is repeated after DDL may mean something else there, for example because of a new
-   * trigger. So it is authorized at each of its places.
+   * trigger. So it is authorized at each occurrence.
    */
   #authorizeInOrder(request: RequestToAuthorize, done: Done): void {
     const texts = request.statements.map((statement) => request.texts[statement.text] ?? '');
     const statements = request.statements.map((statement, text) => ({ ...statement, text }));
     const inOrder = { ...request, texts, statements };
     this.#requestFromReader(inOrder, done, (reply) =>
-      done(decisionOf(reply, reply.authorizations, inOrder)),
+      done(combineResults(reply, reply.authorizations, inOrder)),
     );
   }
 
   #requestFromReader(
     request: RequestToAuthorize,
     done: Done,
-    authorized: (reply: BackendAuthorizations) => void,
+    onAuthorized: (reply: BackendAuthorizations) => void,
   ): void {
     const { user, requestId, texts, prefix, foreignKeys, doubleQuotedStrings } = request;
     const deadlineMs = request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
@@ -199,10 +199,15 @@ export class RequestAuthorizer {
         describe: request.describe,
         deadlineMs,
       },
-      caught(this.#onFault, requestId, fail, (reply: BackendAuthorizations | BackendRefusal) => {
-        if (reply.kind === 'refused') done(refusal(reply.code, reply.message));
-        else authorized(reply);
-      }),
+      guardCallback(
+        this.#onFault,
+        requestId,
+        fail,
+        (reply: BackendAuthorizations | BackendRefusal) => {
+          if (reply.kind === 'refused') done(refusal(reply.code, reply.message));
+          else onAuthorized(reply);
+        },
+      ),
     );
   }
 }
@@ -219,26 +224,26 @@ const withParameters = (
   indexLiterals: ReadonlySet<string>,
 ): RequestToAuthorize | undefined => {
   if (request.statements.some(hasValues) || skipsCache(request)) return undefined;
-  const sent = request.statements.map(({ text }) => request.texts[text] ?? '');
-  if (sent.reduce((sum, text) => sum + text.length, 0) > parameterizedCharactersMax)
+  const originalTexts = request.statements.map(({ text }) => request.texts[text] ?? '');
+  if (originalTexts.reduce((sum, text) => sum + text.length, 0) > parameterizedCharactersMax)
     return undefined;
-  const numbers = new Map<string, number>();
+  const textIndexes = new Map<string, number>();
   const statements: Statement[] = [];
-  for (const original of sent) {
+  for (const original of originalTexts) {
     const { text = original, values = [] } = parameterize(original, indexLiterals) ?? {};
     // The literals of an index that the request creates are not known yet.
     if (/\bcreate\b/i.test(text)) return undefined;
-    const number = numbers.get(text) ?? numbers.size;
-    numbers.set(text, number);
-    statements.push({ text: number, positional: values, named: [] });
+    const textIndex = textIndexes.get(text) ?? textIndexes.size;
+    textIndexes.set(text, textIndex);
+    statements.push({ text: textIndex, positional: values, named: [] });
   }
   if (!statements.some(hasValues)) return undefined;
-  return { ...request, texts: [...numbers.keys()], statements };
+  return { ...request, texts: [...textIndexes.keys()], statements };
 };
 
-const blamesText = (decision: RequestAuthorization): boolean =>
+const isTextRejected = (decision: RequestAuthorization): boolean =>
   decision.kind === 'authorized'
-    ? decision.faulty
+    ? decision.hasPrepareError
     : ['statement_refused', 'permission_denied'].includes(decision.response.code);
 
 const keyOf = ({ foreignKeys, doubleQuotedStrings }: RequestToAuthorize, text: string): string =>
@@ -255,14 +260,14 @@ const refusal = (code: ErrorCode, message: string): RequestAuthorization => ({
   response: errorResponse(code, message, 'no'),
 });
 
-const decisionOf = (
+const combineResults = (
   { schemaIndex }: SeenSchema,
   authorizations: readonly AuthorizationResult[],
   request: RequestToAuthorize,
 ): RequestAuthorization => {
   let access: 'read' | 'write' | 'schema' = 'read';
   let texts: string[] | undefined;
-  let faulty = false;
+  let hasPrepareError = false;
   let frees = true;
   let unordered = false;
   let vacuum = false;
@@ -280,12 +285,15 @@ const decisionOf = (
     }
     description ??= authorization.kind === 'error' ? authorization.message : authorization.columns;
     if (authorization.kind === 'error') {
-      faulty = true;
+      hasPrepareError = true;
       continue;
     }
-    const lacked = request.tables?.deniedAction(authorization);
-    if (lacked !== undefined) {
-      return refusal('permission_denied', `The table rules of this user do not let it ${lacked}`);
+    const deniedAction = request.tables?.deniedAction(authorization);
+    if (deniedAction !== undefined) {
+      return refusal(
+        'permission_denied',
+        `The table rules of this user do not let it ${deniedAction}`,
+      );
     }
     if (access === 'read' || authorization.access === 'schema') access = authorization.access;
     frees &&= authorization.frees;
@@ -302,7 +310,7 @@ const decisionOf = (
     frees,
     unordered,
     vacuum,
-    faulty,
+    hasPrepareError,
     rewritten: texts !== undefined,
     description,
     texts: texts ?? request.texts,

@@ -12,7 +12,7 @@ import {
 } from '#http/limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 
-export interface StreamRequest {
+export interface ChangeStreamRequest {
   readonly principal: Principal;
   /** Whether the client's token has expired. */
   readonly hasExpired: (() => boolean) | undefined;
@@ -23,9 +23,9 @@ export interface StreamRequest {
   readonly tables: readonly string[];
 }
 
-type Found = Extract<ChangesReply, { readonly kind: 'changes' }>;
+type ChangeBatch = Extract<ChangesReply, { readonly kind: 'changes' }>;
 
-const textOf = ({ index, timeMs }: EntryChanges, events: readonly string[]): string =>
+const formatEvent = ({ index, timeMs }: EntryChanges, events: readonly string[]): string =>
   `id: ${index}\nevent: changes\ndata: {"index":${index},"commit_timestamp":${timeMs},` +
   `"events":[${events.join(',')}]}\n\n`;
 
@@ -41,10 +41,10 @@ const changesGone = (through: number): CodedError =>
 export class ChangeStreams {
   readonly #backend: Backend;
   readonly #nowMs: () => number;
-  readonly #open = new Map<StreamRequest, string>();
-  readonly #outdated = new WeakSet<StreamRequest>();
+  readonly #openStreams = new Map<ChangeStreamRequest, string>();
+  readonly #outdated = new WeakSet<ChangeStreamRequest>();
   #closed = false;
-  #events = 0;
+  #eventsSent = 0;
 
   /** @param nowMs a monotonic clock */
   constructor(backend: Backend, nowMs: () => number) {
@@ -53,25 +53,25 @@ export class ChangeStreams {
   }
 
   /** @throws CodedError `changes_off`, `changes_gone`, `queue_full`, `replica_differs` */
-  async open(request: StreamRequest): Promise<ByteSource> {
+  async open(request: ChangeStreamRequest): Promise<ByteSource> {
     const { name } = request.principal;
-    const own = [...this.#open.values()].filter((user) => user === name).length;
-    if (this.#open.size >= changeStreamsMax || own >= changeStreamsPerUserMax) {
+    const userStreams = [...this.#openStreams.values()].filter((user) => user === name).length;
+    if (this.#openStreams.size >= changeStreamsMax || userStreams >= changeStreamsPerUserMax) {
       throw new CodedError('queue_full', 'too many change streams are open', {
         hint: 'Close one, or ask another node.',
         applied: 'no',
       });
     }
-    this.#open.set(request, name);
+    this.#openStreams.set(request, name);
     const release = (): void => {
-      this.#open.delete(request);
+      this.#openStreams.delete(request);
     };
     try {
       // Polling past the end returns the retained range without any events.
-      const first = await this.#poll(request, Number.MAX_SAFE_INTEGER);
-      const after = request.after ?? first.storedIndex;
-      if (after < first.droppedIndex) throw changesGone(first.droppedIndex);
-      const isOpen = (): boolean => !this.#closed && this.#open.has(request);
+      const range = await this.#poll(request, Number.MAX_SAFE_INTEGER);
+      const after = request.after ?? range.storedIndex;
+      if (after < range.droppedIndex) throw changesGone(range.droppedIndex);
+      const isOpen = (): boolean => !this.#closed && this.#openStreams.has(request);
       return { bytes: undefined, chunks: this.#chunks(request, after, isOpen), release };
     } catch (error) {
       release();
@@ -80,8 +80,9 @@ export class ChangeStreams {
   }
 
   /** Ends these users' streams before their next event, because their permissions changed. */
-  endOf(users: readonly string[]): void {
-    for (const [request, user] of this.#open) if (users.includes(user)) this.#outdated.add(request);
+  endStreamsOf(users: readonly string[]): void {
+    for (const [request, user] of this.#openStreams)
+      if (users.includes(user)) this.#outdated.add(request);
   }
 
   /** Ends every stream at its next poll. */
@@ -91,64 +92,71 @@ export class ChangeStreams {
 
   samples(): readonly Sample[] {
     return [
-      { name: 'stockade_change_streams', labels: {}, value: this.#open.size },
-      { name: 'stockade_change_stream_events_total', labels: {}, value: this.#events },
+      { name: 'stockade_change_streams', labels: {}, value: this.#openStreams.size },
+      { name: 'stockade_change_stream_events_total', labels: {}, value: this.#eventsSent },
     ];
   }
 
   async *#chunks(
-    request: StreamRequest,
+    request: ChangeStreamRequest,
     from: number,
     isOpen: () => boolean,
   ): AsyncGenerator<Uint8Array> {
     let after = from;
-    const wanted = new Set(request.tables.map((table) => table.toLowerCase()));
+    const tableFilter = new Set(request.tables.map((table) => table.toLowerCase()));
     yield Buffer.from(`: changes after entry ${after}\nid: ${after}\n\n`);
     try {
       for (let sentMs = this.#nowMs(); isOpen(); ) {
         const { appliedIndex } = this.#backend.view;
-        const found = await this.#poll(request, after);
+        const batch = await this.#poll(request, after);
         if (this.#outdated.has(request) || request.hasExpired?.() === true) {
           throw new CodedError('unauthenticated', 'the login has changed or expired; reconnect');
         }
-        if (after < found.droppedIndex) throw changesGone(found.droppedIndex);
-        const text = found.entries
-          .map((entry) => this.#visibleEvents(request.principal, wanted, entry))
+        if (after < batch.droppedIndex) throw changesGone(batch.droppedIndex);
+        const text = batch.entries
+          .map((entry) => this.#visibleEvents(request.principal, tableFilter, entry))
           .join('');
-        const moved = found.through > after;
-        after = found.through;
+        const hasAdvanced = batch.through > after;
+        after = batch.through;
         if (text !== '' || this.#nowMs() - sentMs >= changesKeepAliveMs) {
           // An id without data advances the position from which the client resumes.
           yield Buffer.from(text === '' ? `: nothing new\nid: ${after}\n\n` : text);
           sentMs = this.#nowMs();
         }
         // Capture can lag behind the applied index, permanently if it has failed.
-        if (!moved) await this.#applied(Math.max(after, appliedIndex) + 1);
+        if (!hasAdvanced) await this.#waitForApplied(Math.max(after, appliedIndex) + 1);
       }
-      yield errorText('shutting_down', 'this node is stopping');
+      yield formatErrorEvent('shutting_down', 'this node is stopping');
     } catch (error) {
-      const coded = error instanceof CodedError ? error : undefined;
-      yield errorText(coded?.code ?? 'internal', coded?.message ?? 'internal error');
-      if (coded === undefined) throw error;
+      const codedError = error instanceof CodedError ? error : undefined;
+      yield formatErrorEvent(
+        codedError?.code ?? 'internal',
+        codedError?.message ?? 'internal error',
+      );
+      if (codedError === undefined) throw error;
     }
   }
 
   /** The events of an entry that the user asked for and may read. */
-  #visibleEvents(principal: Principal, wanted: ReadonlySet<string>, entry: EntryChanges): string {
+  #visibleEvents(
+    principal: Principal,
+    tableFilter: ReadonlySet<string>,
+    entry: EntryChanges,
+  ): string {
     const events = entry.events.flatMap(({ table, head, images }) => {
       // A gap cannot be recognized by its empty table name, because '' is a valid name.
       if (!head.startsWith('"op":"GAP"')) {
-        if (wanted.size > 0 && !wanted.has(table.toLowerCase())) return [];
-        const reached = { access: 'read', reads: [table], writes: [] } as const;
-        if (principal.tables?.deniedAction(reached) !== undefined) return [];
+        if (tableFilter.size > 0 && !tableFilter.has(table.toLowerCase())) return [];
+        const tableAccess = { access: 'read', reads: [table], writes: [] } as const;
+        if (principal.tables?.deniedAction(tableAccess) !== undefined) return [];
       }
       return [`{${head}${images}}`];
     });
-    this.#events += events.length;
-    return events.length === 0 ? '' : textOf(entry, events);
+    this.#eventsSent += events.length;
+    return events.length === 0 ? '' : formatEvent(entry, events);
   }
 
-  #poll({ principal, requestId }: StreamRequest, after: number): Promise<Found> {
+  #poll({ principal, requestId }: ChangeStreamRequest, after: number): Promise<ChangeBatch> {
     if (this.#backend.view.quarantined) {
       throw new CodedError('replica_differs', 'This replica differs from the others');
     }
@@ -162,12 +170,12 @@ export class ChangeStreams {
   }
 
   /** Waits for an entry to be applied, for at most one polling interval. */
-  #applied(index: number): Promise<boolean> {
+  #waitForApplied(index: number): Promise<boolean> {
     return new Promise((resolve) => {
       this.#backend.whenApplied(index, changesPollMs, resolve);
     });
   }
 }
 
-const errorText = (code: string, message: string): Buffer =>
+const formatErrorEvent = (code: string, message: string): Buffer =>
   Buffer.from(`event: error\ndata: ${JSON.stringify({ error: message, code })}\n\n`);

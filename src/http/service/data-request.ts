@@ -2,7 +2,7 @@
 // forwarded by other nodes have the same shape.
 import type { TableRules } from '#auth/principal.ts';
 import type { RunningQuery } from '#http/backend.ts';
-import { type ErrorResponse, errorResponseFrom } from '#http/error-response.ts';
+import { type ErrorResponse, errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { InvariantError } from '#invariant.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind, Level, SqlOverrides } from '#protocol/forward.ts';
@@ -50,22 +50,22 @@ export interface DataRequest extends Readonly<SqlOverrides> {
     setTimeout?(ms: number): unknown;
   };
   /** Set by `RunningRequests.begin`. */
-  running?: Running;
+  running?: RunningRequest;
 }
 
 /** A `proposed` request is with the node process, a `forwarded` one with the leader. */
 export type RunningState = RunningQuery['state'];
 
 /** The tracking record of one request. */
-export interface Running {
+export interface RunningRequest {
   readonly request: DataRequest;
   readonly startedMs: number;
   readonly done: DataDone;
   state: RunningState;
   /** How often the schema has changed after it was authorized. */
-  staleAttempts: number;
+  schemaRetries: number;
   /** The slot in the table, or -1 once the request has ended. */
-  place: number;
+  slot: number;
   /** The redacted SQL, computed on first use. */
   redacted?: string;
 }
@@ -93,7 +93,7 @@ export type DataReply =
 /** Receives the reply exactly once. */
 export type DataDone = (reply: DataReply) => void;
 
-const nothing = new Uint8Array(0);
+const noResults = new Uint8Array(0);
 
 /**
  * A successful reply. `json` holds the elements of `results`; `error` is rqlite's top-level field.
@@ -108,7 +108,17 @@ export const resultsReply = (json: Uint8Array, raftIndex: number, error = ''): D
 });
 
 /** A failure of the whole request in rqlite's form: status 200 with `error`. */
-export const failedReply = (error: string): DataReply => resultsReply(nothing, 0, error);
+export const failedReply = (error: string): DataReply => resultsReply(noResults, 0, error);
+
+/** The reply once a request has used up its retries after schema changes. */
+export const schemaChangedReply = (): DataReply => ({
+  kind: 'error',
+  response: errorResponse(
+    'schema_changed',
+    'The schema changed repeatedly after the statements were authorized; send the request again',
+    'no',
+  ),
+});
 
 /** Tells the client how to retry safely if the outcome of a keyed write or a commit is unknown. */
 export const withRetryHint = (
@@ -118,22 +128,22 @@ export const withRetryHint = (
   if (reply.kind !== 'error' || reply.response.applied !== 'unknown') return reply;
   const isCommit = kind === 'transaction-commit';
   if (idempotencyKey === '' && !isCommit) return reply;
-  const message = `${reply.response.message}; ${isCommit ? commitAgain : sendAgain}`;
+  const message = `${reply.response.message}; ${isCommit ? commitRetryHint : writeRetryHint}`;
   return { kind: 'error', response: { ...reply.response, message } };
 };
 
-const commitAgain = 'commit again, at any node: it is applied once';
+const commitRetryHint = 'commit again, at any node: it is applied once';
 
-const sendAgain = 'send it again with the same Idempotency-Key: it is applied once';
+const writeRetryHint = 'send it again with the same Idempotency-Key: it is applied once';
 
 /** Logs an internal error. */
 export type OnFault = (requestId: string, error: unknown) => void;
 
 /**
  * Wraps a backend callback so that an exception is logged and passed to `fail`. Uncaught, it would
- * end the API server with all its requests, which only a broken invariant may do.
+ * crash the API server with all its requests, which only a broken invariant may do.
  */
-export const caught =
+export const guardCallback =
   <Reply>(
     onFault: OnFault,
     requestId: string,
@@ -152,8 +162,8 @@ export const caught =
 
 const internalFault = errorResponseFrom(undefined);
 
-/** {@link caught} for a data request. The outcome of a write is reported as unknown. */
-export const catchForRequest = <Reply>(
+/** {@link guardCallback} for a data request. The outcome of a write is reported as unknown. */
+export const guardRequestCallback = <Reply>(
   onFault: OnFault,
   request: DataRequest,
   done: DataDone,
@@ -162,5 +172,5 @@ export const catchForRequest = <Reply>(
   const applied = request.kind === 'query' ? undefined : 'unknown';
   const fail = (response: ErrorResponse): void =>
     done({ kind: 'error', response: { ...response, applied } });
-  return caught(onFault, request.requestId, fail, callback);
+  return guardCallback(onFault, request.requestId, fail, callback);
 };

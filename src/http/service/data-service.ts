@@ -6,35 +6,34 @@ import { errorResponse } from '#http/error-response.ts';
 import { leaderWaitMs, lockedRetryMs } from '#http/limits.ts';
 import { type RequestAuthorization, RequestAuthorizer } from './authorize.ts';
 import {
-  catchForRequest,
   type DataDone,
   type DataReply,
   type DataRequest,
   failedReply,
+  guardRequestCallback,
   type OnFault,
   resultsReply,
+  schemaChangedReply,
 } from './data-request.ts';
 import { LeaderWait } from './leader-wait.ts';
 import { proposeLoadStep } from './load.ts';
 import { type ReadDone, type ReadLimits, ReadRunner } from './read-runner.ts';
 import type { RunningRequests } from './running-requests.ts';
-import { isStep, TransactionRunner } from './transaction-runner.ts';
+import { isTransactionStep, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
 
 /** The timing of one request's attempts to reach the leader. */
 interface Timing {
-  readonly sinceMs: number;
+  readonly startedMs: number;
   /** When it first found no leader. Detecting a silent leader can itself take seconds. */
   leaderSearchStartMs: number | undefined;
 }
 
-const nothing = new Uint8Array(0);
-const keptChanging =
-  'The schema changed repeatedly after the statements were authorized; send the request again';
+const noResults = new Uint8Array(0);
 
 /** Whether the request needs the leader at every consistency level. */
-const isForLeader = ({ kind }: DataRequest): boolean =>
-  kind === 'load' || kind === 'load-step' || isStep(kind);
+const requiresLeader = ({ kind }: DataRequest): boolean =>
+  kind === 'load' || kind === 'load-step' || isTransactionStep(kind);
 
 export class DataService {
   readonly #backend: Backend;
@@ -68,9 +67,9 @@ export class DataService {
 
   /** Serves a request. `done` is called once, possibly synchronously. */
   run(request: DataRequest, onReply: DataDone): void {
-    const leaderOnly = isForLeader(request);
+    const leaderOnly = requiresLeader(request);
     if (request.statements.length === 0 && (!leaderOnly || request.kind === 'transaction-run')) {
-      onReply(resultsReply(nothing, 0));
+      onReply(resultsReply(noResults, 0));
       return;
     }
     const expired = expiredTimeoutReply(request);
@@ -81,11 +80,11 @@ export class DataService {
     const done = this.#running.begin(request, onReply);
     const level = request.level === 'auto' ? this.#autoLevel() : request.level;
     if (leaderOnly) {
-      this.#atLeader(request, this.#startTiming(), done);
+      this.#routeToLeader(request, this.#startTiming(), done);
       return;
     }
     if (request.kind !== 'execute' && level === 'none') this.#readLocally(request, done);
-    else this.#atLeader(request, this.#startTiming(), done);
+    else this.#routeToLeader(request, this.#startTiming(), done);
   }
 
   /** Statistics of the authorization cache. */
@@ -109,26 +108,26 @@ export class DataService {
 
   /** Serves level `none` locally. A `/db/request` that may write goes to the leader instead. */
   #readLocally(request: DataRequest, done: DataDone): void {
-    const authorized = (decision: RequestAuthorization): void => {
+    const onAuthorized = (decision: RequestAuthorization): void => {
       if (decision.kind === 'refused') {
         done({ kind: 'error', response: decision.response });
         return;
       }
-      const onlyReads = decision.access === 'read' && !decision.faulty;
-      const again = (): void => this.#readLocally(request, done);
+      const onlyReads = decision.access === 'read' && !decision.hasPrepareError;
+      const rerun = (): void => this.#readLocally(request, done);
       if (request.kind === 'query' || onlyReads) {
-        this.#reads.local(
-          asAllowed(request, decision),
-          this.#ifSchemaUnchanged(request, decision, done, again),
+        this.#reads.runLocally(
+          withAuthorizedStatements(request, decision),
+          this.#withSchemaCheck(request, decision, done, rerun),
         );
-      } else this.#atLeader(request, this.#startTiming(), done);
+      } else this.#routeToLeader(request, this.#startTiming(), done);
     };
-    this.#authorize(request, catchForRequest(this.#onFault, request, done, authorized));
+    this.#authorize(request, guardRequestCallback(this.#onFault, request, done, onAuthorized));
   }
 
-  #authorize(request: DataRequest, authorized: (decision: RequestAuthorization) => void): void {
+  #authorize(request: DataRequest, onAuthorized: (decision: RequestAuthorization) => void): void {
     if (this.#running.enter(request, 'authorizing'))
-      this.#authorizer.authorize(request, authorized);
+      this.#authorizer.authorize(request, onAuthorized);
   }
 
   /**
@@ -136,11 +135,11 @@ export class DataService {
    * from tables that were not checked against the user's rules, or a cached error could be out of
    * date.
    */
-  #ifSchemaUnchanged(
+  #withSchemaCheck(
     request: DataRequest,
     decision: Extract<RequestAuthorization, { kind: 'authorized' }>,
     done: DataDone,
-    again: () => void,
+    rerun: () => void,
   ): ReadDone {
     if (request.tables === undefined && !decision.rewritten) return done;
     return (reply, { schemaIndex } = decision) => {
@@ -149,19 +148,19 @@ export class DataService {
         return;
       }
       this.#authorizer.advance(schemaIndex);
-      if (this.#running.retriesStale(request)) again();
-      else done({ kind: 'error', response: errorResponse('schema_changed', keptChanging, 'no') });
+      if (this.#running.retryAfterSchemaChange(request)) rerun();
+      else done(schemaChangedReply());
     };
   }
 
   #startTiming(): Timing {
-    return { sinceMs: this.#nowMs(), leaderSearchStartMs: undefined };
+    return { startedMs: this.#nowMs(), leaderSearchStartMs: undefined };
   }
 
-  #atLeader(request: DataRequest, timing: Timing, done: DataDone): void {
+  #routeToLeader(request: DataRequest, timing: Timing, done: DataDone): void {
     const { view } = this.#backend;
     if (view.role === 'leader') {
-      this.#asLeader(request, done, this.#withRetries(request, timing, done));
+      this.#runAsLeader(request, done, this.#withRetries(request, timing, done));
       return;
     }
     if (request.forwarded) {
@@ -176,19 +175,25 @@ export class DataService {
       else this.#forward(request, timing, this.#withRetries(request, timing, done));
       return;
     }
-    const waited = (found: boolean): void => {
-      if (found) this.#atLeader(request, timing, done);
+    const onLeaderWait = (found: boolean): void => {
+      if (found) this.#routeToLeader(request, timing, done);
       else done({ kind: 'error', response: errorResponse('no_leader', 'leader not found', 'no') });
     };
-    const leftMs = this.#leftMs(request, timing);
-    this.#leaderWait.wait(leftMs, catchForRequest(this.#onFault, request, done, waited));
+    const remainingMs = this.#remainingSearchMs(request, timing);
+    this.#leaderWait.wait(
+      remainingMs,
+      guardRequestCallback(this.#onFault, request, done, onLeaderWait),
+    );
   }
 
   /** How long the request may still look for a leader. */
-  #leftMs({ timeoutMs }: DataRequest, timing: Timing): number {
+  #remainingSearchMs({ timeoutMs }: DataRequest, timing: Timing): number {
     const nowMs = this.#nowMs();
     timing.leaderSearchStartMs ??= nowMs;
-    const untilMs = Math.min(timing.sinceMs + timeoutMs, timing.leaderSearchStartMs + leaderWaitMs);
+    const untilMs = Math.min(
+      timing.startedMs + timeoutMs,
+      timing.leaderSearchStartMs + leaderWaitMs,
+    );
     return Math.max(0, untilMs - nowMs);
   }
 
@@ -201,8 +206,8 @@ export class DataService {
     return (reply) => {
       if (isLockedOut(reply) && this.#mayWaitForLoad(request, timing)) {
         this.#running.enter(request, 'waiting');
-        const retry = (): void => this.#atLeader(request, timing, done);
-        setTimeout(catchForRequest(this.#onFault, request, done, retry), lockedRetryMs);
+        const retry = (): void => this.#routeToLeader(request, timing, done);
+        setTimeout(guardRequestCallback(this.#onFault, request, done, retry), lockedRetryMs);
         return;
       }
       if (!isRetryable(reply, request.kind === 'query')) {
@@ -210,32 +215,35 @@ export class DataService {
         return;
       }
       this.#running.enter(request, 'waiting');
-      const waited = (found: boolean): void => {
-        if (found) this.#atLeader(request, timing, done);
+      const onLeaderWait = (found: boolean): void => {
+        if (found) this.#routeToLeader(request, timing, done);
         else done(reply);
       };
-      const leftMs = this.#leftMs(request, timing);
-      this.#leaderWait.waitAgain(leftMs, catchForRequest(this.#onFault, request, done, waited));
+      const remainingMs = this.#remainingSearchMs(request, timing);
+      this.#leaderWait.waitAgain(
+        remainingMs,
+        guardRequestCallback(this.#onFault, request, done, onLeaderWait),
+      );
     };
   }
 
   /** The last attempt needs time of its own, or its outcome would be unknown. */
-  #mayWaitForLoad({ kind, timeoutMs, client }: DataRequest, { sinceMs }: Timing): boolean {
-    const hasTime = this.#nowMs() + lockedRetryMs < sinceMs + 0.8 * timeoutMs;
-    return hasTime && !isStep(kind) && client?.readable !== false;
+  #mayWaitForLoad({ kind, timeoutMs, client }: DataRequest, { startedMs }: Timing): boolean {
+    const hasTime = this.#nowMs() + lockedRetryMs < startedMs + 0.8 * timeoutMs;
+    return hasTime && !isTransactionStep(kind) && client?.readable !== false;
   }
 
   /** `retry` receives the replies that allow the request to be retried. */
-  #asLeader(request: DataRequest, done: DataDone, retry: DataDone): void {
+  #runAsLeader(request: DataRequest, done: DataDone, retry: DataDone): void {
     if (request.kind === 'execute' || request.kind === 'load') {
       this.#writes.run(request, retry);
       return;
     }
-    if (isStep(request.kind)) {
-      const failed = catchForRequest(this.#onFault, request, done, (error: unknown) => {
+    if (isTransactionStep(request.kind)) {
+      const onError = guardRequestCallback(this.#onFault, request, done, (error: unknown) => {
         throw error;
       });
-      this.#transactions.run(request).then(retry).catch(failed);
+      this.#transactions.run(request).then(retry).catch(onError);
       return;
     }
     if (request.kind === 'load-step') {
@@ -243,19 +251,19 @@ export class DataService {
       void proposeLoadStep(this.#backend, request).then((reply) => retry(reply));
       return;
     }
-    const authorized = (decision: RequestAuthorization): void => {
+    const onAuthorized = (decision: RequestAuthorization): void => {
       if (decision.kind === 'refused') {
         done({ kind: 'error', response: decision.response });
         return;
       }
-      const again = (): void => this.#asLeader(request, done, retry);
-      const onlyReads = decision.access === 'read' && !decision.faulty;
+      const rerun = (): void => this.#runAsLeader(request, done, retry);
+      const onlyReads = decision.access === 'read' && !decision.hasPrepareError;
       if (request.kind === 'query' || onlyReads) {
-        const read = this.#ifSchemaUnchanged(request, decision, retry, again);
-        this.#reads.asLeader(asAllowed(request, decision), read);
+        const onRead = this.#withSchemaCheck(request, decision, retry, rerun);
+        this.#reads.runAsLeader(withAuthorizedStatements(request, decision), onRead);
       } else this.#writes.run(request, retry);
     };
-    this.#authorize(request, catchForRequest(this.#onFault, request, done, authorized));
+    this.#authorize(request, guardRequestCallback(this.#onFault, request, done, onAuthorized));
   }
 
   #forward(request: DataRequest, timing: Timing, done: DataDone): void {
@@ -264,9 +272,9 @@ export class DataService {
       request;
     const level = request.level === 'auto' ? this.#autoLevel() : request.level;
     const waitMs = (kind === 'query' ? undefined : request.forwardedWriteMs) ?? request.timeoutMs;
-    const timeoutMs = Math.max(1, Math.ceil(waitMs - (this.#nowMs() - timing.sinceMs)));
-    const forwarded = { kind, user, requestId, clientAddress, level, render, transaction, texts };
-    const bounds = {
+    const timeoutMs = Math.max(1, Math.ceil(waitMs - (this.#nowMs() - timing.startedMs)));
+    const fields = { kind, user, requestId, clientAddress, level, render, transaction, texts };
+    const timeouts = {
       timeoutMs,
       linearizableTimeoutMs: Math.ceil(request.linearizableTimeoutMs),
       dbTimeoutMs: Math.ceil(request.dbTimeoutMs ?? 0),
@@ -283,21 +291,21 @@ export class DataService {
     };
     this.#backend.forward(
       {
-        ...forwarded,
-        ...bounds,
+        ...fields,
+        ...timeouts,
         foreignKeys: request.foreignKeys,
         doubleQuotedStrings: request.doubleQuotedStrings,
         statements,
         idempotencyKey,
         transactionId,
       },
-      catchForRequest(this.#onFault, request, done, onReply),
+      guardRequestCallback(this.#onFault, request, done, onReply),
     );
   }
 }
 
 /** Only what was authorized may run: the authorizer may have replaced a text. */
-const asAllowed = (
+const withAuthorizedStatements = (
   request: DataRequest,
   { texts, statements }: Extract<RequestAuthorization, { kind: 'authorized' }>,
 ): DataRequest => (texts !== request.texts ? { ...request, texts, statements } : request);
@@ -310,7 +318,7 @@ const leadershipErrors: ReadonlySet<string> = new Set([
 ]);
 
 /** The HTTP status of every retried error. */
-const unavailable = 503;
+const serviceUnavailable = 503;
 
 interface ErrorSummary {
   readonly code: string;
@@ -319,7 +327,7 @@ interface ErrorSummary {
 
 const errorIn = (reply: DataReply): ErrorSummary | undefined => {
   if (reply.kind === 'error') return reply.response;
-  if (reply.kind !== 'relayed' || reply.status !== unavailable) return undefined;
+  if (reply.kind !== 'relayed' || reply.status !== serviceUnavailable) return undefined;
   try {
     return JSON.parse(Buffer.from(reply.json).toString('utf8')) as ErrorSummary;
   } catch {

@@ -25,14 +25,14 @@ export class LeaderWait {
 
   /** Calls `done` once: immediately if a leader is known, with false on timeout. */
   wait(timeoutMs: number, done: (found: boolean) => void): void {
-    if (this.#known()) done(true);
-    else this.#push(timeoutMs, 0, done);
+    if (this.#isLeaderKnown()) done(true);
+    else this.#addWaiter(timeoutMs, 0, done);
   }
 
   /** Like `wait`, after a short delay. For a request that was refused during a leader change. */
   waitAgain(timeoutMs: number, done: (found: boolean) => void): void {
     if (timeoutMs <= leaderRetryMs) done(false);
-    else this.#push(timeoutMs, leaderRetryMs, done);
+    else this.#addWaiter(timeoutMs, leaderRetryMs, done);
   }
 
   /** Fails all waiters. */
@@ -40,12 +40,12 @@ export class LeaderWait {
     this.#finish(() => true, false);
   }
 
-  #known(): boolean {
+  #isLeaderKnown(): boolean {
     const { role, leader } = this.#backend.view;
     return role === 'leader' || leader !== undefined;
   }
 
-  #push(timeoutMs: number, pauseMs: number, done: (found: boolean) => void): void {
+  #addWaiter(timeoutMs: number, pauseMs: number, done: (found: boolean) => void): void {
     if (this.#waiters.length >= leaderWaitersMax) {
       done(false);
       return;
@@ -58,7 +58,7 @@ export class LeaderWait {
 
   #poll(): void {
     const now = this.#nowMs();
-    if (this.#known()) this.#finish((waiter) => waiter.notBeforeMs <= now, true);
+    if (this.#isLeaderKnown()) this.#finish((waiter) => waiter.notBeforeMs <= now, true);
     this.#finish((waiter) => waiter.untilMs <= now, false);
   }
 

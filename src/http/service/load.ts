@@ -18,8 +18,9 @@ import {
   loadExpiryMs,
   loadIdBytes,
 } from '#protocol/load-step.ts';
-import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import { type DataDone, type DataReply, type DataRequest, resultsReply } from './data-request.ts';
+import { tryDecodeOutcome } from './write-runner.ts';
 
 /** The client of a load, for the leader's permission check and the audit log. */
 export type LoadClient = Pick<DataRequest, 'user' | 'requestId' | 'clientAddress'>;
@@ -57,7 +58,7 @@ export const load = async (
   const { socket } = message;
   const job = await openJob(services, options.timeoutMs);
   try {
-    const plan = await job.receive(bodyOf(message), options.replace);
+    const plan = await job.receive(readBody(message), options.replace);
     if (plan.kind === 'request') {
       await job.release();
       return await runText(services, plan.text, options);
@@ -66,7 +67,7 @@ export const load = async (
     const file =
       plan.kind === 'extend'
         ? await replication.withWriteLock(async (index) => {
-            await whenApplied(services, index);
+            await waitForApplied(services, index);
             return job.build();
           })
         : await job.build();
@@ -78,7 +79,8 @@ export const load = async (
   }
 };
 
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, loadRetryMs));
+const waitBeforeRetry = (): Promise<void> =>
+  new Promise((resolve) => setTimeout(resolve, loadRetryMs));
 
 const openJob = async ({ backend, nowMs }: LoadServices, waitMs: number): Promise<LoadJob> => {
   const untilMs = nowMs() + Math.min(waitMs, requestTimeoutMs / 2);
@@ -88,12 +90,12 @@ const openJob = async ({ backend, nowMs }: LoadServices, waitMs: number): Promis
     } catch (error) {
       const isBusy = error instanceof CodedError && error.code === 'queue_full';
       if (!isBusy || nowMs() >= untilMs) throw error;
-      await pause();
+      await waitBeforeRetry();
     }
   }
 };
 
-async function* bodyOf(message: IncomingMessage): AsyncGenerator<Buffer> {
+async function* readBody(message: IncomingMessage): AsyncGenerator<Buffer> {
   const { socket } = message;
   const truncated = (cause?: unknown): CodedError =>
     new CodedError('bad_request', 'The request body is incomplete', { applied: 'no', cause });
@@ -108,7 +110,7 @@ async function* bodyOf(message: IncomingMessage): AsyncGenerator<Buffer> {
   socket.setTimeout(0);
 }
 
-const whenApplied = ({ backend }: LoadServices, index: number): Promise<void> =>
+const waitForApplied = ({ backend }: LoadServices, index: number): Promise<void> =>
   new Promise((resolve, reject) => {
     backend.whenApplied(index, loadStepDeadlineMs, (applied) => {
       const message = 'This node is behind the leader; send the load to the leader';
@@ -221,7 +223,7 @@ export class LoadReplication {
   withWriteLock<Value>(work: (index: number) => Promise<Value>): Promise<Value> {
     return this.#abandoningOnError(async () => {
       const lock: LoadStep = { ...this.#header, kind: 'lock' };
-      const { raftIndex } = await this.#step(lock);
+      const { raftIndex } = await this.#commitStep(lock);
       let renewal: Promise<unknown> = Promise.resolve();
       // If renewals fail, the replicas refuse the last step.
       const timer = setInterval(() => {
@@ -246,9 +248,9 @@ export class LoadReplication {
     return this.#abandoningOnError(async () => {
       for (let at = 0; at < bytes; at += loadChunkBytesMax) {
         const data = await file.read(at, Math.min(loadChunkBytesMax, bytes - at));
-        await this.#step({ ...this.#header, kind: 'chunk', bytes: at, data });
+        await this.#commitStep({ ...this.#header, kind: 'chunk', bytes: at, data });
       }
-      return this.#step({ ...this.#header, kind: 'database', bytes, digest, baseIndex });
+      return this.#commitStep({ ...this.#header, kind: 'database', bytes, digest, baseIndex });
     });
   }
 
@@ -259,12 +261,12 @@ export class LoadReplication {
       // If this is lost too, the lock expires and the next load removes the chunks.
       const abandon: LoadStep = { ...this.#header, kind: 'abandon' };
       const reply = await this.#propose(abandon);
-      if (reply instanceof CodedError) void this.#step(abandon).catch(() => undefined);
+      if (reply instanceof CodedError) void this.#commitStep(abandon).catch(() => undefined);
       throw error;
     }
   }
 
-  async #step(step: LoadStep): Promise<LoadResults> {
+  async #commitStep(step: LoadStep): Promise<LoadResults> {
     const { nowMs } = this.#services;
     const isLast = step.kind === 'database';
     const untilMs = nowMs() + loadRetryMsMax + (isLast ? step.bytes / loadBytesPerMsMin : 0);
@@ -277,7 +279,7 @@ export class LoadReplication {
       if (!transientErrors.has(reply.code) || nowMs() >= untilMs) {
         throw new CodedError(reply.code, reply.message, { applied: isLast ? 'unknown' : 'no' });
       }
-      await pause();
+      await waitBeforeRetry();
     }
   }
 
@@ -306,21 +308,13 @@ const dataReplyOf = (reply: ProposeReply): DataReply => {
   if (reply.kind === 'refused') {
     return { kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) };
   }
-  const outcome = outcomeFrom(reply.outcome);
+  const outcome = tryDecodeOutcome(reply.outcome);
   if (outcome?.kind !== 'results') {
-    const message = 'It was applied, but its result cannot be read';
+    const message = 'The load step was applied, but its result cannot be read';
     return { kind: 'error', response: errorResponse('result_lost', message, 'yes') };
   }
   const { json, error } = outcome;
   return resultsReply(json, reply.index, error);
-};
-
-const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
-  try {
-    return decodeOutcome(bytes);
-  } catch {
-    return undefined;
-  }
 };
 
 /** Proposes one step of a load on the leader, for this node or for the one that forwarded it. */
@@ -328,7 +322,7 @@ export const proposeLoadStep = (
   backend: Pick<Backend, 'propose'>,
   request: DataRequest,
 ): Promise<DataReply> => {
-  const step = stepOf(request);
+  const step = decodeStep(request);
   if (step === undefined) {
     const message = 'this step of a load cannot be read';
     const response = errorResponse('bad_request', message, 'no');
@@ -348,7 +342,7 @@ export const proposeLoadStep = (
   );
 };
 
-const stepOf = (request: DataRequest): LoadStep | undefined => {
+const decodeStep = (request: DataRequest): LoadStep | undefined => {
   const bytes = request.statements[0]?.positional[0];
   if (!(bytes instanceof Uint8Array)) return undefined;
   try {

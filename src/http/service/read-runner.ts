@@ -8,10 +8,10 @@ import type { BackendRefusal, ReadIndexReply } from '#protocol/backend.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {
-  catchForRequest,
   type DataReply,
   type DataRequest,
   failedReply,
+  guardRequestCallback,
   type OnFault,
   resultsReply,
 } from './data-request.ts';
@@ -52,40 +52,40 @@ export class ReadRunner {
   }
 
   /** Level `none`: reads local data, unless it is older than `freshness` allows. */
-  local(request: DataRequest, done: ReadDone): void {
-    if (this.#tooOld(request)) done(failedReply('stale read'));
+  runLocally(request: DataRequest, done: ReadDone): void {
+    if (this.#isStale(request)) done(failedReply('stale read'));
     else this.#read(request, 0, done);
   }
 
   /** The other levels, on the leader. */
-  asLeader(request: DataRequest, done: ReadDone): void {
+  runAsLeader(request: DataRequest, done: ReadDone): void {
     switch (request.level) {
       case 'strong':
       case 'linearizable':
-        this.#confirmed(request, request.level, done);
+        this.#confirmAndRead(request, request.level, done);
         return;
       case 'none':
       case 'weak':
       case 'auto':
-        this.#weak(request, done);
+        this.#readWeak(request, done);
     }
   }
 
-  #weak(request: DataRequest, done: ReadDone): void {
+  #readWeak(request: DataRequest, done: ReadDone): void {
     const backend = this.#backend;
     const { appliedIndex, inheritedIndex } = backend.view;
-    if (leaderSilentMs(backend) > 0) this.#confirmed(request, 'linearizable', done);
+    if (leaderSilentMs(backend) > 0) this.#confirmAndRead(request, 'linearizable', done);
     else if (appliedIndex >= inheritedIndex) this.#read(request, 0, done);
     else if (this.#running.enter(request, 'waiting')) {
       // Read even on timeout: if a write is stuck, no other node has newer data.
-      const waited = catchForRequest(this.#onFault, request, done, () =>
+      const onApplied = guardRequestCallback(this.#onFault, request, done, () =>
         this.#read(request, 0, done),
       );
-      backend.whenApplied(inheritedIndex, leadershipTransferMs, waited);
+      backend.whenApplied(inheritedIndex, leadershipTransferMs, onApplied);
     }
   }
 
-  #tooOld({ freshnessMs, freshnessStrict }: DataRequest): boolean {
+  #isStale({ freshnessMs, freshnessStrict }: DataRequest): boolean {
     if (freshnessMs === 0) return false;
     const backend = this.#backend;
     if (leaderSilentMs(backend) > freshnessMs) return true;
@@ -95,37 +95,37 @@ export class ReadRunner {
     return freshnessStrict && dataAgeMs + backend.viewAgeMs() > boundMs;
   }
 
-  #confirmed(request: DataRequest, level: 'strong' | 'linearizable', done: ReadDone): void {
+  #confirmAndRead(request: DataRequest, level: 'strong' | 'linearizable', done: ReadDone): void {
     if (!this.#running.enter(request, 'waiting')) return;
     const deadlineMs = request.linearizableTimeoutMs;
     const wrap = <Reply>(callback: (reply: Reply) => void) =>
-      catchForRequest(this.#onFault, request, done, callback);
-    const confirmed = wrap((reply: ReadIndexReply) => {
+      guardRequestCallback(this.#onFault, request, done, callback);
+    const onReadIndex = wrap((reply: ReadIndexReply) => {
       if (reply.kind === 'refused') {
-        done(errorOf(reply));
+        done(errorReply(reply));
         return;
       }
       const { index } = reply;
-      const ready = wrap((applied: boolean) => {
+      const onApplied = wrap((applied: boolean) => {
         if (applied) this.#read(request, level === 'strong' ? index : 0, done);
         else done(failedReply(`index ${index}: timeout waiting for fsm`));
       });
-      this.#backend.whenApplied(index, deadlineMs, ready);
+      this.#backend.whenApplied(index, deadlineMs, onApplied);
     });
     // As in rqlite, the client's timeout is meant for applying. Confirming leadership gets a
     // minimum.
-    this.#backend.readIndex(level, Math.max(deadlineMs, confirmMsMin), confirmed);
+    this.#backend.readIndex(level, Math.max(deadlineMs, confirmMsMin), onReadIndex);
   }
 
   #read(request: DataRequest, raftIndex: number, done: ReadDone): void {
     if (!this.#running.enter(request, 'reading')) return;
     if (this.#backend.view.quarantined) {
-      done({ kind: 'error', response: errorResponse('replica_differs', differs) });
+      done({ kind: 'error', response: errorResponse('replica_differs', replicaDiffersMessage) });
       return;
     }
     const { texts, statements, transaction, user, requestId, render } = request;
     const dbTimeoutMs =
-      this.#auth.principal(user)?.readMs(request.dbTimeoutMs) ?? request.dbTimeoutMs;
+      this.#auth.principal(user)?.readTimeoutMs(request.dbTimeoutMs) ?? request.dbTimeoutMs;
     const { rowsMax, bytesMax, deadlineMs } = this.#limits;
     let command: Buffer;
     try {
@@ -154,16 +154,17 @@ export class ReadRunner {
         bytesMax,
         deadlineMs: Math.min(dbTimeoutMs ?? deadlineMs, deadlineMs),
       },
-      catchForRequest(this.#onFault, request, done, (reply) => {
+      guardRequestCallback(this.#onFault, request, done, (reply) => {
         done(readReply(request, reply, raftIndex), reply.kind === 'rows' ? reply : undefined);
       }),
     );
   }
 }
 
-const differs = 'This replica differs from the others; send the request to another node';
+const replicaDiffersMessage =
+  'This replica differs from the others; send the request to another node';
 
-const errorOf = (refusal: BackendRefusal): DataReply => ({
+const errorReply = (refusal: BackendRefusal): DataReply => ({
   kind: 'error',
   response: errorResponse(refusal.code, refusal.message),
 });
@@ -174,12 +175,13 @@ const readReply = (request: DataRequest, reply: ReadReply, raftIndex: number): D
     return resultsReply(json, raftIndex, error);
   }
   const isRqlite = (request.render & renderBits.hrana) === 0;
-  if (reply.code === 'timeout' && isRqlite) return resultsReply(timedOut(request), raftIndex);
-  return errorOf(reply);
+  if (reply.code === 'timeout' && isRqlite)
+    return resultsReply(renderTimeoutResults(request), raftIndex);
+  return errorReply(reply);
 };
 
 /** The result after the reader was killed: rqlite's timeout error for every statement. */
-const timedOut = (request: DataRequest): Buffer => {
+const renderTimeoutResults = (request: DataRequest): Buffer => {
   const associative = (request.render & renderBits.associative) !== 0;
   const entry = associative ? '{"rows":[],"error":"query timeout"}' : '{"error":"query timeout"}';
   return Buffer.from(request.statements.map(() => entry).join(','));

@@ -3,9 +3,15 @@
 
 import type { RunningQuery } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
-import { runningShownMax, schemaAttemptsMin, schemaRetryMs } from '#http/limits.ts';
+import { listedRequestsMax, schemaAttemptsMin, schemaRetryMs } from '#http/limits.ts';
 import { Slab } from '#slab.ts';
-import type { DataDone, DataReply, DataRequest, Running, RunningState } from './data-request.ts';
+import type {
+  DataDone,
+  DataReply,
+  DataRequest,
+  RunningRequest,
+  RunningState,
+} from './data-request.ts';
 
 /** The result of an attempt to kill a request. */
 export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
@@ -14,7 +20,7 @@ export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
 export type SlowRequest = Omit<RunningQuery, 'state'>;
 
 /** See {@link RunningRequests}. */
-export interface RunningOptions {
+export interface RunningRequestsOptions {
   /** A monotonic clock, milliseconds. */
   readonly nowMs: () => number;
   /** The threshold of the slow request log; 0 disables it. */
@@ -29,28 +35,28 @@ export interface RunningOptions {
 }
 
 export class RunningRequests {
-  readonly #options: RunningOptions;
-  readonly #running = new Slab<Running>();
+  readonly #options: RunningRequestsOptions;
+  readonly #running = new Slab<RunningRequest>();
   /** Counts of slow and of killed requests. */
-  slow = 0;
-  killed = 0;
+  slowTotal = 0;
+  killedTotal = 0;
 
-  constructor(options: RunningOptions) {
+  constructor(options: RunningRequestsOptions) {
     this.#options = options;
   }
 
   /** Registers a request. The returned function ends it and passes on only the first reply. */
   begin(request: DataRequest, done: DataDone): DataDone {
     const startedMs = this.#options.nowMs();
-    const running: Running = {
+    const running: RunningRequest = {
       request,
       startedMs,
       done,
       state: 'waiting',
-      staleAttempts: 0,
-      place: -1,
+      schemaRetries: 0,
+      slot: -1,
     };
-    running.place = this.#running.put(running);
+    running.slot = this.#running.put(running);
     request.running = running;
     return (reply) => this.#end(running, reply);
   }
@@ -58,24 +64,26 @@ export class RunningRequests {
   /** Records a new state. Returns false if the request has ended; the caller must then stop. */
   enter(request: DataRequest, state: RunningState): boolean {
     const { running } = request;
-    if (running === undefined || running.place < 0) return false;
+    if (running === undefined || running.slot < 0) return false;
     running.state = state;
     return true;
   }
 
   /** Counts an attempt that met a changed schema. Returns whether to make another. */
-  retriesStale({ running, timeoutMs }: DataRequest): boolean {
+  retryAfterSchemaChange({ running, timeoutMs }: DataRequest): boolean {
     if (running === undefined) return false;
-    running.staleAttempts += 1;
-    const ranMs = this.#options.nowMs() - running.startedMs;
-    return running.staleAttempts < schemaAttemptsMin || ranMs < Math.min(timeoutMs, schemaRetryMs);
+    running.schemaRetries += 1;
+    const elapsedMs = this.#options.nowMs() - running.startedMs;
+    return (
+      running.schemaRetries < schemaAttemptsMin || elapsedMs < Math.min(timeoutMs, schemaRetryMs)
+    );
   }
 
   /** Lists the oldest running requests. */
   list(): readonly RunningQuery[] {
     return this.#all()
-      .sort((one, other) => one.startedMs - other.startedMs)
-      .slice(0, runningShownMax)
+      .sort((left, right) => left.startedMs - right.startedMs)
+      .slice(0, listedRequestsMax)
       .map((running) => ({ ...this.#describe(running), state: running.state }));
   }
 
@@ -93,12 +101,12 @@ export class RunningRequests {
       this.#end(running, killedReply(running.request));
     }
     if (this.#options.cancel(id)) result = 'killed';
-    if (result === 'killed') this.killed += 1;
+    if (result === 'killed') this.killedTotal += 1;
     return result;
   }
 
   /** Cancels reads whose client has disconnected. Writes continue, and stay connected. */
-  endAbandoned(): void {
+  cancelAbandonedReads(): void {
     for (const running of this.#all()) {
       const { request, state, startedMs } = running;
       // Restarts the idle timer: a write, or a pipeline of reads, may take longer than that.
@@ -106,36 +114,36 @@ export class RunningRequests {
         request.client?.setTimeout?.(request.client.timeout ?? 0);
       const isAtLeader = state === 'forwarded' && request.kind === 'query';
       if (!(state === 'reading' || isAtLeader) || request.client?.readable !== false) continue;
-      if (this.#options.nowMs() - startedMs < halfClosedMs) continue;
-      this.#end(running, killedReply(request, abandoned));
+      if (this.#options.nowMs() - startedMs < halfCloseGraceMs) continue;
+      this.#end(running, killedReply(request, abandonedMessage));
       if (isAtLeader) this.#options.abandon(request.requestId);
       else this.#options.cancel(request.requestId);
     }
   }
 
-  #all(): Running[] {
-    const all: Running[] = [];
+  #all(): RunningRequest[] {
+    const all: RunningRequest[] = [];
     this.#running.forEach((running) => {
       all.push(running);
     });
     return all;
   }
 
-  #end(running: Running, reply: DataReply): void {
-    if (running.place < 0) return;
-    this.#running.take(running.place);
-    running.place = -1;
+  #end(running: RunningRequest, reply: DataReply): void {
+    if (running.slot < 0) return;
+    this.#running.take(running.slot);
+    running.slot = -1;
     const { slowMs, nowMs, onSlow } = this.#options;
     const isSlow = slowMs > 0 && nowMs() - running.startedMs >= slowMs;
     // The leader logs forwarded requests.
     if (isSlow && running.state !== 'forwarded' && running.request.kind !== 'load-step') {
-      this.slow += 1;
+      this.slowTotal += 1;
       onSlow(this.#describe(running));
     }
     running.done(reply);
   }
 
-  #describe(running: Running): SlowRequest {
+  #describe(running: RunningRequest): SlowRequest {
     const { request, startedMs } = running;
     const { doubleQuotedStrings, nowMs } = this.#options;
     running.redacted ??= redactSql(request.texts[0] ?? '', doubleQuotedStrings);
@@ -152,9 +160,9 @@ export class RunningRequests {
 }
 
 /** A half-closed client looks disconnected but may still be reading, so it gets this long. */
-const halfClosedMs = 1000;
+const halfCloseGraceMs = 1000;
 
-const abandoned =
+const abandonedMessage =
   'The connection was closed during the read; keep it open until the response arrives';
 
 const killedReply = ({ kind }: DataRequest, message = killedMessage): DataReply => ({
@@ -170,10 +178,10 @@ export const killedMessage =
 const shownCharactersMax = 200;
 
 /** Only this much is scanned. Whitespace and comments in it are dropped. */
-const readCharactersMax = 2000;
+const scannedCharactersMax = 2000;
 
 /** Matches literals, quoted names, comments, and numbers outside names and parameters. */
-const tokens =
+const tokenPattern =
   /[xX]?'(?:[^']|'')*'?|"(?:[^"]|"")*"?|`(?:[^`]|``)*`?|\[[^\]]*\]?|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|(?<![\w?:@$])\.?\d[\w.]*(?:(?<=[eE])[+-]\d+)?/g;
 
 const redactToken = (token: string, hidesDoubleQuoted: boolean): string => {
@@ -183,7 +191,7 @@ const redactToken = (token: string, hidesDoubleQuoted: boolean): string => {
 };
 
 /** White space and control characters. */
-const blanks = /[\s\p{Cc}]+/gu;
+const whitespacePattern = /[\s\p{Cc}]+/gu;
 
 /**
  * Formats a statement as one short line, with `?` in place of each literal.
@@ -191,11 +199,11 @@ const blanks = /[\s\p{Cc}]+/gu;
  * @param hidesDoubleQuoted whether `"text"` may be a string (`compat.doubleQuotedStrings`)
  */
 export const redactSql = (text: string, hidesDoubleQuoted: boolean): string => {
-  const read = text.slice(0, readCharactersMax);
-  const line = read
-    .replace(tokens, (token) => redactToken(token, hidesDoubleQuoted))
-    .replace(blanks, ' ')
+  const prefix = text.slice(0, scannedCharactersMax);
+  const line = prefix
+    .replace(tokenPattern, (token) => redactToken(token, hidesDoubleQuoted))
+    .replace(whitespacePattern, ' ')
     .trim();
-  const isWhole = line.length <= shownCharactersMax && read.length === text.length;
-  return isWhole ? line : `${line.slice(0, shownCharactersMax)}…`;
+  const isComplete = line.length <= shownCharactersMax && prefix.length === text.length;
+  return isComplete ? line : `${line.slice(0, shownCharactersMax)}…`;
 };

@@ -4,10 +4,10 @@
 import type { Auth } from '#auth/open-auth.ts';
 import type { Permission } from '#auth/principal.ts';
 import {
-  codedBody,
   type ErrorResponse,
   errorResponse,
   errorResponseFrom,
+  renderErrorBody,
   withApplied,
 } from '#http/error-response.ts';
 import { payloadBytesMax } from '#limits.ts';
@@ -47,7 +47,7 @@ export const serveForwarded = (
   }
   const { requestId } = request;
   const principal = options.auth.principal(request.user);
-  if (principal?.mayAll(permissions[request.kind]) !== true) {
+  if (principal?.mayAll(requiredPermissions[request.kind]) !== true) {
     done(errorReply(permissionDenied(request.kind), requestId));
     return;
   }
@@ -69,16 +69,16 @@ export const serveForwarded = (
     },
     (reply) => {
       const microseconds = Math.round((options.nowMs() - startedMs) * 1000);
-      const changes = request.kind !== 'query';
-      const hinted = withRetryHint(reply, request);
-      done(forwardReply(hinted, { requestId, changes, microseconds }, options.peerAddress));
+      const mayWrite = request.kind !== 'query';
+      const replyWithHint = withRetryHint(reply, request);
+      done(forwardReply(replyWithHint, { requestId, mayWrite, microseconds }, options.peerAddress));
     },
   );
 };
 
 const transactionPermissions: readonly Permission[] = ['transaction', 'query', 'execute'];
 
-const permissions: Readonly<Record<ForwardRequest['kind'], readonly Permission[]>> = {
+const requiredPermissions: Readonly<Record<ForwardRequest['kind'], readonly Permission[]>> = {
   execute: ['execute'],
   query: ['query'],
   request: ['query', 'execute'],
@@ -102,30 +102,34 @@ const addressDenied = errorResponse(
 const permissionDenied = (kind: ForwardRequest['kind']): ErrorResponse =>
   errorResponse(
     'permission_denied',
-    `The leader's auth file does not give this user the permission ${permissions[kind].join(' and ')}`,
+    `The leader's auth file does not give this user the permission ${requiredPermissions[kind].join(' and ')}`,
     'no',
   );
 
-const tooLarge = `A result of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;
+const tooLargeMessage = `A result of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;
 
 const forwardReply = (
   reply: DataReply,
-  about: { readonly requestId: string; readonly changes: boolean; readonly microseconds: number },
+  context: {
+    readonly requestId: string;
+    readonly mayWrite: boolean;
+    readonly microseconds: number;
+  },
   servedBy: string,
 ): Uint8Array => {
-  const { requestId, changes, microseconds } = about;
+  const { requestId, mayWrite, microseconds } = context;
   switch (reply.kind) {
     case 'results': {
       const { json, error, raftIndex, warning } = reply;
       if (json.length > payloadBytesMax) {
-        const applied = changes && raftIndex > 0 ? 'yes' : undefined;
-        return errorReply(errorResponse('result_too_large', tooLarge, applied), requestId);
+        const applied = mayWrite && raftIndex > 0 ? 'yes' : undefined;
+        return errorReply(errorResponse('result_too_large', tooLargeMessage, applied), requestId);
       }
       const results = { json, error, raftIndex, warning };
       return encodeForwardReply({ status: 200, ...results, servedBy, microseconds });
     }
     case 'error':
-      return errorReply(withApplied(reply.response, changes), requestId);
+      return errorReply(withApplied(reply.response, mayWrite), requestId);
     case 'redirect':
     case 'relayed':
       // A forwarded request is never forwarded or redirected again.
@@ -139,7 +143,7 @@ const forwardReply = (
 const errorReply = (response: ErrorResponse, requestId: string): Uint8Array => {
   const reply: ForwardReply = {
     status: response.status,
-    json: codedBody(response, requestId),
+    json: renderErrorBody(response, requestId),
     error: '',
     raftIndex: 0,
     servedBy: '',

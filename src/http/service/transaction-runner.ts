@@ -17,7 +17,7 @@ import type { RunningRequests } from './running-requests.ts';
 import { timeoutsOf } from './write-runner.ts';
 
 /** Whether a request is a step of an interactive transaction or of a Hrana stream. */
-export const isStep = (kind: ForwardKind): boolean =>
+export const isTransactionStep = (kind: ForwardKind): boolean =>
   kind.startsWith('transaction-') || kind.startsWith('stream-') || kind === 'describe';
 
 export class TransactionRunner {
@@ -101,7 +101,7 @@ export class TransactionRunner {
         render,
         ...timeouts,
       });
-      if (reply.kind !== 'schema-changed' || !this.#running.retriesStale(request))
+      if (reply.kind !== 'schema-changed' || !this.#running.retryAfterSchemaChange(request))
         return replyOf(reply);
       this.#authorizer.advance(reply.schemaIndex);
     }
@@ -117,7 +117,7 @@ export class TransactionRunner {
         resolve(timedOut ? { ...reply, code: 'timeout' } : reply);
       };
       if (this.#running.enter(request, 'proposed')) this.#backend.transact(step, done);
-      else resolve(refused('killed', 'the request was ended'));
+      else resolve(refused('killed', 'the request was killed'));
     });
   }
 }
@@ -129,7 +129,8 @@ const errorReply = (response: ErrorResponse): DataReply => ({ kind: 'error', res
 const bodyReply = (body: unknown, raftIndex = 0): DataReply =>
   resultsReply(Buffer.from(JSON.stringify(body)), raftIndex);
 
-const keptChanging = 'The schema changed after the statements were authorized; send them again';
+const schemaChangedMessage =
+  'The schema changed after the statements were authorized; send them again';
 
 const replyOf = (reply: TransactionReply): DataReply => {
   switch (reply.kind) {
@@ -151,7 +152,7 @@ const replyOf = (reply: TransactionReply): DataReply => {
     case 'rolled-back':
       return bodyReply({ state: 'rolled_back' });
     case 'schema-changed':
-      return errorReply(errorResponse('schema_changed', keptChanging, 'no'));
+      return errorReply(errorResponse('schema_changed', schemaChangedMessage, 'no'));
     case 'refused':
       return errorReply(errorResponse(reply.code, reply.message, reply.applied));
     default:

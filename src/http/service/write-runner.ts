@@ -14,11 +14,12 @@ import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
 import type { RequestAuthorization, RequestAuthorizer } from './authorize.ts';
 import {
-  catchForRequest,
   type DataDone,
   type DataReply,
   type DataRequest,
+  guardRequestCallback,
   type OnFault,
+  schemaChangedReply,
 } from './data-request.ts';
 import type { RunningRequests } from './running-requests.ts';
 
@@ -58,11 +59,14 @@ export class WriteRunner {
   /** Authorizes and proposes a write. */
   run(request: DataRequest, done: DataDone): void {
     if (!this.#running.enter(request, 'authorizing')) return;
-    const authorized = (decision: RequestAuthorization): void => {
+    const onAuthorized = (decision: RequestAuthorization): void => {
       if (decision.kind === 'refused') done({ kind: 'error', response: decision.response });
       else this.#propose(request, decision, done);
     };
-    this.#authorizer.authorize(request, catchForRequest(this.#onFault, request, done, authorized));
+    this.#authorizer.authorize(
+      request,
+      guardRequestCallback(this.#onFault, request, done, onAuthorized),
+    );
   }
 
   #propose(
@@ -73,7 +77,7 @@ export class WriteRunner {
     const { transaction, user, requestId, render, idempotencyKey } = request;
     const { texts, statements, schemaIndex } = decision;
     const changesSchema = decision.access === 'schema';
-    const sent = {
+    const fields = {
       texts,
       statements,
       transaction,
@@ -86,7 +90,7 @@ export class WriteRunner {
     let command: Buffer;
     try {
       command = encodeCommand(
-        idempotencyKey === '' ? sent : { ...sent, idempotency: idempotencyOf(request) },
+        idempotencyKey === '' ? fields : { ...fields, idempotency: idempotencyOf(request) },
       );
     } catch (error) {
       // Encoding fails for a lone surrogate, or if a limit of the codec is exceeded.
@@ -103,16 +107,16 @@ export class WriteRunner {
       deadlineMs: proposeDeadlineMs,
     };
     if (!this.#running.enter(request, 'proposed')) return;
-    const warning = decision.unordered ? unorderedLimit : '';
-    const warned: DataDone = (data) => {
+    const warning = decision.unordered ? unorderedLimitWarning : '';
+    const finish: DataDone = (data) => {
       if (data.kind !== 'results') done(data);
       else if (decision.vacuum) this.#vacuum(request, { ...data, warning }, done);
       else done(warning === '' ? data : { ...data, warning });
     };
-    const proposed = (reply: ProposeReply): void => {
-      this.#proposed(request, reply, warned, done);
+    const onReply = (reply: ProposeReply): void => {
+      this.#handleProposeReply(request, reply, finish, done);
     };
-    this.#backend.propose(proposal, catchForRequest(this.#onFault, request, done, proposed));
+    this.#backend.propose(proposal, guardRequestCallback(this.#onFault, request, done, onReply));
   }
 
   /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
@@ -123,7 +127,7 @@ export class WriteRunner {
   ): void {
     const { user, requestId, render } = request;
     const command = encodeMaintenance('vacuum');
-    const vacuumed = (reply: ProposeReply): void => {
+    const onReply = (reply: ProposeReply): void => {
       if (reply.kind !== 'refused') done({ ...results, raftIndex: reply.index });
       else
         done({
@@ -135,19 +139,24 @@ export class WriteRunner {
     };
     this.#backend.propose(
       { command, render, user, requestId, long: true, frees: true, deadlineMs: vacuumDeadlineMs },
-      catchForRequest(this.#onFault, request, done, vacuumed),
+      guardRequestCallback(this.#onFault, request, done, onReply),
     );
   }
 
   /**
-   * `done` gets this attempt's reply; `retried` gets that of the next attempt, if one is needed.
+   * `done` gets this attempt's reply; `doneAfterRetry` gets that of a further attempt.
    */
-  #proposed(request: DataRequest, reply: ProposeReply, done: DataDone, retried: DataDone): void {
+  #handleProposeReply(
+    request: DataRequest,
+    reply: ProposeReply,
+    done: DataDone,
+    doneAfterRetry: DataDone,
+  ): void {
     if (reply.kind === 'refused') {
       done({ kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) });
       return;
     }
-    const outcome = outcomeFrom(reply.outcome);
+    const outcome = tryDecodeOutcome(reply.outcome);
     // Only the look-up of a transaction has the outcome `conflict`.
     if (outcome === undefined || outcome.kind === 'conflict') {
       const message = 'The write was applied, but its result cannot be read';
@@ -164,16 +173,16 @@ export class WriteRunner {
       return;
     }
     if (outcome.kind === 'key-reused') {
-      done({ kind: 'error', response: errorResponse('key_reused', otherRequest, 'no') });
+      done({ kind: 'error', response: errorResponse('key_reused', keyReusedMessage, 'no') });
       return;
     }
     this.#authorizer.advance(outcome.schemaIndex);
-    if (this.#running.retriesStale(request)) this.run(request, retried);
-    else done({ kind: 'error', response: errorResponse('schema_changed', keptChanging, 'no') });
+    if (this.#running.retryAfterSchemaChange(request)) this.run(request, doneAfterRetry);
+    else done(schemaChangedReply());
   }
 }
 
-const unorderedLimit =
+const unorderedLimitWarning =
   'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';
 
 /** The stored reply to an earlier request with the same idempotency key. */
@@ -188,12 +197,10 @@ const repeatedReply = ({
   return { kind: 'error', response: errorResponse('result_lost', message, 'yes') };
 };
 
-const otherRequest = 'This Idempotency-Key was used for another request; use a new key';
+const keyReusedMessage = 'This Idempotency-Key was used for another request; use a new key';
 
-const keptChanging =
-  'The schema changed repeatedly after the statements were authorized; send the request again';
-
-const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
+/** Decodes the outcome of a proposal, or returns undefined if it is malformed. */
+export const tryDecodeOutcome = (bytes: Uint8Array): Outcome | undefined => {
   try {
     return decodeOutcome(bytes);
   } catch {

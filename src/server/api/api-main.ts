@@ -134,7 +134,7 @@ const openApiServer = async (
       denied: (certificate) => findDenial(denied, certificate) !== undefined,
       wallMs: () => systemClock.wallMs(),
     },
-    certificateEnds: () => [...peerExpiries, ...getHttpsExpiries()],
+    certificateExpiries: () => [...peerExpiries, ...getHttpsExpiries()],
     allowOrigins: start.allowOrigins,
     alwaysUnauthorized: start.alwaysUnauthorized,
     queue: start.queue,
@@ -161,7 +161,7 @@ const openApiServer = async (
     if (connections % connectionsPerCollection === 0) collectYoung();
   });
   setInterval(() => apiServer.sweepCertificates(), sweepIntervalMs).unref();
-  setInterval(() => apiServer.endAbandoned(), sweepIntervalMs).unref();
+  setInterval(() => apiServer.cancelAbandonedReads(), sweepIntervalMs).unref();
   const watch = new MaterialWatch({
     material,
     what: 'https',
@@ -208,7 +208,7 @@ const openApiServer = async (
       authText = text;
       try {
         const reload = auth.reload();
-        return { kind: 'reloaded', reload, cutOff: apiServer.cutOff(reload) };
+        return { kind: 'reloaded', reload, cutOff: apiServer.revokeAccess(reload) };
       } catch (error) {
         return failedReload(error);
       }

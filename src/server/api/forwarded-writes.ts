@@ -3,7 +3,7 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
 import type { Members } from '#cluster/membership/members.ts';
-import { codedBody, errorResponse } from '#http/error-response.ts';
+import { errorResponse, renderErrorBody } from '#http/error-response.ts';
 import type { NodeName } from '#identity/names.ts';
 import { encodeForwardReply, forwardKinds } from '#protocol/forward.ts';
 import type { CallResponse } from '#transport/transport.ts';
@@ -69,7 +69,7 @@ export class ForwardedWrites {
     if (isAllowed) return undefined;
     return encodeForwardReply({
       status: replicaWriteRefusal.status,
-      json: codedBody(replicaWriteRefusal, requestId),
+      json: renderErrorBody(replicaWriteRefusal, requestId),
       error: '',
       raftIndex: 0,
       servedBy: '',

@@ -64,7 +64,7 @@ test('a request queued behind a stream does not run with permissions revoked mea
     apiServer.writeAuthFile(
       JSON.stringify([...testUsers, { ...testUsers[0], username: 'eve', perms }]),
     );
-    apiServer.apiServer.cutOff(apiServer.auth.reload());
+    apiServer.apiServer.revokeAccess(apiServer.auth.reload());
   };
   allow(['changes', 'execute']);
   const socket = openConnection(apiServer).on('error', () => undefined);

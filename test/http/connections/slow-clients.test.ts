@@ -67,7 +67,7 @@ test("DOS-09 one user's unread results leave memory for other users", async (con
 test('DOS-09 a client below the minimum rate is disconnected, a fast one is not', (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
   let nowMs = 0;
-  const unsent = new UnsentResponses(() => nowMs);
+  const unsentResponses = new UnsentResponses(() => nowMs);
   const destroyed: string[] = [];
   const response = (name: string) => {
     const closed: (() => void)[] = [];
@@ -81,8 +81,8 @@ test('DOS-09 a client below the minimum rate is disconnected, a fast one is not'
   };
   const slow = response('slow');
   const quick = response('quick');
-  unsent.track(slow as never, 'ada', 320 * 1024);
-  unsent.track(quick as never, 'ada', 320 * 1024);
+  unsentResponses.track(slow as never, 'ada', 320 * 1024);
+  unsentResponses.track(quick as never, 'ada', 320 * 1024);
   quick.close();
   nowMs = 19_999;
   context.mock.timers.tick(1000);

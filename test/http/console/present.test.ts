@@ -1,18 +1,18 @@
 // How the console formats responses.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { historyIn, remember } from '#http/console/history.js';
+import { addToHistory, readHistory } from '#http/console/history.js';
 import {
   areReads,
   cellOf,
   charactersShownMax,
   dataPath,
-  faultText,
+  formatError,
   formatTimestamp,
   kindOfFile,
   nodeViews,
   octetsShownMax,
-  quotedName,
+  quoteName,
   resultsView,
   rowsShownMax,
 } from '#http/console/present.js';
@@ -36,7 +36,7 @@ test('long BLOBs and text are truncated and show their length, and the full text
   const text = `${'x'.repeat(charactersShownMax - 1)}\u{1f600}tail`;
   const cell = cellOf(text);
   assert.equal(cell.text, `${'x'.repeat(charactersShownMax - 1)}…`);
-  assert.equal(cell.whole, text);
+  assert.equal(cell.fullText, text);
 });
 
 test('rows beyond the display limit are counted in the note', () => {
@@ -78,13 +78,13 @@ test('an error shows its message, code, request id and whether it was applied', 
   const body = { error: 'This user lacks it', code: 'permission_denied', requestId: 'a-1' };
   const text = JSON.stringify({ ...body, applied: 'no' });
   assert.equal(
-    faultText({ status: 403, text }),
+    formatError({ status: 403, text }),
     'This user lacks it. Nothing was changed. (permission_denied, status 403, request a-1)',
   );
-  const unknown = faultText({ status: 503, text: '{"error":"gone","applied":"unknown"}' });
+  const unknown = formatError({ status: 503, text: '{"error":"gone","applied":"unknown"}' });
   assert.match(unknown, /check before you retry/);
-  assert.match(faultText({ status: 502, text: '<html>' }), /<html>.*status 502/);
-  assert.match(faultText({ status: 500, text: '' }), /no details/);
+  assert.match(formatError({ status: 502, text: '<html>' }), /<html>.*status 502/);
+  assert.match(formatError({ status: 500, text: '' }), /no details/);
 });
 
 test('an applied write without a result is explained', () => {
@@ -105,7 +105,7 @@ test('the endpoint is chosen by permissions', () => {
 });
 
 test('identifiers are quoted, and files are classified by their first bytes', () => {
-  assert.equal(quotedName('a"b'), '"a""b"');
+  assert.equal(quoteName('a"b'), '"a""b"');
   assert.equal(kindOfFile(Buffer.from('SQLite format 3\0')), 'database');
   assert.equal(kindOfFile(Buffer.from('SELECT 1')), 'sql');
   assert.equal(kindOfFile(Buffer.alloc(0)), 'sql');
@@ -170,15 +170,15 @@ const storage = (text: string | null = null) => ({
 
 test('the history is bounded, newest first, has no duplicates and tolerates corrupt storage', () => {
   const session = storage();
-  for (let at = 0; at < 60; at++) remember(session, `SELECT ${at}`);
-  remember(session, 'SELECT 30');
-  remember(session, 'x'.repeat(20_001));
-  const texts = historyIn(session);
+  for (let at = 0; at < 60; at++) addToHistory(session, `SELECT ${at}`);
+  addToHistory(session, 'SELECT 30');
+  addToHistory(session, 'x'.repeat(20_001));
+  const texts = readHistory(session);
   assert.equal(texts.length, 50);
   assert.deepEqual(texts.slice(0, 2), ['SELECT 30', 'SELECT 59']);
   assert.equal(texts.filter((text) => text === 'SELECT 30').length, 1);
   for (const nonsense of ['{', '{}', '"a"', 'null']) {
-    assert.deepEqual(historyIn(storage(nonsense)), []);
+    assert.deepEqual(readHistory(storage(nonsense)), []);
   }
   const full = {
     ...storage(),
@@ -186,7 +186,7 @@ test('the history is bounded, newest first, has no duplicates and tolerates corr
       throw new Error('full');
     },
   };
-  remember(full, 'SELECT 1');
+  addToHistory(full, 'SELECT 1');
 });
 
 test('only statements that are certainly reads count as reads', () => {

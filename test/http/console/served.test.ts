@@ -295,7 +295,7 @@ test('every element that a script refers to exists', () => {
   const page = textOf('index.html');
   const ids = new Set([...page.matchAll(/ id="([\w-]+)"/g)].map(([, id]) => id));
   const wanted = scripts.flatMap((name) =>
-    [...textOf(name).matchAll(/part\('([\w-]+)'/g)].map(([, id]) => id),
+    [...textOf(name).matchAll(/elementById\('([\w-]+)'/g)].map(([, id]) => id),
   );
   assert.ok(wanted.length > 15);
   assert.deepEqual(

@@ -1,7 +1,7 @@
 // An internal error fails only its own request.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { caught } from '#http/service/data-request.ts';
+import { guardCallback } from '#http/service/data-request.ts';
 import { InvariantError } from '#invariant.ts';
 import type { LocalBackend } from '#test/http/local-backend.ts';
 import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
@@ -60,7 +60,7 @@ test('an exception during authentication is a 500 for that request only', async 
   const fail = (): never => {
     throw new Error('injected error');
   };
-  Object.assign(auth, { remembered: fail });
+  Object.assign(auth, { authenticateCached: fail });
   const response = await send('GET', path, { user });
   Reflect.deleteProperty(auth, 'remembered');
   assert.equal(response.status, 500);
@@ -69,7 +69,7 @@ test('an exception during authentication is a 500 for that request only', async 
 });
 
 test('a broken invariant is not caught: the process must stop', () => {
-  const callback = caught<undefined>(
+  const callback = guardCallback<undefined>(
     () => assert.fail('it must not be logged as an ordinary error'),
     'r',
     () => assert.fail('no response was expected'),

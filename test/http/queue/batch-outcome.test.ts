@@ -1,7 +1,7 @@
 // Interpreting the replies to a queued batch, and deciding on retries.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Attempts, type BatchOutcome, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';
+import { type BatchOutcome, BatchRetryState, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
 import { resultsReply } from '#http/service/data-request.ts';
 
@@ -11,7 +11,7 @@ const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no')
 });
 
 test('the time without a leader does not count against a batch', () => {
-  const attempts = new Attempts();
+  const attempts = new BatchRetryState();
   assert.equal(attempts.record(failed('shutting_down'), 0, 0), undefined);
   assert.equal(attempts.record(failed('no_leader'), 40_000, 40_000), undefined);
   assert.equal(attempts.record(failed('not_ready'), 41_000, 41_000), undefined);
@@ -20,11 +20,14 @@ test('the time without a leader does not count against a batch', () => {
 
 test('a batch in doubt is not retried after its key may have expired', () => {
   const lost = failed('unreachable', 'unknown');
-  assert.equal(new Attempts().record(lost, 0, 30_000), undefined);
-  assert.deepEqual(new Attempts().record(lost, 0, 7_200_000), lost);
-  const paused = new Attempts();
+  assert.equal(new BatchRetryState().record(lost, 0, 30_000), undefined);
+  assert.deepEqual(new BatchRetryState().record(lost, 0, 7_200_000), lost);
+  const paused = new BatchRetryState();
   paused.record(lost, 0, 1);
-  assert.deepEqual([paused.overdue(251), paused.overdue(7_200_000)], [undefined, lost]);
+  assert.deepEqual(
+    [paused.outcomeIfOverdue(251), paused.outcomeIfOverdue(7_200_000)],
+    [undefined, lost],
+  );
   assert.equal(paused.record(failed('statement_refused'), 251, 252), undefined);
   const probed = paused.record({ kind: 'written', faults: new Map() }, 502, 7_200_000);
   assert.deepEqual(probed, failed('statement_refused', 'unknown'));

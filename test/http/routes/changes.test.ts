@@ -171,7 +171,7 @@ test('ID-02 a stream ends when its user is removed, and all end with the API ser
   apiServer.writeAuthFile(
     JSON.stringify(testUsers.filter(({ username }) => username !== 'only-changes')),
   );
-  apiServer.apiServer.cutOff(apiServer.auth.reload());
+  apiServer.apiServer.revokeAccess(apiServer.auth.reload());
   await until(() => one.ended());
   assert.ok(!other.ended());
   await apiServer.apiServer.close(60_000);
@@ -217,7 +217,7 @@ for (const end of ['its permissions are revoked', 'its token expires']) {
     if (end === 'its token expires') wallMs = Date.UTC(2100, 0);
     else {
       apiServer.writeAuthFile(fileOf('ready'));
-      apiServer.apiServer.cutOff(apiServer.auth.reload());
+      apiServer.apiServer.revokeAccess(apiServer.auth.reload());
     }
     await write(apiServer, 'INSERT INTO t VALUES (1)');
     await until(() => events(stream).length > 0);

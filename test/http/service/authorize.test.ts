@@ -42,7 +42,7 @@ const authorized = async (authorizer: RequestAuthorizer, request: RequestToAutho
 
 test('a text that cannot be prepared is logged only as a placeholder', async (context) => {
   const authorizer = new RequestAuthorizer(openBackend(context), () => {});
-  const { texts, faulty } = await authorized(
+  const { texts, hasPrepareError: faulty } = await authorized(
     authorizer,
     requestOf('SELECT 1', 'SELECT * FROM nope'),
   );
@@ -95,7 +95,7 @@ test('results that depend on the DDL of a request are not cached', async (contex
   const backend = openBackend(context);
   const authorizer = new RequestAuthorizer(backend, () => {});
   await authorized(authorizer, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
-  const { faulty } = await authorized(authorizer, requestOf('SELECT a FROM t'));
+  const { hasPrepareError: faulty } = await authorized(authorizer, requestOf('SELECT a FROM t'));
   assert.equal(faulty, true);
 });
 
@@ -140,10 +140,10 @@ test('a result is cached for its schema and its options only', async (context) =
   const authorizer = new RequestAuthorizer(backend, () => {});
   const lenient = { ...requestOf('BEGIN', 'SELECT "text"', 'COMMIT'), doubleQuotedStrings: true };
   await authorized(authorizer, lenient);
-  assert.equal((await authorized(authorizer, lenient)).faulty, false);
+  assert.equal((await authorized(authorizer, lenient)).hasPrepareError, false);
   assert.equal(backend.calls.authorize, 1);
   assert.equal(
-    (await authorized(authorizer, { ...lenient, doubleQuotedStrings: false })).faulty,
+    (await authorized(authorizer, { ...lenient, doubleQuotedStrings: false })).hasPrepareError,
     true,
   );
   // The reader still has the older schema, so its results are not kept either.
@@ -156,10 +156,10 @@ test('a result is cached for its schema and its options only', async (context) =
 test('a step of a held transaction sees its earlier DDL, and bypasses the cache', async (context) => {
   const authorizer = new RequestAuthorizer(openBackend(context), () => {});
   const request = requestOf('SELECT a FROM t');
-  assert.equal((await authorized(authorizer, request)).faulty, true);
+  assert.equal((await authorized(authorizer, request)).hasPrepareError, true);
   assert.equal(
-    (await authorized(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).faulty,
+    (await authorized(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).hasPrepareError,
     false,
   );
-  assert.equal((await authorized(authorizer, request)).faulty, true);
+  assert.equal((await authorized(authorizer, request)).hasPrepareError, true);
 });

@@ -2,8 +2,8 @@
 // neither SQL nor Raft, and reaches the rest of the node through a Backend.
 
 import type { Server, ServerOptions } from 'node:https';
+import type { Auth } from '#auth/auth.ts';
 import type { AuthReload } from '#auth/auth-file.ts';
-import type { Auth } from '#auth/open-auth.ts';
 import type { QueueSettings } from '#config/queue-config.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';

@@ -2,7 +2,7 @@
 // before the body is read. src/auth decides whether credentials are valid.
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import type { Auth, AuthDecision } from '#auth/open-auth.ts';
+import type { Auth, AuthDecision } from '#auth/auth.ts';
 import type { Login, Principal } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { ClientCertificates } from '#http/client-certificates.ts';

@@ -2,7 +2,7 @@
 // route declares, and the state of one request.
 
 import type { FastifyContextConfig, FastifyInstance, FastifyServerOptions } from 'fastify';
-import type { Auth } from '#auth/open-auth.ts';
+import type { Auth } from '#auth/auth.ts';
 import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';

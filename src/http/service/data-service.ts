@@ -1,6 +1,6 @@
 // Routes data requests: reads to `ReadRunner`, writes to `WriteRunner`, transaction steps to
 // `TransactionRunner`. A follower forwards whatever needs the leader.
-import type { Auth } from '#auth/open-auth.ts';
+import type { Auth } from '#auth/auth.ts';
 import type { Backend, ForwardedReply } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { leaderWaitMs, lockedRetryMs } from '#http/limits.ts';

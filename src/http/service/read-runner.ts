@@ -1,5 +1,5 @@
 // Runs authorized reads, after waiting for whatever their consistency level requires.
-import type { Auth } from '#auth/open-auth.ts';
+import type { Auth } from '#auth/auth.ts';
 import { type Backend, leaderSilentMs, type ReadReply } from '#http/backend.ts';
 import { errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { leadershipTransferMs } from '#limits.ts';

@@ -1,7 +1,7 @@
 // The leader's side of forwarding. The forwarding node authenticates the user; the leader checks
 // permissions against its own auth file.
 
-import type { Auth } from '#auth/open-auth.ts';
+import type { Auth } from '#auth/auth.ts';
 import type { Permission } from '#auth/principal.ts';
 import {
   type ErrorResponse,

@@ -1,7 +1,7 @@
 // The API server's part of an interactive transaction, on the leader. Statements are authorized
 // against the schema as the transaction has changed it, then run by the node that holds it.
 
-import type { Auth } from '#auth/open-auth.ts';
+import type { Auth } from '#auth/auth.ts';
 import type { Backend } from '#http/backend.ts';
 import { type ErrorResponse, errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';

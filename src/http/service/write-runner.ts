@@ -2,7 +2,7 @@
 // authorizes it again if the schema has changed in between.
 
 import { createHash } from 'node:crypto';
-import type { Auth } from '#auth/open-auth.ts';
+import type { Auth } from '#auth/auth.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';

@@ -3,9 +3,8 @@
 
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
-import type { UsersReply } from '#auth/auth-file-watcher.ts';
-import { failedReload } from '#auth/auth-file-watcher.ts';
-import { openAuth } from '#auth/open-auth.ts';
+import { openAuth } from '#auth/auth.ts';
+import { failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
 import { openHttpsMaterial } from '#data-directory/tls-material.ts';
 import { CodedError } from '#errors.ts';
 import { type ApiServer, createApiServer } from '#http/api-server.ts';

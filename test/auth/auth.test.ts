@@ -1,8 +1,8 @@
 // Authentication as a whole: real bcrypt in the real thread, real reloads.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { type Auth, type AuthDecision, openAuth } from '#auth/auth.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { type Auth, type AuthDecision, openAuth } from '#auth/open-auth.ts';
 import { CodedError } from '#errors.ts';
 
 const password = 'correct horse';

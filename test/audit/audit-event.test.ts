@@ -1,8 +1,7 @@
 // Aggregation of repeated audit events.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AuditEvent } from '#audit/audit-event.ts';
-import { EventAggregator } from '#audit/audit-event.ts';
+import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
 
 const setUp = () => {
   let nowMs = 0;

@@ -25,7 +25,7 @@ const refreshMs = 5000;
 
 /**
  * @param {string} title
- * @param {...Content} renderSections
+ * @param {...Content} contents
  */
 const section = (title, ...contents) =>
   element('section', {}, element('h3', {}, title), ...contents);
@@ -33,7 +33,7 @@ const section = (title, ...contents) =>
 /**
  * @param {string} title
  * @param {string} fault
- * @param {() => Content} renderSections
+ * @param {() => Content} contents
  */
 const sectionOrError = (title, fault, contents) =>
   section(title, fault === '' ? contents() : errorLine(fault));

@@ -100,7 +100,7 @@ SELECT * FROM t; SELECT nonsense`);
   const cluster = String(await browser.value(textOf('cluster-parts')));
   for (const shown of ['[+]node ok', '<i>little</i> space']) assert.ok(cluster.includes(shown));
   await browser.value('document.querySelector("#cluster-parts button").click()');
-  await browser.until(`${textOf('announcement')} === 'request test-99 was ended'`);
+  await browser.until(`${textOf('announcement')} === 'request test-99 was killed'`);
   assert.deepEqual(ended, ['test-99']);
 
   const file = join(directory, 'other.sqlite');

@@ -62,7 +62,7 @@ test('an exception during authentication is a 500 for that request only', async 
   };
   Object.assign(auth, { authenticateCached: fail });
   const response = await send('GET', path, { user });
-  Reflect.deleteProperty(auth, 'remembered');
+  Reflect.deleteProperty(auth, 'authenticateCached');
   assert.equal(response.status, 500);
   assert.equal(faults.splice(0).length, 1);
   assert.equal((await send('GET', path, { user })).status, 200);
